@@ -34,7 +34,7 @@ mod listing;
 mod probe;
 mod registration;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ffi::OsString, time::Duration};
 
 use tenure_client::{Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Txn};
 use tokio::sync::watch;
@@ -58,6 +58,7 @@ pub use registration::{Registration, Status};
 pub struct Services {
     client: Client,
     group: LeaseGroup,
+    supervisor: Vec<OsString>,
 }
 
 /// An instance to register.
@@ -121,7 +122,13 @@ impl Service {
 impl Services {
     pub fn new(client: Client) -> Services {
         let group = client.lease_group();
-        Services { client, group }
+        Services { client, group, supervisor: Vec::new() }
+    }
+
+    /// Runs the commands of checks under a supervisor: this command line is put in front of `sh -c COMMAND`. It is empty by default.
+    #[must_use]
+    pub fn supervise_checks(self, supervisor: Vec<OsString>) -> Self {
+        Services { supervisor, ..self }
     }
 
     /// Registers an instance in the background, even if the cluster is unreachable now. An error means that the arguments are invalid.
@@ -131,7 +138,7 @@ impl Services {
         let mut probes = Vec::new();
         for check in checks {
             check.validate()?;
-            let probe = Probe::new(&check.kind, &address, port)?;
+            let probe = Probe::new(&check.kind, &address, port, &self.supervisor)?;
             probes.push((check, probe));
         }
         if probes.iter().filter(|(_, probe)| probe.is_none()).count() > 1 {

@@ -4,6 +4,8 @@ mod command;
 mod grpc;
 mod http;
 
+use std::ffi::OsString;
+
 use tokio::net::TcpStream;
 
 use super::check::{CheckError, Kind};
@@ -14,12 +16,17 @@ pub(super) enum Probe {
     Http { endpoint: String, path: String },
     Tcp { endpoint: String },
     Grpc { endpoint: String, service: String },
-    Command(String),
+    Command { supervisor: Vec<OsString>, command: String },
 }
 
 impl Probe {
     /// `None` for reports, which need no probe.
-    pub(super) fn new(kind: &Kind, address: &str, port: Option<u16>) -> Result<Option<Probe>, CheckError> {
+    pub(super) fn new(
+        kind: &Kind,
+        address: &str,
+        port: Option<u16>,
+        supervisor: &[OsString],
+    ) -> Result<Option<Probe>, CheckError> {
         Ok(Some(match kind {
             Kind::Http(target) => {
                 Probe::Http { endpoint: target.endpoint(address, port)?, path: format!("/{}", target.path) }
@@ -28,7 +35,9 @@ impl Probe {
             Kind::Grpc(target) => {
                 Probe::Grpc { endpoint: target.endpoint(address, port)?, service: target.path.clone() }
             }
-            Kind::Command(command) => Probe::Command(command.clone()),
+            Kind::Command(command) => {
+                Probe::Command { supervisor: supervisor.to_vec(), command: command.clone() }
+            }
             Kind::Report => return Ok(None),
         }))
     }
@@ -42,7 +51,7 @@ impl Probe {
                 Ok(format!("{endpoint} accepts connections"))
             }
             Probe::Grpc { endpoint, service } => grpc::check(endpoint, service).await,
-            Probe::Command(command) => command::run(command).await,
+            Probe::Command { supervisor, command } => command::run(supervisor, command).await,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Checks that run a command.
 
-use std::{process::Stdio, time::Duration};
+use std::{ffi::OsString, process::Stdio, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
@@ -14,9 +14,11 @@ use super::READ_BYTES_MAX;
 /// How long to wait for the rest of the output after the command has ended.
 const REST_MAX: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(command: &str) -> Result<String, String> {
-    let mut child = Command::new("sh")
-        .args(["-c", command])
+pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String, String> {
+    let mut line = supervisor.to_vec();
+    line.extend(["sh", "-c", command].map(OsString::from));
+    let mut child = Command::new(&line[0])
+        .args(&line[1..])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
