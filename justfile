@@ -21,10 +21,11 @@ test:
 # Run the full crash tests: 200 kills, damage to each byte of a log, failing system calls, full disks. Needs root and strace
 crash *args:
     TENURE_CRASH=full cargo test --workspace --test crash {{ args }}
+    TENURE_CRASH=full cargo test --workspace --test program -- crash:: --test-threads=4 {{ args }}
 
 # Run the full cluster tests: real processes under all faults, with checked client histories. Needs strace
 cluster *args:
-    TENURE_CLUSTER=full cargo test --workspace --test cluster --test snapshots -- --test-threads=3 {{ args }}
+    TENURE_CLUSTER=full cargo test --workspace --test program -- cluster:: snapshots:: --include-ignored --skip figures:: --skip locks::clocks --test-threads=3 {{ args }}
 
 # Measure how fast a cluster recovers after its leader is killed or paused
 failover:

@@ -4,4 +4,4 @@
 # and when another member reported to be the leader. There are no limits that can fail.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-exec cargo test --release --locked -p tenure --test cluster -- --ignored --nocapture figures
+exec cargo test --release --locked -p tenure --test program -- --ignored --nocapture cluster::figures

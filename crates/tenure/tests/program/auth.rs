@@ -1,0 +1,29 @@
+//! Users, roles and logins: the commands `user`, `role` and `auth`, and other commands while the server requires a login.
+
+mod failover;
+mod logins;
+mod recovery;
+mod users;
+
+use crate::harness::{Endpoints, Server};
+
+/// Checking a password takes a millisecond instead of a tenth of a second.
+const CHEAP: &str = "--bcrypt-cost=4";
+
+fn start(flags: &[&str]) -> Server {
+    Server::start_with(&[&[CHEAP], flags].concat())
+}
+
+/// A server with the users `root` and `ann`. `ann` may use the keys with these prefixes.
+fn start_with_users(flags: &[&str], prefixes: &[&str]) -> Server {
+    let server = start(flags);
+    server.add_users(prefixes);
+    server
+}
+
+/// Runs a command that must fail without output. Returns its exit code and standard error.
+fn refused(client: &impl Endpoints, arguments: &[&str]) -> (Option<i32>, String) {
+    let (code, out, said) = client.run(arguments);
+    assert!(code != Some(0) && out.is_empty(), "{arguments:?}: {code:?} {out}");
+    (code, said)
+}

@@ -1,0 +1,5 @@
+//! `tenure config` and `tenure cron`, and their libraries, against real servers.
+
+mod cron;
+mod readers;
+mod sets;

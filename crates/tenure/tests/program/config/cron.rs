@@ -1,0 +1,131 @@
+//! Scheduled jobs: each time has one run, on any machine.
+
+use std::{collections::BTreeSet, fs, time::Duration};
+
+use serde_json::{Value, json};
+use tenure_agent::cron::{Job, Missed, Schedule};
+
+use crate::harness::{Endpoints, Process, Server, Signal, block_on, is_alive, wait_for};
+
+const EVERY_SECOND: &str = "* * * * * *";
+
+fn start_job(server: &Server, host: &str, more: &[&str], script: &str) -> Process {
+    server.spawn(&[&["cron", "run", "tick", "--host", host], more, &["--", "sh", "-c", script]].concat())
+}
+
+fn list_runs(server: &Server) -> Vec<Value> {
+    let (code, out, _) = server.run(&["cron", "ls", "tick", "-o", "json"]);
+    if code == Some(0) { serde_json::from_str(&out).expect("a list") } else { Vec::new() }
+}
+
+fn wait_for_runs(server: &Server, are_expected: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+    wait_for("the runs are as expected", || {
+        let runs = list_runs(server);
+        if are_expected(&runs) { Ok(runs) } else { Err(json!(runs)) }
+    })
+}
+
+#[test]
+fn a_time_has_one_run_whatever_the_number_of_machines() {
+    let mut server = Server::start();
+    let log = server.file("log");
+    let script = format!("echo $TENURE_JOB $TENURE_SCHEDULED >> {}; exit 3", log.display());
+    let mut jobs = ["a", "b", "c"].map(|host| start_job(&server, host, &["--every", EVERY_SECOND], &script));
+    wait_for_runs(&server, |runs| runs.len() >= 3);
+    // They continue when the server is back.
+    server.restart();
+    let count = list_runs(&server).len();
+    wait_for_runs(&server, |runs| runs.len() >= count + 3);
+    for job in &mut jobs {
+        job.signal(Signal::TERM);
+        assert_eq!(job.wait().code(), Some(0));
+    }
+    let runs = list_runs(&server);
+    let lines: Vec<String> = fs::read_to_string(log).expect("a file").lines().map(str::to_owned).collect();
+    let times: BTreeSet<&String> = lines.iter().collect();
+    assert_eq!(times.len(), lines.len(), "a time has two runs: {lines:?}");
+    let recorded: BTreeSet<String> = runs.iter().map(|run| format!("tick {}", run["scheduled"])).collect();
+    assert!(lines.iter().all(|line| recorded.contains(line)), "{lines:?}, {recorded:?}");
+    // The signal has ended at most one run of each.
+    let complete = runs.iter().filter(|run| run["exit_code"] == 3).count();
+    assert!(complete + jobs.len() >= runs.len() && complete <= lines.len(), "{runs:?}");
+    let record = server.json(&["get", &format!("/cron/tick/{}", runs[0]["scheduled"])]);
+    let lease = record["kvs"][0]["lease"].as_str().expect("a lease").to_owned();
+    assert_eq!(server.json(&["lease", "get", &lease])["ttl_ms"], 8 * 24 * 60 * 60 * 1000);
+}
+
+/// Once it reported each failed attempt, and callers that reacted to the report started the next one at once.
+#[test]
+fn an_outage_is_reported_once() {
+    let mut server = Server::start();
+    block_on(async {
+        let schedule = Schedule::parse(EVERY_SECOND, "UTC").expect("a schedule");
+        let mut job =
+            Job::open(&server.client(), "tick", schedule, Missed::Skip, "a").await.expect("it runs");
+        server.kill();
+        let mut outage = job.outage();
+        let mut reports = 0;
+        let _ = tokio::time::timeout(Duration::from_secs(3), async {
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = outage.changed() => reports += 1,
+                    run = job.next() => drop(run.expect("it waits")),
+                }
+            }
+        })
+        .await;
+        assert!(reports <= 1, "{reports} reports");
+    });
+}
+
+#[test]
+fn missed_times_run_once_or_are_skipped() {
+    let server = Server::start();
+    // It has run long ago, and many times have been missed since then.
+    let job = json!({"every": "0 0 1 1 *", "zone": "UTC", "last": 0}).to_string();
+    server.done(&["put", "/cron-jobs/tick", &job]);
+    let yearly = ["--every", "0 0 1 1 *", "--missed"];
+    let skipped = start_job(&server, "a", &[&yearly[..], &["skip"]].concat(), "true");
+    let run = start_job(&server, "b", &[&yearly[..], &["run"]].concat(), "true");
+    let runs = wait_for_runs(&server, |runs| runs.iter().any(|run| !run["exit_code"].is_null()));
+    assert_eq!((runs.len(), &runs[0]["host"]), (1, &json!("b")));
+    for mut job in [skipped, run] {
+        job.signal(Signal::TERM);
+        assert_eq!(job.wait().code(), Some(0));
+    }
+    let table = server.done(&["cron", "ls"]);
+    assert!(table.lines().nth(1).is_some_and(|line| line.starts_with("tick  0 0 1 1 *  UTC   ")), "{table}");
+    assert!(table.contains("  b     exit code 0\n"), "{table}");
+    server.done(&["cron", "rm", "tick"]);
+    assert_eq!(server.fails(&["cron", "ls", "tick"]), (3, "error: there is no job tick\n".into()));
+}
+
+#[test]
+fn a_job_ends_with_its_program() {
+    let server = Server::start();
+    let process = server.file("process");
+    let script = format!("echo $$ > {}.part; mv {0}.part {0}; exec sleep 1000", process.display());
+    let mut job = start_job(&server, "a", &["--every", EVERY_SECOND], &script);
+    let runs = wait_for_runs(&server, |_| process.exists());
+    assert!(runs.iter().all(|run| run["exit_code"].is_null()));
+    let process = fs::read_to_string(&process).expect("a file").trim().parse().expect("a process ID");
+    job.kill();
+    wait_for("the command ends", || !is_alive(process));
+    // Its lease ends after the TTL.
+    wait_for_runs(&server, |runs| runs.iter().any(|run| run["is_lost"] == true));
+}
+
+#[test]
+fn a_wrong_schedule_is_refused() {
+    let server = Server::start();
+    for (arguments, why) in [
+        (&["a", "--every", "0 25 * * *"][..], "is not a schedule"),
+        (&["a", "--every", "0 0 30 2 *"], "never happens"),
+        (&["a", "--every", "0 3 * * *", "--tz", "Mars"], "is not a time zone"),
+        (&["a/b", "--every", "0 3 * * *"], "must not contain a slash"),
+    ] {
+        let (code, said) = server.fails(&[&["cron", "run"], arguments, &["--", "true"]].concat());
+        assert!(code == 2 && said.contains(why), "{said}");
+    }
+}

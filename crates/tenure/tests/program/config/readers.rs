@@ -1,0 +1,161 @@
+//! Programs that follow a set: they always have a complete one, also while there is no server.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    time::Duration,
+};
+
+use serde_json::json;
+use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
+use tenure_client::{Client, Options};
+use tokio::time::timeout;
+
+use crate::harness::{Endpoints, PATIENCE, Server, block_on, wait_for};
+
+async fn wait(reader: &mut Reader, is_it: impl Fn(&Latest) -> bool) -> Latest {
+    timeout(PATIENCE, async {
+        while !is_it(&reader.latest()) {
+            reader.changed().await;
+        }
+    })
+    .await
+    .unwrap_or_else(|_| panic!("it never comes: {:?}", reader.latest()));
+    reader.latest()
+}
+
+#[test]
+fn a_reader_sees_only_complete_sets() {
+    let server = Server::start();
+    block_on(async {
+        let by = Author::default();
+        let set = ConfigSet::new(&server.client(), "shop").expect("a name");
+        let publish = async |number: u64| {
+            let all = set.publish(&by, |items| {
+                for item in 0..20 {
+                    items.insert(item.to_string(), number.into());
+                }
+                Ok(())
+            });
+            all.await.expect("it is published")
+        };
+        publish(0).await;
+        let mut reader = set.follow(None).await.expect("it exists");
+        const LAST: u64 = 50;
+        let check = async {
+            let latest = wait(&mut reader, |latest| {
+                let values: Vec<u64> = (0..20)
+                    .map(|item| latest.get(&item.to_string()).expect("a number").expect("a value"))
+                    .collect();
+                assert!(values.iter().all(|value| *value == values[0]), "{values:?}");
+                values[0] == LAST
+            });
+            latest.await
+        };
+        let publish_all = async {
+            for number in 1..=LAST {
+                publish(number).await;
+            }
+        };
+        tokio::join!(check, publish_all);
+        assert_eq!(reader.latest().age(), Duration::ZERO);
+    });
+}
+
+#[test]
+fn a_reader_follows_overrides_and_the_sets_that_it_extends() {
+    let server = Server::start();
+    let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
+    config(&["set", "common", "level", "info"]);
+    config(&["set", "shop", "port", "80"]);
+    block_on(async {
+        let set = ConfigSet::new(&server.client(), "shop").expect("a name");
+        let mut reader = set.follow(None).await.expect("it exists");
+        let mut level = async |level: &str| {
+            wait(&mut reader, |latest| {
+                latest.get::<String>("level").expect("a text").as_deref() == Some(level)
+            })
+            .await
+        };
+        config(&["set", "shop", "extends", "common"]);
+        level("info").await;
+        config(&["set", "common", "level", "warn"]);
+        level("warn").await;
+        let lease = config(&["set", "common", "level", "debug", "--for", "1h", "-o", "name"]);
+        level("debug").await;
+        server.done(&["lease", "revoke", lease.trim()]);
+        level("warn").await;
+        // A deleted set is a problem, but no reason to stop.
+        config(&["rm", "shop"]);
+        let latest = wait(&mut reader, |latest| latest.problem().is_some()).await;
+        assert_eq!(latest.problem(), Some("there is no configuration set shop"));
+        assert_eq!(latest.get::<u16>("port").expect("a number"), Some(80));
+        config(&["rollback", "shop", "1"]);
+        wait(&mut reader, |latest| latest.problem().is_none()).await;
+    });
+}
+
+#[test]
+fn the_last_copy_stays_while_there_is_no_server() {
+    let mut server = Server::start();
+    server.done(&["config", "set", "shop", "workers", "8"]);
+    let copy = server.file("copy.json");
+    block_on(async {
+        let set = ConfigSet::new(&server.client(), "shop").expect("a name");
+        let mut reader = set.follow(Some(&copy)).await.expect("it exists");
+        server.kill();
+        let latest = wait(&mut reader, |latest| latest.problem().is_some()).await;
+        assert_eq!(latest.get::<u32>("workers").expect("a number"), Some(8));
+        assert!(reader.latest().age() > Duration::ZERO);
+
+        // A new process starts with the copy.
+        let impatient = Options { request_timeout: Duration::from_millis(100), ..Options::default() };
+        let client = Client::new([server.endpoint.as_str()], impatient).expect("a URL");
+        let set = ConfigSet::new(&client, "shop").expect("a name");
+        assert!(set.follow(Some(&server.file("none.json"))).await.is_err());
+        let mut second = set.follow(Some(&copy)).await.expect("there is a copy");
+        assert_eq!(second.latest().get::<u32>("workers").expect("a number"), Some(8));
+        assert!(second.latest().problem().is_some());
+
+        server.restart();
+        server.done(&["config", "set", "shop", "workers", "9"]);
+        for reader in [&mut reader, &mut second] {
+            let is_new = |latest: &Latest| latest.get::<u32>("workers").expect("a number") == Some(9);
+            assert_eq!(wait(reader, is_new).await.problem(), None);
+        }
+    });
+    let saved: serde_json::Value = serde_json::from_slice(&fs::read(copy).expect("it exists")).expect("JSON");
+    assert_eq!(saved, json!({"workers": 9}));
+}
+
+#[test]
+fn a_command_runs_after_each_change_of_the_file() {
+    let server = Server::start();
+    server.done(&["config", "set", "shop", "workers", "8"]);
+    let (file, log) = (server.file("shop.env"), server.file("log"));
+    let script = format!("cat {} >> {}; exit 1", file.display(), log.display());
+    let watch = || {
+        let arguments =
+            ["config", "watch", "shop", "--file", file.to_str().expect("text"), "--", "sh", "-c", &script];
+        server.spawn(&arguments)
+    };
+    let logged = |text: &str| {
+        wait_for(&format!("the log is {text:?}"), || {
+            let found = fs::read_to_string(&log).unwrap_or_default();
+            if found == text { Ok(()) } else { Err(found) }
+        });
+    };
+    fs::write(&file, "old").expect("a file");
+    fs::set_permissions(&file, Permissions::from_mode(0o640)).expect("it is ours");
+    let mut first = watch();
+    logged("workers=8\n");
+    server.done(&["config", "set", "shop", "workers", "9"]);
+    logged("workers=8\nworkers=9\n");
+    assert_eq!(fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o640);
+    first.kill();
+    // Nothing has changed since then, so the command does not run again at the start.
+    let mut second = watch();
+    server.done(&["config", "set", "shop", "workers", "10"]);
+    logged("workers=8\nworkers=9\nworkers=10\n");
+    second.kill();
+}

@@ -1,0 +1,15 @@
+//! Real servers that are killed, whose disk fails or fills up, or that start on damaged files or on data of earlier
+//! versions. `TENURE_CRASH=full` runs everything. Otherwise, only a sample runs.
+
+mod descriptors;
+mod full_disk;
+mod kill;
+mod old_data;
+mod refusals;
+#[path = "../../../tenure-storage/tests/crash/strace.rs"]
+mod strace;
+mod syscalls;
+
+fn in_full() -> bool {
+    crate::harness::in_full("TENURE_CRASH")
+}

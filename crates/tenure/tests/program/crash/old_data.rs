@@ -1,0 +1,156 @@
+//! Checks that data of earlier versions opens without loss. `old_data/README.md` lists the contents of each folder.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use tenure_client::{Client, Get, KeyRange, LeaseId, Notice, Watch, mvccpb::KeyValue};
+
+use crate::harness::{ServerProcess, block_on, done, in_time, program, tenure};
+
+fn folders() -> Vec<PathBuf> {
+    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/crash/old_data");
+    let entries = fs::read_dir(all).expect("the test data").map(|entry| entry.expect("a name").path());
+    let folders: Vec<_> = entries.filter(|path| path.is_dir()).collect();
+    assert!(!folders.is_empty());
+    folders
+}
+
+fn run(arguments: &[&str]) -> String {
+    done(tenure(arguments))
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("text")
+}
+
+/// Returns the keys and leases of an export, and separately the remaining milliseconds of the leases, which depend on
+/// the time that has passed.
+fn rows(exported: &str) -> (Vec<Value>, Vec<u64>) {
+    let mut remaining = Vec::new();
+    let mut row = |line: &str| {
+        let mut row: Value = serde_json::from_str(line).expect("JSON");
+        let fields = row.as_object_mut().expect("an object");
+        remaining.extend(fields.remove("remaining_ms").and_then(|ms| ms.as_u64()));
+        row
+    };
+    (exported.lines().map(&mut row).collect(), remaining)
+}
+
+/// Formats a key as `tenure export` does.
+fn exported(kv: &KeyValue) -> Value {
+    let mut row = json!({
+        "kind": "key",
+        "key": STANDARD.encode(&kv.key),
+        "value": STANDARD.encode(&kv.value),
+        "create_revision": kv.create_revision,
+        "mod_revision": kv.mod_revision,
+        "version": kv.version,
+    });
+    if kv.lease != 0 {
+        row["lease"] = json!(format!("{:x}", kv.lease));
+    }
+    row
+}
+
+fn keys(rows: &[Value]) -> Vec<Value> {
+    rows.iter().filter(|row| row["kind"] == "key").cloned().collect()
+}
+
+async fn keys_at(client: &Client, revision: i64) -> Vec<Value> {
+    let found = client.get(Get::new(KeyRange::all()).revision(revision)).await.expect("it serves");
+    found.kvs.iter().map(exported).collect()
+}
+
+/// Reads the keys at the last compaction, and applies all later changes to them.
+async fn keys_by_history(client: &Client, compacted: i64, last: i64) -> Vec<Value> {
+    let mut keys = keys_at(client, compacted).await;
+    let watch = Watch::new(KeyRange::all()).start_revision(compacted + 1);
+    let mut watcher = client.watch(watch).await.expect("it serves");
+    let mut seen = compacted;
+    while seen < last {
+        let Notice::Events { events, .. } =
+            in_time("an event arrives", watcher.next()).await.expect("all of it is kept")
+        else {
+            continue;
+        };
+        for event in events {
+            let kv = event.kv.as_ref().expect("an event has a key");
+            seen = kv.mod_revision;
+            let row = exported(kv);
+            keys.retain(|other| other["key"] != row["key"]);
+            if kv.version > 0 {
+                keys.push(row);
+            }
+        }
+    }
+    keys.sort_by_key(|row| STANDARD.decode(row["key"].as_str().expect("text")).expect("base64"));
+    keys
+}
+
+#[test]
+fn data_of_earlier_versions_opens_completely() {
+    for folder in folders() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let archive = folder.join("data.tar.gz");
+        done(program("tar", &["-xzf", text(&archive), "-C", text(dir.path())]));
+        let data = dir.path().join("data");
+        let (expected, remaining) = rows(&fs::read_to_string(folder.join("expected.jsonl")).expect("a file"));
+        let is_complete = |data: &Path| {
+            let (found, left) = rows(&run(&["export", text(data)]));
+            assert_eq!(found, expected, "{}", folder.display());
+            left
+        };
+        assert_eq!(is_complete(&data), remaining, "no time passes for a server that is down");
+
+        let backups = ["backup.tenure", "backup.db"].map(|name| folder.join(name));
+        let status: Value =
+            serde_json::from_str(&run(&["snapshot", "status", text(&backups[0]), "-o", "json"]))
+                .expect("JSON");
+        let [saved, compacted] =
+            ["revision", "compact_revision"].map(|field| status[field].as_i64().expect("a number"));
+
+        let started = Instant::now();
+        let mut server = ServerProcess::spawn(&data, &[]);
+        let client = server.must_serve();
+        let when_saved = block_on(async {
+            let header = client.get(Get::key("none")).await.expect("it serves").header;
+            let last = header.expect("a header").revision;
+            assert_eq!(keys_at(&client, last).await, keys(&expected));
+            assert_eq!(keys_by_history(&client, compacted, last).await, keys(&expected));
+            for lease in expected.iter().filter(|row| row["kind"] == "lease") {
+                let id = i64::from_str_radix(lease["id"].as_str().expect("text"), 16).expect("an id");
+                let attached = client.time_to_live(LeaseId(id), true).await.expect("it lives").keys;
+                let expected = expected.iter().filter(|row| row["lease"] == lease["id"]);
+                let expected: Vec<_> = expected.map(|row| row["key"].clone()).collect();
+                assert_eq!(
+                    attached.iter().map(|key| json!(STANDARD.encode(key))).collect::<Vec<_>>(),
+                    expected
+                );
+            }
+            keys_at(&client, saved).await
+        });
+        server.stop();
+        let passed = started.elapsed().as_millis() as u64 + 1;
+        for (before, after) in remaining.iter().zip(is_complete(&data)) {
+            let is_right = after <= *before && after + passed >= *before;
+            assert!(is_right, "{before} ms were left of a lease, and {after} ms after {passed} ms");
+        }
+
+        for backup in backups {
+            let restored = dir.path().join(backup.file_name().expect("a name"));
+            run(&["snapshot", "restore", text(&backup), "--data-dir", text(&restored)]);
+            let (found, _) = rows(&run(&["export", text(&restored)]));
+            assert_eq!(keys(&found), when_saved, "{}", backup.display());
+            assert_eq!(found.len() - when_saved.len(), remaining.len(), "the leases of {}", backup.display());
+            let mut server = ServerProcess::spawn(&restored, &[]);
+            let client = server.must_serve();
+            assert_eq!(block_on(keys_at(&client, 0)), when_saved, "{}", backup.display());
+            server.stop();
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Starts servers and commands, causes faults, and waits. Every wait has a deadline.
+//!
+//! | to | use |
+//! |---|---|
+//! | start one server, or several members | [`Server`], [`Cluster`] |
+//! | test how a server starts or exits | [`ServerProcess`] |
+//! | run a command, or get a client | [`Endpoints`] |
+//! | read and signal a running command | [`Process`] |
+//! | wait for a condition | [`wait_for`], or [`eventually`] in async code |
+//! | slow down or cut a connection | [`Proxy`] |
+//! | run out of space | [`fill_store`], [`SmallDisk`] |
+
+mod cluster;
+mod endpoints;
+mod full_store;
+mod machine;
+mod ports;
+mod process;
+mod program;
+mod proxy;
+mod random;
+mod server;
+mod server_process;
+mod small_disk;
+mod stall;
+mod wait;
+
+pub use rustix::process::Signal;
+
+pub use self::{
+    cluster::{Cluster, Member, QUICK, Version, put_when_possible},
+    endpoints::Endpoints,
+    full_store::{SMALL_QUOTA, fill_store, free_store},
+    machine::{in_full, left_out, say, succeeds, without_strace},
+    ports::{free_address, free_port},
+    process::{Process, is_alive, send_signal},
+    program::{TENURE, done, output_of, program, run, run_with_input, tenure},
+    proxy::Proxy,
+    random::Random,
+    server::Server,
+    server_process::ServerProcess,
+    small_disk::SmallDisk,
+    wait::{PATIENCE, block_on, eventually, eventually_within, in_time, runtime, wait_for},
+};

@@ -1,0 +1,77 @@
+//! A single server with a temporary directory. It keeps its address and its data when it restarts.
+
+use std::{env, ffi::OsString, path::PathBuf};
+
+use tempfile::TempDir;
+
+use super::{endpoints::Endpoints, ports::free_address, program::tenure, server_process::ServerProcess};
+
+pub struct Server {
+    pub endpoint: String,
+    flags: Vec<String>,
+    /// The program to run instead of Tenure.
+    etcd: Option<OsString>,
+    process: Option<ServerProcess>,
+    dir: TempDir,
+}
+
+impl Server {
+    pub fn start() -> Server {
+        Server::start_with(&[])
+    }
+
+    pub fn start_with(flags: &[&str]) -> Server {
+        Server::start_as(None, flags)
+    }
+
+    /// Starts etcd if `TENURE_TEST_ETCD` is its path, and Tenure otherwise.
+    pub fn start_any() -> Server {
+        Server::start_as(env::var_os("TENURE_TEST_ETCD"), &[])
+    }
+
+    fn start_as(etcd: Option<OsString>, flags: &[&str]) -> Server {
+        let endpoint = format!("http://{}", free_address());
+        let flags =
+            [&["--listen-client-urls", &endpoint], flags].concat().into_iter().map(str::to_owned).collect();
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut server = Server { endpoint, flags, etcd, process: None, dir };
+        server.restart();
+        server
+    }
+
+    /// Kills the server if it runs, starts it again, and waits until it serves.
+    pub fn restart(&mut self) {
+        self.kill();
+        if let Some(etcd) = &self.etcd {
+            self.process = Some(ServerProcess::etcd(etcd, &self.data_dir(), &self.endpoint));
+        } else {
+            let process = ServerProcess::spawn_as(tenure(&[]), &self.data_dir(), &self.flags);
+            self.process.insert(process).must_serve();
+        }
+    }
+
+    /// Sends SIGKILL if the server runs.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    /// The current process, to pause it or to read its log.
+    pub fn process(&self) -> &ServerProcess {
+        self.process.as_ref().expect("the server runs")
+    }
+
+    pub fn data_dir(&self) -> PathBuf {
+        self.file("data")
+    }
+
+    /// A path for a temporary file of the test.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+}
+
+impl Endpoints for Server {
+    fn endpoints(&self) -> String {
+        self.endpoint.clone()
+    }
+}

@@ -1,0 +1,125 @@
+//! Waits with deadlines, so that a test fails instead of hanging.
+
+use std::{
+    fmt::Display,
+    ops::ControlFlow,
+    panic::resume_unwind,
+    thread,
+    time::{Duration, Instant},
+};
+
+use tokio::{runtime::Runtime, time::timeout};
+
+/// The deadline of one wait. Only failing tests reach it, so it is long enough for a very busy machine.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The deadline of all async code of a test. It covers the futures that have no deadline of their own.
+const TEST_TIME_MAX: Duration = Duration::from_secs(600);
+
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The result of checking a condition. `true`, `Some` and `Ok` end the wait. A timeout prints the last `Err`.
+pub trait Checked {
+    type Value;
+
+    fn into_result(self) -> Result<Self::Value, String>;
+}
+
+impl Checked for bool {
+    type Value = ();
+
+    fn into_result(self) -> Result<(), String> {
+        self.then_some(()).into_result()
+    }
+}
+
+impl<T> Checked for Option<T> {
+    type Value = T;
+
+    fn into_result(self) -> Result<T, String> {
+        self.ok_or_else(String::new)
+    }
+}
+
+impl<T, E: Display> Checked for Result<T, E> {
+    type Value = T;
+
+    fn into_result(self) -> Result<T, String> {
+        self.map_err(|error| error.to_string())
+    }
+}
+
+/// Checks a condition until it holds. `what` completes the sentence "timed out waiting until …".
+#[track_caller]
+pub fn wait_for<C: Checked>(what: &str, mut check: impl FnMut() -> C) -> C::Value {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match next_step(what, deadline, Instant::now(), check()) {
+            ControlFlow::Break(value) => return value,
+            ControlFlow::Continue(pause) => thread::sleep(pause),
+        }
+    }
+}
+
+/// Like [`wait_for`], but other tasks run meanwhile.
+pub async fn eventually<C: Checked>(what: &str, check: impl AsyncFnMut() -> C) -> C::Value {
+    eventually_within(PATIENCE, what, check).await
+}
+
+/// Like [`eventually`], for a condition that takes long even on an idle machine.
+pub async fn eventually_within<C: Checked>(
+    patience: Duration,
+    what: &str,
+    mut check: impl AsyncFnMut() -> C,
+) -> C::Value {
+    let deadline = Instant::now() + patience;
+    loop {
+        match next_step(what, deadline, Instant::now(), in_time(what, check()).await) {
+            ControlFlow::Break(value) => return value,
+            ControlFlow::Continue(pause) => tokio::time::sleep(pause).await,
+        }
+    }
+}
+
+/// Returns the value of a check, or the pause before the next one. Expensive checks run less often.
+#[track_caller]
+fn next_step<C: Checked>(
+    what: &str,
+    deadline: Instant,
+    check_began: Instant,
+    checked: C,
+) -> ControlFlow<C::Value, Duration> {
+    match checked.into_result() {
+        Ok(value) => ControlFlow::Break(value),
+        Err(seen) if check_began > deadline => panic!("timed out waiting until {what}\n{seen}"),
+        Err(_) => ControlFlow::Continue((2 * check_began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX)),
+    }
+}
+
+/// Awaits a future with a deadline.
+pub async fn in_time<F: Future>(what: &str, future: F) -> F::Output {
+    timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+}
+
+/// Runs a future on this thread. Its tasks and connections end with it.
+#[track_caller]
+pub fn block_on<F: Future>(future: F) -> F::Output {
+    runtime().block_on(async { timeout(TEST_TIME_MAX, future).await }).expect("the test ends in time")
+}
+
+/// Like [`block_on`], but on another thread, so that async code can call it too.
+pub(super) fn block_aside<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> T {
+    let joined = thread::scope(|scope| scope.spawn(|| block_on(work())).join());
+    joined.unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+pub fn runtime() -> Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
+}
+
+#[test]
+#[should_panic(expected = "timed out waiting until it rains\nthe sun shines")]
+fn a_wait_that_times_out_says_what_it_saw_last() {
+    block_on(eventually_within(Duration::ZERO, "it rains", async || Err::<(), _>("the sun shines")));
+}

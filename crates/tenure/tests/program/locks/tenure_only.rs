@@ -1,0 +1,79 @@
+//! What needs Tenure: etcd has no renewals that return the lease, and none that change the TTL. A test restarts the server.
+
+use std::time::Duration;
+
+use tenure_client::{Client, Options, Put, leases::ListRequest};
+use tokio::time::timeout;
+
+use crate::harness::{Endpoints, PATIENCE, Proxy, Server, ServerProcess, block_on, eventually};
+
+#[test]
+fn another_process_can_resume_a_session() {
+    let server = Server::start();
+    block_on(async {
+        let client = server.client();
+        let id = client.session("tester").open().await.expect("a session").detach();
+        let resumed = client.session("tester").resume(id).await.expect("it lives");
+        assert!(resumed.id() == id && resumed.remaining() > Duration::from_secs(5));
+        resumed.close().await.expect("closed");
+        assert!(client.session("tester").resume(id).await.is_err());
+    });
+}
+
+#[test]
+fn the_ttl_rises_while_the_network_is_slow_and_falls_again() {
+    let server = Server::start();
+    block_on(async {
+        let proxy = Proxy::to(&server.endpoint);
+        let client = proxy.client();
+        // A renewal that takes 600 ms must not take a third of this, but be worth a change.
+        let (low, high) = (Duration::from_millis(2600), Duration::from_secs(30));
+        let session = client.session("tester").ttl(low).adapt(low..=high).open().await.expect("a session");
+        let direct = server.client();
+        let request = ListRequest { ids: vec![session.id().0], ..ListRequest::default() };
+        let ttl_ms = async || {
+            let leases = direct.list_leases(request.clone()).await.expect("leases").leases;
+            leases.first().unwrap_or_else(|| panic!("{session:?}")).ttl_ms
+        };
+        proxy.delay_answers(Duration::from_millis(600));
+        eventually("the TTL is six times the delay", async || ttl_ms().await >= 3600).await;
+        proxy.delay_answers(Duration::ZERO);
+        eventually("the TTL falls", async || ttl_ms().await < 3600).await;
+    });
+}
+
+#[test]
+fn a_cache_answers_while_the_server_is_down_and_follows_it_again_afterwards() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // Unlike a port, a socket file is still free after a restart.
+    let socket = dir.path().join("socket");
+    let start = || {
+        let listen = format!("--listen-client-urls=unix://{}", socket.display());
+        let mut server = ServerProcess::spawn(&dir.path().join("data"), &[&listen]);
+        server.must_serve();
+        server
+    };
+    let server = start();
+    block_on(async {
+        let connect = || {
+            let options = Options { request_timeout: PATIENCE, ..Options::default() };
+            Client::new([format!("unix:{}", socket.display())], options).expect("an endpoint")
+        };
+        let client = connect();
+        client.put(Put::new("a", "old")).await.expect("put");
+        let cache = client.cache("a").max_stale(Duration::from_secs(3600)).open().await.expect("opened");
+        server.kill();
+        let answer = cache.get("a").await.expect("an answer");
+        assert_eq!(answer.value.expect("it is there").value, "old");
+
+        let _server = start();
+        let other = connect();
+        other.put(Put::new("a", "newer")).await.expect("put");
+        let revision =
+            other.put(Put::new("a", "new")).await.expect("put").header.expect("it has one").revision;
+        // If this is faster than the watch, the cache must read all keys again.
+        other.compact(revision, false).await.expect("compacted");
+        timeout(PATIENCE, cache.changed(revision - 1)).await.expect("it hears of the change");
+        assert_eq!(cache.get("a").await.expect("an answer").value.expect("it is there").value, "new");
+    });
+}

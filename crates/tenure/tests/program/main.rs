@@ -1,0 +1,18 @@
+//! Tests of the `tenure` program and of the client libraries, with real processes.
+//!
+//! They form one test program, because Cargo runs test programs one after another, and these tests mostly wait. So a
+//! test must not change the state of this process, such as its environment or its signal handlers.
+
+mod auth;
+mod cli;
+mod cluster;
+mod config;
+mod crash;
+mod harness;
+mod leases;
+mod locks;
+mod serve;
+mod services;
+mod sessions;
+mod shop;
+mod snapshots;

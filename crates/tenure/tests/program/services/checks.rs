@@ -1,0 +1,183 @@
+//! Each kind of check, healthy and not, and checks that hang.
+
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpListener,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+use tenure_agent::services::{Check, Registration, Service, Services, State};
+
+use super::listed;
+use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually, free_port, is_alive, wait_for};
+
+fn quick(check: Check) -> Check {
+    Check { every: Duration::from_millis(50), timeout: PATIENCE, fail: 1, ..check }
+}
+
+fn register(services: &Services, checks: Vec<Check>, port: u16) -> Registration {
+    let web = Service { port: Some(port), checks, id: Some("a".into()), ..Service::new("web", "127.0.0.1") };
+    services.register(web).expect("valid")
+}
+
+/// Waits until the instance is critical, and its output contains the text. Returns the output.
+async fn fails_with(services: &Services, text: &str) -> String {
+    eventually(&format!("the output contains {text:?}"), async || {
+        let output = listed(services, "web", &[State::Critical]).await.remove(0).record.output;
+        if output.contains(text) { Ok(output) } else { Err(output) }
+    })
+    .await
+}
+
+/// An HTTP server that answers with 200 or 503.
+fn http_server(is_healthy: Arc<AtomicBool>) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = listener.local_addr().expect("it is bound").port();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            let mut request = [0; 1024];
+            let count = stream.read(&mut request).unwrap_or(0);
+            let path = String::from_utf8_lossy(&request[..count]).split(' ').nth(1).map(str::to_owned);
+            let is_healthy = is_healthy.load(Ordering::Relaxed) && path.as_deref() == Some("/health?all");
+            let status = if is_healthy { "200 OK" } else { "503 Service Unavailable" };
+            let _ = write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 2\r\n\r\nhi");
+        }
+    });
+    port
+}
+
+#[test]
+fn http_checks_follow_the_status() {
+    let server = Server::start();
+    let is_healthy = Arc::new(AtomicBool::new(true));
+    let port = http_server(Arc::clone(&is_healthy));
+    block_on(async {
+        let services = Services::new(server.client());
+        let check = quick(Check::http("/health?all").expect("valid"));
+        let _web = register(&services, vec![check], port);
+        let web = listed(&services, "web", &[State::Healthy]).await.remove(0);
+        assert_eq!(web.record.output, "HTTP 200 OK");
+        is_healthy.store(false, Ordering::Relaxed);
+        let web = listed(&services, "web", &[State::Critical]).await.remove(0);
+        assert_eq!(web.record.output, "HTTP 503 Service Unavailable\nhi");
+    });
+}
+
+#[test]
+fn tcp_and_grpc_checks_connect_to_the_port() {
+    let server = Server::start();
+    block_on(async {
+        let services = Services::new(server.client());
+        // Tenure implements the health service itself.
+        let endpoint = server.endpoint.trim_start_matches("http://");
+        let port = endpoint.rsplit(':').next().expect("a port").parse().expect("a number");
+        let checks = vec![quick(Check::tcp("").expect("valid")), quick(Check::grpc("").expect("valid"))];
+        let web = register(&services, checks, port);
+        listed(&services, "web", &[State::Healthy]).await;
+        web.deregister().await;
+
+        let unknown = quick(Check::grpc("no.such.Service").expect("valid"));
+        let web = register(&services, vec![unknown], port);
+        fails_with(&services, "does not know").await;
+        web.deregister().await;
+
+        let closed = free_port();
+        let _web = register(&services, vec![quick(Check::tcp("").expect("valid"))], closed);
+        fails_with(&services, "refused").await;
+    });
+}
+
+#[test]
+fn commands_are_judged_by_their_exit_code_and_their_output_is_kept() {
+    let server = Server::start();
+    let file = server.file("ok");
+    block_on(async {
+        let services = Services::new(server.client());
+        let script = format!("yes | head -c 10000; echo oops >&2; test -e {}", file.display());
+        let _web = register(&services, vec![quick(Check::command(script))], 1);
+        let output = fails_with(&services, "exit status").await;
+        assert!(output.starts_with("exit status: 1\ny\ny\n") && output.len() <= 4096, "{output}");
+        fs::write(&file, "").expect("written");
+        listed(&services, "web", &[State::Healthy]).await;
+    });
+}
+
+#[test]
+fn a_service_reports_its_own_health_and_silence_is_a_failure() {
+    let server = Server::start();
+    block_on(async {
+        let services = Services::new(server.client());
+        let web = register(&services, vec![Check::reports(PATIENCE)], 1);
+        listed(&services, "web", &[State::Critical]).await;
+        web.report(Ok("warm"));
+        assert_eq!(listed(&services, "web", &[State::Healthy]).await[0].record.output, "warm");
+        web.report(Err(&"x".repeat(10_000)));
+        assert_eq!(listed(&services, "web", &[State::Critical]).await[0].record.output.len(), 4096);
+        web.deregister().await;
+
+        let web = register(&services, vec![Check::reports(Duration::from_millis(500))], 1);
+        web.report(Ok(""));
+        fails_with(&services, "no result within").await;
+        let two = vec![Check::reports(PATIENCE), Check::reports(PATIENCE)];
+        let refused = services.register(Service { checks: two, ..Service::new("web", "127.0.0.1") });
+        assert!(refused.is_err_and(|error| error.to_string().contains("only one check")));
+    });
+}
+
+#[test]
+fn a_check_that_hangs_has_failed_and_leaves_nothing_running() {
+    let server = Server::start();
+    let file = server.file("processes");
+    // It accepts connections and never answers.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = silent.local_addr().expect("it is bound").port();
+    block_on(async {
+        let services = Services::new(server.client());
+        let command = format!("echo $$ >> {0}; sleep 1000 & echo $! >> {0}; wait", file.display());
+        let target = format!(":{port}/");
+        for check in [
+            Check::command(command),
+            Check::http(&target).expect("valid"),
+            Check::grpc(&target).expect("valid"),
+        ] {
+            let check = Check { timeout: Duration::from_millis(300), ..quick(check) };
+            let web = register(&services, vec![check], port);
+            fails_with(&services, "no result").await;
+            web.deregister().await;
+        }
+    });
+    let processes = fs::read_to_string(&file).expect("the check has run");
+    assert!(processes.lines().count() >= 2, "{processes}");
+    wait_for("all processes end", || !processes.lines().any(|id| is_alive(id.parse().expect("an ID"))));
+    // Only connections that are closed at the other end can be read to their end.
+    silent.set_nonblocking(true).expect("a socket");
+    while let Ok((mut connection, _)) = silent.accept() {
+        connection.set_nonblocking(false).expect("a socket");
+        connection.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        if let Err(error) = connection.read_to_end(&mut Vec::new()) {
+            assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset, "it is still open");
+        }
+    }
+}
+
+#[test]
+fn an_instance_leaves_the_list_after_drop_after_and_returns_when_its_checks_pass() {
+    let server = Server::start();
+    let file = server.file("ok");
+    block_on(async {
+        let services = Services::new(server.client());
+        let check = quick(Check::command(format!("test -e {}", file.display())));
+        let check = Check { drop_after: Some(Duration::from_millis(500)), ..check };
+        let _web = register(&services, vec![check], 1);
+        listed(&services, "web", &[State::Critical]).await;
+        listed(&services, "web", &[]).await;
+        fs::write(&file, "").expect("written");
+        listed(&services, "web", &[State::Healthy]).await;
+    });
+}

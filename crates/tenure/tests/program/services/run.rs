@@ -1,0 +1,105 @@
+//! `service register`: it runs a service and keeps it registered while it runs.
+
+use tenure_agent::services::{Instance, Services, State};
+
+use super::listed;
+use crate::harness::{Endpoints, Process, Server, Signal, block_on, send_signal};
+
+/// Waits until the service has exactly these instances.
+fn lists(server: &Server, states: &[State]) -> Vec<Instance> {
+    block_on(listed(&Services::new(server.client()), "web", states))
+}
+
+/// Whether the service has no instances now.
+fn is_empty(server: &Server) -> bool {
+    block_on(Services::new(server.client()).list(Some("web"))).expect("a list").is_empty()
+}
+
+/// Runs a shell script as the service `web`. Returns when it is registered.
+fn register(server: &Server, more: &[&str], script: &str) -> Process {
+    let command: &[&str] = if script.is_empty() { &[] } else { &["--", "sh", "-c", script] };
+    let register = ["service", "register", "web", "--id", "a", "--address", "127.0.0.1"];
+    let registered = server.spawn(&[&register, more, command].concat());
+    assert_eq!(registered.stderr.line(), "registered web/a at 127.0.0.1");
+    registered
+}
+
+#[test]
+fn a_service_leaves_the_list_when_it_ends() {
+    let server = Server::start();
+    // It ends by itself after a signal that it decides about, and one that it does not.
+    let script = "trap 'echo reloaded' HUP; trap 'exit 9' TERM; echo ready; while :; do sleep 0.05; done";
+    let mut web = register(&server, &[], script);
+    assert_eq!(web.stdout.line(), "ready");
+    lists(&server, &[State::Healthy]);
+    web.signal(Signal::HUP);
+    assert_eq!(web.stdout.line(), "reloaded");
+    web.signal(Signal::TERM);
+    assert_eq!(web.wait().code(), Some(9));
+    assert!(is_empty(&server));
+
+    // It is killed.
+    let mut web = register(&server, &[], "echo $$; exec sleep 1000");
+    let process = web.stdout.line().parse().expect("a process ID");
+    send_signal(process, Signal::KILL);
+    assert_eq!(web.wait().code(), Some(128 + 9));
+    assert!(is_empty(&server));
+    assert_eq!(server.run(&["service", "register", "web", "--", "no-such-program"]).0, Some(127));
+}
+
+#[test]
+fn a_killed_process_is_late_and_then_leaves_the_list() {
+    let server = Server::start();
+    let mut web = register(&server, &["--ttl", "1s", "--grace", "3s"], "exec sleep 1000");
+    lists(&server, &[State::Healthy]);
+    web.signal(Signal::KILL);
+    web.wait();
+    lists(&server, &[State::Late]);
+    let (code, _, said) = server.run(&["service", "get", "web", "--healthy"]);
+    assert_eq!(
+        (code, said.as_str()),
+        (Some(3), "error: web has no healthy instance, but 1 in other states\n")
+    );
+    lists(&server, &[]);
+}
+
+#[test]
+fn a_deregistered_service_keeps_running_and_is_not_registered_again() {
+    let server = Server::start();
+    let mut web = register(&server, &["--ttl", "1s"], "trap 'exit 9' TERM; while :; do sleep 0.05; done");
+    assert_eq!(server.run(&["service", "deregister", "web", "a"]).1, "web/a: deregistered\n");
+    assert_eq!(web.stderr.line(), "web/a was deregistered; the service keeps running");
+    assert!(web.is_running());
+    assert!(is_empty(&server));
+    web.signal(Signal::TERM);
+    assert_eq!(web.wait().code(), Some(9));
+    let (code, _, said) = server.run(&["service", "deregister", "web", "a"]);
+    assert_eq!((code, said.as_str()), (Some(3), "error: web has no instance a\n"));
+}
+
+#[test]
+fn the_last_registration_of_an_instance_counts() {
+    let server = Server::start();
+    let mut first = register(&server, &["--ttl", "1s", "--tag", "old"], "exec sleep 1000");
+    let mut second = register(&server, &["--tag", "new"], "exec sleep 1000");
+    let said = first.stderr.line();
+    assert!(said.starts_with("another process has registered web/a; use --id"), "{said}");
+    first.signal(Signal::TERM);
+    first.wait();
+    let web = lists(&server, &[State::Healthy]);
+    assert_eq!(web[0].record.tags, ["new"]);
+    second.signal(Signal::TERM);
+    second.wait();
+}
+
+#[test]
+fn an_external_service_is_registered_until_the_command_is_interrupted() {
+    let server = Server::start();
+    let mut web = register(&server, &[], "");
+    web.signal(Signal::INT);
+    assert_eq!(web.wait().code(), Some(0));
+    assert!(is_empty(&server));
+    let mut web = register(&server, &["--ttl", "1s"], "");
+    server.run(&["service", "deregister", "web", "a"]);
+    assert_eq!(web.wait().code(), Some(75));
+}

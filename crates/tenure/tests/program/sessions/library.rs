@@ -1,0 +1,269 @@
+//! The library.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+use tenure_agent::web_session::{Content, DATA_BYTES_MAX, Token, WebSession, WebSessionError, WebSessions};
+use tenure_client::{Get, Put, leases::ListRequest};
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::harness::{Endpoints, Server, block_on, eventually};
+
+fn content(user: &str, data: Value) -> Content {
+    let Value::Object(data) = data else { panic!("not an object: {data}") };
+    Content { user: user.to_owned(), data, ..Content::default() }
+}
+
+async fn create(sessions: &WebSessions, user: &str) -> Token {
+    sessions.create(content(user, json!({})), None).await.expect("created").0
+}
+
+async fn data(sessions: &WebSessions, token: &Token) -> Option<Value> {
+    let session = sessions.get(token.id()).await.expect("an answer")?;
+    Some(session.content.data.into())
+}
+
+#[test]
+fn a_session_is_read_changed_and_ended_and_stays_so_after_a_restart() {
+    let mut server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let (token, _) =
+            sessions.create(content("alice", json!({"cart": [1]})), None).await.expect("created");
+        let other = create(&sessions, "alice").await;
+        server.restart();
+        assert_eq!(data(&sessions, &token).await, Some(json!({"cart": [1]})));
+        let session = sessions.get(token.id()).await.expect("an answer").expect("it lives");
+        let change = |content: &mut Content| drop(content.data.insert("theme".to_owned(), "dark".into()));
+        let changed = sessions.change(session, change).await.expect("an answer").expect("it lives");
+        assert_eq!(Some(changed.clone()), sessions.get(token.id()).await.expect("an answer"));
+        assert!(sessions.end(token.id()).await.expect("ended"));
+        assert_eq!(data(&sessions, &token).await, None);
+
+        server.restart();
+        assert_eq!(data(&sessions, &token).await, None, "an ended session does not come back");
+        assert_eq!(data(&sessions, &other).await, Some(json!({})));
+        assert!(!sessions.end(token.id()).await.expect("an answer"));
+        assert_eq!(sessions.change(changed.clone(), |_| ()).await.expect("an answer"), Some(changed.clone()));
+        assert_eq!(sessions.change(changed.clone(), change_nothing_but("a")).await.expect("an answer"), None);
+        assert!(sessions.rotate(changed).await.expect("an answer").is_none());
+    });
+}
+
+fn change_nothing_but(name: &str) -> impl FnMut(&mut Content) {
+    move |content| drop(content.data.insert(name.to_owned(), true.into()))
+}
+
+#[test]
+fn the_cluster_stores_only_the_hash_of_a_token() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let token = create(&sessions, "alice").await;
+        let stored = server.client().get(Get::prefix("")).await.expect("keys").kvs;
+        let keys: Vec<_> = stored.iter().map(|kv| kv.key.clone()).collect();
+        let id = token.id();
+        assert_eq!(keys, [format!("/sessions-by-user/alice/{id}"), format!("/sessions/{id}")]);
+        assert!(!format!("{stored:?}").contains(&token.to_string()));
+        assert!(token.to_string().parse::<tenure_agent::web_session::SessionId>().is_err());
+    });
+}
+
+#[test]
+fn concurrent_changes_lose_nothing() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let token = create(&sessions, "alice").await;
+        let read = sessions.get(token.id()).await.expect("an answer").expect("it lives");
+        let mut changes = JoinSet::new();
+        for number in 0..20 {
+            let (sessions, read) = (sessions.clone(), read.clone());
+            changes.spawn(async move {
+                let changed = sessions.change(read, change_nothing_but(&number.to_string())).await;
+                changed.expect("an answer").expect("it lives")
+            });
+        }
+        changes.join_all().await;
+        let Some(Value::Object(data)) = data(&sessions, &token).await else { panic!("it has ended") };
+        assert_eq!(data.len(), 20);
+    });
+}
+
+#[test]
+fn a_new_token_replaces_the_old_one_and_keeps_the_session() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let (old, session) = sessions.create(content("alice", json!({"a": 1})), None).await.expect("created");
+        let (new, rotated) = sessions.rotate(session.clone()).await.expect("an answer").expect("it lives");
+        assert_eq!(data(&sessions, &old).await, None);
+        assert_eq!(data(&sessions, &new).await, Some(json!({"a": 1})));
+        assert_eq!(rotated.lease, session.lease, "its lifetime continues");
+        assert_eq!(sessions.of_user("alice").await.expect("a list"), [rotated]);
+    });
+}
+
+#[test]
+fn sessions_are_found_and_ended_by_user_whatever_the_name() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let users = ["a", "a/b", "a%2Fb", "a b", "日本語", "\u{0}\n"];
+        for user in users {
+            create(&sessions, user).await;
+            create(&sessions, user).await;
+        }
+        create(&sessions, "").await;
+        for user in users {
+            let found = sessions.of_user(user).await.expect("a list");
+            assert!(found.len() == 2 && found.iter().all(|found| found.content.user == user), "{found:?}");
+        }
+        assert_eq!(sessions.end_all("a").await.expect("ended"), 2);
+        assert_eq!(sessions.end_all("a").await.expect("ended"), 0);
+        assert!(sessions.of_user("a").await.expect("a list").is_empty());
+        assert_eq!(sessions.of_user("a/b").await.expect("a list").len(), 2);
+
+        // A visitor signs in.
+        let (_, session) = sessions.create(Content::default(), None).await.expect("created");
+        let sign_in = |content: &mut Content| "a".clone_into(&mut content.user);
+        let session = sessions.change(session, sign_in).await.expect("an answer").expect("it lives");
+        let found = sessions.of_user("a").await.expect("a list");
+        assert_eq!(found, std::slice::from_ref(&session));
+        sessions.change(session, |content| content.user.clear()).await.expect("an answer").expect("it lives");
+        assert!(sessions.of_user("a").await.expect("a list").is_empty());
+    });
+}
+
+#[test]
+fn more_sessions_than_fit_into_a_request_are_listed() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        for _ in 0..130 {
+            create(&sessions, "a").await;
+        }
+        assert_eq!(sessions.of_user("a").await.expect("a list").len(), 130);
+        assert_eq!(sessions.end_all("a").await.expect("ended"), 130);
+    });
+}
+
+#[test]
+fn a_session_ends_if_it_is_not_used_and_at_the_end_of_its_lifetime() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let second = Duration::from_secs(1);
+        let short = Content { idle: second, ..content("a", json!({})) };
+        let (idle, _) = sessions.create(short.clone(), None).await.expect("created");
+        let (old, session) = sessions.create(short, Some(3 * second)).await.expect("created");
+        eventually("the idle session ends", async || data(&sessions, &idle).await.is_none()).await;
+        eventually("the session ends although it is used", async || {
+            let has_ended = data(&sessions, &old).await.is_none();
+            if !has_ended {
+                sessions.touch(&session).await.expect("touched");
+            }
+            has_ended
+        })
+        .await;
+        assert!(
+            sessions.of_user("a").await.expect("a list").is_empty(),
+            "the index has no entries that are left over"
+        );
+        let ended = ListRequest { ended: true, ..ListRequest::default() };
+        assert!(
+            server.client().list_leases(ended).await.expect("leases").leases.is_empty(),
+            "they are forgotten"
+        );
+    });
+}
+
+pub async fn left_ms(server: &Server, sessions: &[WebSession]) -> Vec<u64> {
+    let ids = sessions.iter().map(|session| session.lease.0).collect();
+    let listed = server.client().list_leases(ListRequest { ids, ..ListRequest::default() }).await;
+    listed.expect("leases").leases.iter().map(|lease| lease.remaining_ms).collect()
+}
+
+#[test]
+fn touches_are_collected_and_sent_together() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let mut created = Vec::new();
+        for user in ["a", "b"] {
+            let content = Content { idle: Duration::from_secs(30), ..content(user, json!({})) };
+            created.push(sessions.create(content, None).await.expect("created").1);
+            sleep(Duration::from_millis(10)).await;
+        }
+        let left = left_ms(&server, &created).await;
+        assert_ne!(left[0], left[1], "they were created one after the other");
+        // Those that are renewed together end together.
+        eventually("both are renewed together", async || {
+            for session in &created {
+                sessions.touch(session).await.expect("touched");
+            }
+            let left = left_ms(&server, &created).await;
+            left[0] == left[1]
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_session_that_may_be_about_to_expire_is_renewed_at_once() {
+    let server = Server::start();
+    block_on(async {
+        let content = Content { idle: Duration::from_secs(100_000), ..Content::default() };
+        let created = [WebSessions::new(server.client()).create(content, None).await.expect("created").1];
+        eventually("the session is renewed", async || {
+            let before = left_ms(&server, &created).await;
+            sleep(Duration::from_millis(20)).await;
+            // Another process does not know how long it lasts.
+            WebSessions::new(server.client()).touch(&created[0]).await.expect("touched");
+            left_ms(&server, &created).await > before
+        })
+        .await;
+    });
+}
+
+#[test]
+fn values_outside_the_limits_are_refused_with_the_reason() {
+    let server = Server::start();
+    block_on(async {
+        let sessions = WebSessions::new(server.client());
+        let valid = content("a", json!({}));
+        let large = Map::from_iter([("a".to_owned(), "x".repeat(DATA_BYTES_MAX).into())]);
+        let ms = Duration::from_millis;
+        for (content, lifetime, why) in [
+            (
+                Content { idle: ms(999), ..valid.clone() },
+                None,
+                "the idle timeout must be at least 1s, not 999ms",
+            ),
+            (valid.clone(), Some(ms(10)), "the lifetime of a session must be at least 1s, not 10ms"),
+            (
+                Content { user: "é".repeat(129), ..valid.clone() },
+                None,
+                "the user has 258 bytes, and the limit is 256",
+            ),
+            (
+                Content { data: large.clone(), ..valid.clone() },
+                None,
+                "the session has 65582 bytes, and the limit is 65536",
+            ),
+        ] {
+            let error = sessions.create(content, lifetime).await.expect_err(why);
+            assert!(matches!(error, WebSessionError::Invalid(_)) && error.to_string() == why, "{error}");
+        }
+        let (token, session) = sessions.create(valid, None).await.expect("created");
+        let error =
+            sessions.change(session, |content| content.data = large.clone()).await.expect_err("too large");
+        assert!(matches!(error, WebSessionError::Invalid(_)), "{error}");
+
+        // Without a lease, it would never end.
+        let key = format!("/sessions/{}", token.id());
+        server.client().put(Put::new(key.clone(), "{}")).await.expect("put");
+        let error = sessions.get(token.id()).await.expect_err("damaged");
+        assert_eq!(error.to_string(), format!("the key {key} is not a web session: it has no lease"));
+    });
+}
