@@ -19,10 +19,8 @@ mod recover;
 mod role;
 mod service;
 mod session;
-mod signals;
 mod snapshot;
 mod status;
-mod supervise;
 mod txn;
 mod txn_script;
 mod user;
@@ -35,7 +33,7 @@ use anyhow::Result;
 use tenure_client::KeyRange;
 
 use crate::{
-    abandoned, bench,
+    abandoned, bench, child,
     cli::{Auth, Cli, Command, Keys, Snapshot},
     exit::Failure,
     print::Out,
@@ -57,17 +55,19 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     let command = match command {
         Command::Serve(args) => return serve::run(Verb::Serve, args.flags),
         Command::Dev(args) => return serve::run(Verb::Dev, args.flags),
+        Command::Bench(bench) => return bench::run(&bench, &cli.global, out),
+        Command::Supervise(args) => return child::supervise(&args),
+        other => other,
+    };
+    // The commands above handle signals themselves.
+    child::init::exit_on_signals()?;
+    match command {
         Command::Check(args) => return inspect::check(&args, out),
         Command::Export(args) => return inspect::export(&args),
         Command::Snapshot(Snapshot::Status(args)) => return snapshot::status(&args, out),
         Command::Snapshot(Snapshot::Restore(args)) => return snapshot::restore(&args, out),
-        other => other,
-    };
-    match command {
         Command::Version(_) => return program::version(out),
         Command::Completion(completion) => return program::completion(&completion, out),
-        Command::Bench(bench) => return bench::run(&bench, &cli.global, out),
-        Command::Supervise(args) => return supervise::supervise(args),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
         _ => (),
     }
@@ -75,6 +75,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     let client = cli.global.client(&cli.global.endpoints(), time_limit)?;
     // The client has one connection and mostly waits for it, so one thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.spawn(child::init::reap_orphans());
     runtime.block_on(async {
         match command {
             Command::Put(put) => kv::put(&client, put, out).await,

@@ -1,6 +1,6 @@
 //! Exit codes, so that scripts need not parse messages.
 
-use std::{fmt, io};
+use std::{fmt, io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
 use tenure_client::ClientError;
 use tenure_storage::{backup::BackupError, inspect::InspectError};
@@ -45,6 +45,31 @@ impl fmt::Display for Failure {
 }
 
 impl std::error::Error for Failure {}
+
+/// Ends with the exit code of a command.
+pub fn like(status: ExitStatus) -> anyhow::Result<()> {
+    match code_of_status(status) {
+        0 => Ok(()),
+        code => Err(Failure::Silent(code).into()),
+    }
+}
+
+/// The failure of a process that a signal has ended.
+pub fn by_signal(signal: i32) -> anyhow::Error {
+    Failure::Silent(code_of_signal(signal)).into()
+}
+
+/// The code that a shell would show.
+pub fn code_of_status(status: ExitStatus) -> u8 {
+    match status.code() {
+        Some(code) => u8::try_from(code).unwrap_or(ERROR),
+        None => code_of_signal(status.signal().unwrap_or_default()),
+    }
+}
+
+pub fn code_of_signal(signal: i32) -> u8 {
+    u8::try_from(128 + signal).unwrap_or(ERROR)
+}
 
 pub fn code(error: &anyhow::Error) -> u8 {
     if is_broken_pipe(error) {

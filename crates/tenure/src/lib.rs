@@ -3,6 +3,7 @@
 
 mod abandoned;
 mod bench;
+mod child;
 mod cli;
 mod commands;
 mod duration;
@@ -15,7 +16,6 @@ mod memory;
 mod notify;
 mod pauses;
 mod print;
-mod processes;
 mod prompt;
 mod serve;
 mod view;
@@ -48,7 +48,7 @@ pub fn run() -> ExitCode {
 }
 
 fn ended(done: anyhow::Result<()>) -> ExitCode {
-    match done {
+    let code = match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if !exit::is_silent(&error) {
@@ -59,5 +59,7 @@ fn ended(done: anyhow::Result<()>) -> ExitCode {
             }
             ExitCode::from(exit::code(&error))
         }
-    }
+    };
+    print::notes::flush();
+    code
 }

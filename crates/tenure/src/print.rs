@@ -1,6 +1,8 @@
 //! All output of the client commands: tables for people, JSON and YAML for programs, plain names for shells. Colours are used on terminals
 //! only.
 
+pub mod notes;
+
 use std::{
     env,
     fmt::Write as _,
@@ -163,7 +165,7 @@ fn colour_wanted() -> bool {
 
 /// Prints a note on standard error that is not part of the answer.
 pub fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
+    notes::write(text);
 }
 
 /// Prints a warning on standard error. The command continues.

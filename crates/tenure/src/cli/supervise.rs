@@ -1,4 +1,4 @@
-//! The command line of the process between `lock run` or `service register` and its command.
+//! The command line of the process between `tenure` and a command. It is internal.
 
 use std::ffi::OsString;
 
@@ -7,9 +7,19 @@ use clap::Args;
 /// Run a command, and kill it if the parent process ends
 #[derive(Debug, Args)]
 pub struct Supervise {
-    pub parent: i32,
-    /// 0 if the command does not depend on a lease
-    pub ttl_ms: u64,
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
+    /// Descriptor of the socket to the parent [default: standard input]
+    #[arg(long)]
+    pub control: Option<i32>,
+    /// When to kill the command unless the parent sends a later time, in milliseconds since boot
+    #[arg(long)]
+    pub deadline: Option<u64>,
+    /// How long processes may outlive the command [default: no limit]
+    #[arg(long)]
+    pub kill_leftovers_after_ms: Option<u64>,
+    /// Exit with the command, and let its other processes run
+    #[arg(long)]
+    pub keep_leftovers: bool,
+    /// The command with its arguments
+    #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
 }

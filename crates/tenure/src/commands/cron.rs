@@ -1,30 +1,18 @@
 //! `cron`: scheduled jobs, as in [`tenure_agent::cron`].
 
-use std::{
-    pin::pin,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Error, Result};
-use rustix::process::{getpid, set_child_subreaper};
 use tenure_agent::cron::{self, CronError, Job, Listed, Listing, Schedule};
 use tenure_client::Client;
 
-use super::{
-    lease::rough,
-    signals::Signals,
-    supervise::{end_of, supervised},
-    user_and_host,
-    watch::Outages,
-};
+use super::{lease::rough, user_and_host, watch::Outages};
 use crate::{
+    child::{Child, Event, Leftovers, Signals},
     cli::{self, Cron},
     exit::{self, Failure},
     print::{self, Format, Out, date, shown},
 };
-
-/// A job does not depend on a lease, so it can be paused for a long time.
-const PAUSE_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 pub async fn cron(client: &Client, command: Cron, out: &mut Out) -> Result<()> {
     match command {
@@ -54,7 +42,6 @@ async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
         cli::Missed::Skip => cron::Missed::Skip,
     };
     let mut signals = Signals::catch()?;
-    set_child_subreaper(Some(getpid()))?;
     let host = host.unwrap_or_else(user_and_host);
     let next = schedule.next(now_ms() / 1000).unwrap_or_default();
     let mut job = Job::open(client, &name, schedule, missed, &host).await.map_err(failure)?;
@@ -72,20 +59,19 @@ async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
             shown(name.as_bytes()),
             date(run.scheduled() * 1000)
         ));
-        let mut child = supervised(&command, Some(PAUSE_MAX));
-        child.env("TENURE_JOB", &name).env("TENURE_SCHEDULED", run.scheduled().to_string());
-        let mut ended = pin!(end_of(child.spawn()?, getpid().as_raw_pid()));
+        let mut child = Child::options(&command, Leftovers::Kill)
+            .env("TENURE_JOB", &name)
+            .env("TENURE_SCHEDULED", run.scheduled().to_string())
+            .start()
+            .await?;
         let mut is_stopping = false;
-        let status = loop {
-            tokio::select! {
-                status = &mut ended => break status?,
-                signal = signals.next() => {
-                    is_stopping = true;
-                    signals.pass_on(signal);
-                }
+        let code = loop {
+            match child.next(&mut signals).await {
+                Event::Signal(_) => is_stopping = true,
+                Event::Leftovers => {}
+                Event::Ended(status) => break exit::code_of_status(status).into(),
             }
         };
-        let code = status.code().unwrap_or_else(|| exit::ERROR.into());
         print::note(&format!("{} ended with exit code {code}", shown(name.as_bytes())));
         tokio::select! {
             done = run.end(code) => done.map_err(failure)?,

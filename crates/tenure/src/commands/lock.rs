@@ -2,6 +2,7 @@
 //!
 //! [`Session::lock`]: tenure_client::Session::lock
 
+mod hold;
 mod run;
 
 use std::collections::BTreeMap;

@@ -10,8 +10,9 @@ use std::{
 use anyhow::{Context, Error, Result};
 use tenure_client::{Client, ClientError, Login};
 
-use super::{auth::changed, input::new_password, signals::Signals};
+use super::{auth::changed, input::new_password};
 use crate::{
+    child::Signals,
     cli::AuthRecover,
     exit::Failure,
     global::Global,

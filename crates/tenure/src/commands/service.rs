@@ -11,6 +11,7 @@ use tenure_client::Client;
 
 use super::while_read;
 use crate::{
+    child,
     cli::{self, Service},
     exit::Failure,
     print::{Colour, Format, Out, shown},
@@ -18,7 +19,7 @@ use crate::{
 };
 
 pub async fn service(client: &Client, command: Service, out: &mut Out) -> Result<()> {
-    let services = Services::new(client.clone());
+    let services = Services::new(client.clone()).supervise_checks(child::supervisor_of_checks());
     match command {
         Service::Register(args) => register::register(client, &services, *args).await,
         Service::Ls(_) => ls(&services, out).await,

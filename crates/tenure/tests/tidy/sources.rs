@@ -17,6 +17,13 @@ const LONGER: &[(&str, usize)] = &[
 const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-sim/src/main/clock.rs", "how long the simulator has run"),
     ("crates/tenure/src/bench/clock.rs", "how long a server took to answer"),
+    ("crates/tenure/src/child.rs", "when to check the deadline of a command again"),
+    (
+        "crates/tenure/src/child/protocol.rs",
+        "passes the client's deadline to the supervisor, on the same clock",
+    ),
+    ("crates/tenure/src/child/relay.rs", "when a signal arrived"),
+    ("crates/tenure/src/child/witness.rs", "when a signal reached the process group"),
     ("crates/tenure/src/pauses.rs", "how long the process was paused"),
     ("crates/tenure/src/print.rs", "shows dates from a server, and does not read the clock"),
     ("crates/tenure/src/commands/cron.rs", "how long a job has been running, for people"),
@@ -70,6 +77,7 @@ const UNSAFE: &[(&str, &str)] = &[
         "crates/tenure-storage/src/store.rs",
         "opening a memory map is undefined behaviour if others change the file",
     ),
+    ("crates/tenure/src/child/sys.rs", "ignored signals and inherited descriptors have no safe functions"),
     ("crates/tenure/src/memory.rs", "the allocator has a function in C to return memory"),
 ];
 

@@ -17,16 +17,20 @@ const REST_MAX: Duration = Duration::from_millis(100);
 pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String, String> {
     let mut line = supervisor.to_vec();
     line.extend(["sh", "-c", command].map(OsString::from));
+    let is_supervised = !supervisor.is_empty();
     let mut child = Command::new(&line[0])
         .args(&line[1..])
-        .stdin(Stdio::null())
+        .stdin(if is_supervised { Stdio::piped() } else { Stdio::null() })
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         // Its processes can be killed together, and signals of the terminal do not reach them.
         .process_group(0)
         .spawn()
         .map_err(|error| format!("cannot run sh: {error}"))?;
-    let _end = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).map(Group);
+    // A supervisor kills all processes of the command when its input is closed. It must not be killed before that.
+    let _input = child.stdin.take();
+    let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+    let _group = id.filter(|_| !is_supervised).map(Group);
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let mut output = Vec::new();
     let mut errors = Vec::new();
@@ -43,6 +47,8 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
         }
     };
     let status = status.map_err(|error| format!("cannot wait for the command: {error}"))?;
+    // A supervisor that was killed has left them behind.
+    drop(id.filter(|_| is_supervised && status.code().is_none()).map(Group));
     output.extend(errors);
     let output = String::from_utf8_lossy(&output).into_owned();
     if status.success() { Ok(output) } else { Err(format!("{status}\n{output}")) }

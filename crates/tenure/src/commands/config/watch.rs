@@ -6,7 +6,6 @@ use std::{
     io::Write,
     os::unix::fs::{MetadataExt, fchown},
     path::Path,
-    process::Command,
     sync::Arc,
 };
 
@@ -20,8 +19,10 @@ use tenure_client::Client;
 
 use super::{file_format, names, print_changes};
 use crate::{
+    child::{Child, Event, Leftovers, Signals},
     cli,
-    commands::{supervise::exited, whole::Whole},
+    commands::whole::Whole,
+    exit,
     print::{self, Format, Out},
 };
 
@@ -32,6 +33,7 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
         None => None,
     };
     let mut reader = ConfigSet::new(client, set)?.follow(None).await?;
+    let mut signals = Signals::catch()?;
     let mut seen = None::<Arc<Items>>;
     let mut was_behind = false;
     loop {
@@ -50,14 +52,17 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
             };
             if !command.is_empty() {
                 if is_written {
-                    run(&command).await?;
+                    run(&command, &mut signals).await?;
                 }
             } else if file.is_none() {
                 show(out, seen.as_deref(), &latest.items)?;
             }
             seen = Some(latest.items);
         }
-        reader.changed().await;
+        tokio::select! {
+            _ = reader.changed() => {}
+            signal = signals.next() => return Err(exit::by_signal(signal.as_raw())),
+        }
     }
 }
 
@@ -84,13 +89,15 @@ fn write(file: &Path, format: FileFormat, items: &Items) -> Result<bool> {
 }
 
 /// A command that fails may succeed after the next change.
-async fn run(command: &[OsString]) -> Result<()> {
-    let (program, arguments) = command.split_first().expect("it is not empty");
-    let child = Command::new(program).args(arguments).spawn();
-    let child = child.with_context(|| format!("cannot run {}", program.display()))?;
-    let status = exited(child).await?;
+async fn run(command: &[OsString], signals: &mut Signals) -> Result<()> {
+    let mut child = Child::options(command, Leftovers::Keep).start().await?;
+    let event = child.next(signals).await;
+    let status = child.wait(signals).await;
+    if let Event::Signal(signal) = event {
+        return Err(exit::by_signal(signal.as_raw()));
+    }
     if !status.success() {
-        print::warn(&format!("{} failed: {status}", program.display()));
+        print::warn(&format!("{} failed: {status}", command[0].display()));
     }
     Ok(())
 }

@@ -1,41 +1,30 @@
-//! `lock run`.
+//! `lock run`: waits for a lock, and releases it after the command.
 
 use std::{
-    ffi::{OsStr, OsString},
+    ffi::OsString,
     future::pending,
-    os::unix::ffi::OsStrExt,
     pin::{Pin, pin},
-    process::Child,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Error, Result};
 use bytes::Bytes;
-use rustix::process::{Signal, getpid, set_child_subreaper};
 use tenure_client::{
-    Client, LeaseId, Lock, LockError, LockRequest, Loss, Session, claim_key,
+    Client, LeaseId, Lock, LockError, LockRequest, Session,
     leases::{Lease, ListRequest},
     mvccpb::KeyValue,
 };
 use tokio::time::{interval, sleep, timeout};
 
-use super::{claim, oldest};
+use super::{claim, hold, oldest};
 use crate::{
+    child::Signals,
     cli,
-    commands::{
-        lease,
-        signals::Signals,
-        supervise::{by_signal, end_of, exit_as, kill_all, supervised},
-        user_and_host,
-    },
+    commands::{lease, user_and_host},
     duration::show,
     exit::{self, Failure},
     print::{self, shown},
-    processes::signal_below,
 };
-
-/// The command is killed when this part of the TTL is left.
-const KILL_PARTS: u32 = 10;
 
 /// A wait that is shorter than this is not worth a message.
 const SILENCE: Duration = Duration::from_millis(200);
@@ -61,27 +50,13 @@ pub async fn run(
 ) -> Result<()> {
     let cli::Hold { wait, ttl, holder } = hold;
     let mut signals = Signals::catch()?;
-    set_child_subreaper(Some(getpid()))?;
     let queued = Queued { client, name: &name, kind, holder: holder.unwrap_or_else(user_and_host), ttl };
     let lock = {
         let given_up = pin!(given_up(&mut signals, wait, &name));
         queued.acquire(wait == Some(Duration::ZERO), given_up).await?
     };
     print::note(&format!("acquired {}, token {}", shown(&name), lock.token()));
-    let ended = if command.is_empty() {
-        tokio::select! {
-            _ = signals.next() => Ok(()),
-            loss = lock.lost() => Err(Failure::LeaseLost(taken(&name, loss)).into()),
-        }
-    } else {
-        let mut supervisor = supervised(&command, Some(ttl));
-        supervisor.env("TENURE_LOCK", OsStr::from_bytes(&name));
-        supervisor.env("TENURE_TOKEN", lock.token().to_string());
-        let lease = lock.session().id();
-        supervisor.env("TENURE_LEASE", lease.to_string());
-        supervisor.env("TENURE_KEY", OsStr::from_bytes(&claim_key(&name, lease)));
-        while_held(supervisor.spawn()?, &name, &lock, ttl, &mut signals).await
-    };
+    let ended = hold::hold(&name, &lock, ttl, &command, &mut signals).await;
     close(lock.session()).await;
     ended
 }
@@ -99,53 +74,6 @@ async fn close(session: &Session) {
     }
 }
 
-fn taken(name: &Bytes, loss: Loss) -> String {
-    match loss {
-        Loss::Unclaimed { .. } => format!("{} was taken away", shown(name)),
-        loss => format!("{} was lost: {loss}", shown(name)),
-    }
-}
-
-/// Waits for the end of the command, or stops it before the lock is lost.
-async fn while_held(
-    child: Child,
-    name: &Bytes,
-    lock: &Lock,
-    ttl: Duration,
-    signals: &mut Signals,
-) -> Result<()> {
-    // Also finds processes whose parents have ended, because they become children of this one.
-    let root = getpid().as_raw_pid();
-    let mut ended = pin!(end_of(child, root));
-    loop {
-        tokio::select! {
-            biased;
-            status = &mut ended => return exit_as(status?),
-            signal = signals.next() => signals.pass_on(signal),
-            loss = lock.lost() => {
-                kill_all(root);
-                print::warn(&format!("{}; the command was killed", taken(name, loss)));
-                break;
-            }
-            () = lock.session().at_risk() => {
-                let why = match lock.session().refusal() {
-                    Some(refusal) => format!("refused: {refusal}"),
-                    None => "not answered".to_owned(),
-                };
-                print::warn(&format!("the lock may be lost, because renewals are {why}; stopping the command"));
-                signal_below(root, Signal::TERM);
-                tokio::select! {
-                    _ = &mut ended => {}
-                    () = sleep(lock.remaining().saturating_sub(ttl / KILL_PARTS)) => {}
-                }
-                kill_all(root);
-                break;
-            }
-        }
-    }
-    Err(Failure::Silent(exit::LEASE_LOST).into())
-}
-
 /// Returns why nobody waits any longer for a lock.
 async fn given_up(signals: &mut Signals, wait: Option<Duration>, name: &Bytes) -> Error {
     let over = async {
@@ -155,7 +83,7 @@ async fn given_up(signals: &mut Signals, wait: Option<Duration>, name: &Bytes) -
         }
     };
     tokio::select! {
-        signal = signals.next() => by_signal(signal.as_raw()),
+        signal = signals.next() => exit::by_signal(signal.as_raw()),
         () = over => {
             let wait = show(wait.unwrap_or_default());
             Failure::TimedOut(format!("waited {wait} for {}, which is still held", shown(name))).into()

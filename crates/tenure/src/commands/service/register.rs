@@ -1,23 +1,18 @@
 //! `service register`.
 
-use std::{process::Child, time::Duration};
+use std::time::Duration;
 
 use anyhow::Result;
-use rustix::process::Signal;
 use tenure_agent::services::{self, Registration, Services, Status};
 use tenure_client::Client;
 use tokio::{sync::watch, time::timeout};
 
 use super::failure;
 use crate::{
+    child::{Child, Leftovers, Signals},
     cli,
-    commands::{
-        signals::Signals,
-        supervise::{exit_as, exited, supervised},
-    },
-    exit::Failure,
+    exit::{self, Failure},
     print::{self, shown},
-    processes::below,
 };
 
 /// How long to wait for the server when the service has ended.
@@ -53,37 +48,23 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
             why = teller.tell() => Err(Failure::LeaseLost(why).into()),
         }
     } else {
-        let child = supervised(&command, None).spawn()?;
+        let child = Child::options(&command, Leftovers::Kill).start().await?;
         while_running(child, teller, &mut signals).await
     };
     close(registration).await;
     ended
 }
 
-async fn while_running(child: Child, mut teller: Teller, signals: &mut Signals) -> Result<()> {
-    let supervisor = child.id().cast_signed();
+async fn while_running(mut child: Child, mut teller: Teller, signals: &mut Signals) -> Result<()> {
     let telling = async {
         let why = teller.tell().await;
         print::warn(&format!("{why}; the service keeps running"));
-        std::future::pending::<()>().await;
+        std::future::pending().await
     };
-    tokio::pin!(telling);
-    let ended = exited(child);
-    tokio::pin!(ended);
-    loop {
-        tokio::select! {
-            status = &mut ended => return exit_as(status?),
-            () = &mut telling => {}
-            signal = signals.next() => if !signals.is_known_to_all(signal) {
-                pass_on(signal, supervisor);
-            }
-        }
+    tokio::select! {
+        status = child.wait(signals) => exit::like(status),
+        never = telling => never,
     }
-}
-
-/// Only the service itself gets a signal, because it decides what its own processes do.
-fn pass_on(signal: Signal, supervisor: i32) {
-    below(supervisor).iter().filter(|process| process.parent == supervisor).for_each(|it| it.signal(signal));
 }
 
 async fn close(registration: Registration) {

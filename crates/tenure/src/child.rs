@@ -1,0 +1,298 @@
+//! Runs the commands of users: those of `lock`, `elect`, `cron`, `service`, checks and `config watch`.
+//!
+//! ```text
+//! tenure            renews the lease, and passes on signals
+//! ├─ witness        tells which signals were sent to the whole process group
+//! └─ supervisor     adopts all processes of the command; has its own session
+//!    └─ command     stays in the process group of tenure, so terminals and pipelines work
+//! ```
+//!
+//! `tenure` and the supervisor both know the command's deadline. Each kills the command if the other one is killed, or cannot run in time.
+
+pub mod init;
+mod kill;
+pub mod processes;
+mod protocol;
+mod relay;
+mod signals;
+mod supervise;
+mod sys;
+mod witness;
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    os::{fd::AsRawFd, unix::net, unix::process::ExitStatusExt},
+    path::Path,
+    process::ExitStatus,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use rustix::{
+    io::{FdFlags, fcntl_setfd},
+    process::{Signal, getpid, set_child_subreaper},
+};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader, Lines},
+    net::{
+        UnixStream,
+        unix::{OwnedReadHalf, OwnedWriteHalf},
+    },
+    process,
+    time::{Instant, sleep, sleep_until},
+};
+
+use self::{
+    kill::Killer,
+    processes::Process,
+    protocol::{Deadline, Report},
+    relay::Relay,
+    witness::Witness,
+};
+pub use self::{
+    signals::{Signals, is_nohup, is_stop},
+    supervise::supervise,
+};
+use crate::print;
+
+/// How long processes may take to end after SIGTERM, if no lock is held for them.
+const LEFTOVERS_MAX: Duration = Duration::from_secs(10);
+
+/// The deadline is checked more often as it gets closer.
+const TICK_MIN: Duration = Duration::from_millis(5);
+const TICK_MAX: Duration = Duration::from_millis(500);
+
+/// What happens to processes that outlive their command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leftovers {
+    /// They get SIGTERM, and as much time as they need.
+    Await,
+    /// They get SIGTERM, and SIGKILL after 10 s.
+    Kill,
+    /// They keep running, like a daemon that a script has restarted.
+    Keep,
+}
+
+/// Returns how long a command may still run.
+type TimeLeft = Box<dyn Fn() -> Duration>;
+
+/// A command that has not started yet.
+#[must_use]
+pub struct Options<'a> {
+    command: &'a [OsString],
+    leftovers: Leftovers,
+    time_left: Option<TimeLeft>,
+    supervisor: process::Command,
+}
+
+impl Options<'_> {
+    pub fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
+        self.supervisor.env(name, value);
+        self
+    }
+
+    /// Kills the command when no time is left, even if this process is paused then. `time_left` is called again and again.
+    pub fn deadline(mut self, time_left: impl Fn() -> Duration + 'static) -> Self {
+        self.time_left = Some(Box::new(time_left));
+        self
+    }
+
+    /// A program that cannot be run is reported, and ends with code 126 or 127, as in a shell.
+    ///
+    /// Cancel-safe: the command starts in the last poll.
+    pub async fn start(self) -> Result<Child> {
+        let Options { command, leftovers, time_left, mut supervisor } = self;
+        ensure!(
+            time_left.is_none() || processes::are_visible(),
+            "cannot supervise the command, because /proc does not show this PID namespace; mount /proc"
+        );
+        // Notes about the command come before its own output.
+        let (witness, ()) = tokio::join!(Witness::start(), print::notes::written());
+        set_child_subreaper(Some(getpid()))?;
+
+        let (ours, theirs) = net::UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        let (reports, control) = UnixStream::from_std(ours)?.into_split();
+        fcntl_setfd(&theirs, FdFlags::empty())?;
+        supervisor.arg("supervise").arg(format!("--control={}", theirs.as_raw_fd()));
+        supervisor.args(time_left.as_ref().map(|left| format!("--deadline={}", Deadline::after(left).0)));
+        supervisor.args(match leftovers {
+            Leftovers::Await => None,
+            Leftovers::Kill => Some(format!("--kill-leftovers-after-ms={}", LEFTOVERS_MAX.as_millis())),
+            Leftovers::Keep => Some("--keep-leftovers".to_owned()),
+        });
+        sys::ignore_in(&mut supervisor, signals::ignored());
+        let handle = supervisor.arg("--").args(command).spawn().context("cannot start the supervisor")?;
+
+        let supervisor = Process::with_id(handle.id().expect("nothing has waited for it").cast_signed());
+        Ok(Child {
+            relay: Relay::start(supervisor.id, witness),
+            supervisor,
+            handle,
+            reports: BufReader::new(reports).lines(),
+            control: Some(control),
+            time_left,
+            tick_at: Instant::now(),
+            killer: Killer::default(),
+            status: None,
+            is_overdue: false,
+            has_ended: false,
+        })
+    }
+}
+
+/// The command line that health checks put in front of their commands. A check ends when its standard input is closed.
+pub fn supervisor_of_checks() -> Vec<OsString> {
+    vec![own_program(), "supervise".into(), "--kill-leftovers-after-ms=0".into(), "--".into()]
+}
+
+/// The link still works after an upgrade has replaced the file.
+fn own_program() -> OsString {
+    const LINK: &str = "/proc/self/exe";
+    if Path::new(LINK).exists() { LINK.into() } else { env::args_os().next().unwrap_or_default() }
+}
+
+/// What happened to a command.
+#[derive(Debug, Clone, Copy)]
+pub enum Event {
+    /// A signal that would have ended `tenure` was passed on.
+    Signal(Signal),
+    /// The command has exited, but processes that it started still run.
+    Leftovers,
+    /// All processes have ended. This is the status of the command itself.
+    Ended(ExitStatus),
+}
+
+/// A running command, with all processes that it starts. Dropping this value kills them.
+///
+/// Keep calling [`Child::next`] or [`Child::wait`], which pass on signals and extend the deadline.
+#[must_use]
+pub struct Child {
+    supervisor: Process,
+    handle: process::Child,
+    reports: Lines<BufReader<OwnedReadHalf>>,
+    /// `None` once the command is to be killed.
+    control: Option<OwnedWriteHalf>,
+    relay: Relay,
+    time_left: Option<TimeLeft>,
+    tick_at: Instant,
+    killer: Killer,
+    status: Option<ExitStatus>,
+    is_overdue: bool,
+    has_ended: bool,
+}
+
+impl Child {
+    pub fn options(command: &[OsString], leftovers: Leftovers) -> Options<'_> {
+        Options { command, leftovers, time_left: None, supervisor: process::Command::new(own_program()) }
+    }
+
+    /// Waits until all processes have ended. Cancel-safe.
+    pub async fn wait(&mut self, signals: &mut Signals) -> ExitStatus {
+        loop {
+            if let Event::Ended(status) = self.next(signals).await {
+                return status;
+            }
+        }
+    }
+
+    /// Cancel-safe.
+    pub async fn next(&mut self, signals: &mut Signals) -> Event {
+        loop {
+            let event = tokio::select! {
+                biased;
+                () = sleep_until(self.tick_at), if self.handle.id().is_some() => {
+                    self.tick();
+                    None
+                }
+                signal = signals.any() => {
+                    self.relay.pass_on(signal);
+                    signals::is_fatal(signal).then_some(Event::Signal(signal))
+                }
+                line = self.reports.next_line() => match line.ok().flatten().as_deref().and_then(Report::read) {
+                    Some(report) => self.handle_report(report),
+                    None => Some(Event::Ended(self.finish().await)),
+                },
+            };
+            if let Some(event) = event {
+                return event;
+            }
+        }
+    }
+
+    /// Sends SIGTERM to all processes that have not received it yet.
+    pub fn terminate(&self) {
+        self.relay.terminate();
+    }
+
+    /// Kills all processes. [`Child::wait`] tells when they have ended.
+    pub fn kill(&mut self) {
+        self.control = None;
+        self.tick_at = Instant::now();
+    }
+
+    /// Whether the command was killed, or did not start, because its deadline had passed.
+    pub fn is_overdue(&self) -> bool {
+        self.is_overdue
+    }
+
+    fn handle_report(&mut self, report: Report) -> Option<Event> {
+        match report {
+            Report::Started { id } => self.relay.started(id),
+            Report::Exited { status } => self.status = Some(ExitStatus::from_raw(status)),
+            Report::Overdue => self.is_overdue = true,
+            Report::Ended => self.has_ended = true,
+            Report::Leftovers => {
+                print::note("the command has ended; waiting for processes that it has started");
+                self.terminate();
+                return Some(Event::Leftovers);
+            }
+        }
+        None
+    }
+
+    fn tick(&mut self) {
+        let mut pause = TICK_MAX;
+        if let (Some(time_left), Some(control)) = (&self.time_left, &self.control) {
+            let deadline = Deadline::after(time_left);
+            // If this fails, the supervisor keeps an earlier deadline.
+            let _ = control.try_write(&deadline.0.to_ne_bytes());
+            pause = (deadline.remaining() / 4).clamp(TICK_MIN, TICK_MAX);
+            if deadline.remaining().is_zero() {
+                self.control = None;
+            }
+        }
+        if self.control.is_none() {
+            let processes = processes::below(self.supervisor.id);
+            let is_late = self.time_left.as_ref().is_some_and(|left| left().is_zero());
+            self.is_overdue |= is_late && processes.iter().any(|process| !process.is_zombie);
+            pause = self.killer.kill(&processes);
+        }
+        // A paused supervisor would not report the end of the command.
+        let _ = self.supervisor.signal(Signal::CONT);
+        self.tick_at = Instant::now() + pause;
+    }
+
+    /// Waits for the supervisor, which has closed its socket. If it was killed, this process has adopted the command, and kills it.
+    async fn finish(&mut self) -> ExitStatus {
+        let killed = ExitStatus::from_raw(Signal::KILL.as_raw());
+        let supervisor = self.handle.wait().await.unwrap_or(killed);
+        self.relay.stop().await;
+        if !self.has_ended {
+            if self.control.take().is_some() {
+                print::warn(&format!("the supervisor has ended ({supervisor}); killing the command"));
+            }
+            while let adopted = processes::adopted_from(&self.supervisor)
+                && !adopted.is_empty()
+            {
+                let pause = self.killer.kill(&adopted);
+                self.killer.warn();
+                adopted.iter().for_each(Process::reap);
+                sleep(pause).await;
+            }
+            self.has_ended = true;
+        }
+        *self.status.get_or_insert(supervisor)
+    }
+}

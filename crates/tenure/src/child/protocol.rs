@@ -1,0 +1,57 @@
+//! The messages between `tenure` and a supervisor. `tenure` sends deadlines, and closes the socket to have the command killed. The
+//! supervisor sends reports. Both are the same program, so the format needs no version.
+
+use std::{io::Write, time::Duration};
+
+use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+
+/// Milliseconds since the machine has started, including the time in which it was suspended. A duration would grow by each delay on its way
+/// to the supervisor.
+#[derive(Debug, Clone, Copy)]
+pub struct Deadline(pub u64);
+
+impl Deadline {
+    /// Reads the clock first, so that a pause of this process makes the deadline earlier.
+    pub fn after(time_left: impl FnOnce() -> Duration) -> Deadline {
+        Deadline((now() + time_left()).as_millis() as u64)
+    }
+
+    pub fn remaining(self) -> Duration {
+        Duration::from_millis(self.0).saturating_sub(now())
+    }
+}
+
+fn now() -> Duration {
+    clock_gettime(ClockId::Boottime).try_into().expect("this clock starts at zero")
+}
+
+/// Each is sent at most once, as a line of JSON. So they fit into the socket's buffer, and sending never blocks.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Report {
+    Started {
+        id: i32,
+    },
+    /// The command itself has exited, with this status of wait(2).
+    Exited {
+        status: i32,
+    },
+    /// Processes have outlived the command.
+    Leftovers,
+    /// The deadline has passed.
+    Overdue,
+    /// Nothing is left to supervise.
+    Ended,
+}
+
+impl Report {
+    pub fn write(&self, mut socket: impl Write) {
+        let line = serde_json::to_string(self).expect("it has only numbers") + "\n";
+        // It fails if `tenure` has ended, or takes no reports.
+        let _ = socket.write_all(line.as_bytes());
+    }
+
+    pub fn read(line: &str) -> Option<Report> {
+        serde_json::from_str(line).ok()
+    }
+}

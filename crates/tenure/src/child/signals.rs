@@ -1,0 +1,96 @@
+//! Catches the signals that are sent to `tenure`.
+
+use std::{future::poll_fn, io, sync::LazyLock, task::Poll};
+
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind};
+
+use super::{init, sys};
+use crate::print;
+
+/// The signals that a command gets from `tenure`. The others cannot be caught, or are about this process itself, such as SIGPIPE.
+pub(super) fn passed_on() -> impl Iterator<Item = Signal> {
+    let fatal = [
+        Signal::TERM,
+        Signal::INT,
+        Signal::QUIT,
+        Signal::HUP,
+        Signal::USR1,
+        Signal::USR2,
+        Signal::ABORT,
+        Signal::ALARM,
+        Signal::VTALARM,
+        Signal::PROF,
+        Signal::IO,
+        Signal::POWER,
+    ];
+    fatal.into_iter().chain(sys::real_time_signals()).chain(HARMLESS)
+}
+
+/// These end no process.
+const HARMLESS: [Signal; 4] = [Signal::WINCH, Signal::URG, Signal::TSTP, Signal::CONT];
+
+/// The signals that were ignored when this process started, as SIGHUP is after `nohup`.
+pub(super) fn ignored() -> &'static [Signal] {
+    static IGNORED: LazyLock<Vec<Signal>> =
+        LazyLock::new(|| passed_on().filter(|signal| sys::is_ignored(*signal)).collect());
+    &IGNORED
+}
+
+/// Whether this process was started to outlive its terminal.
+pub fn is_nohup() -> bool {
+    ignored().contains(&Signal::HUP)
+}
+
+/// Whether the signal asks a program to stop, and not, for example, to reload.
+pub fn is_stop(signal: Signal) -> bool {
+    [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal)
+}
+
+/// Whether the signal ends `tenure` while no command runs. Scripts ignore SIGINT in all background jobs, yet use it to stop them.
+pub(super) fn is_fatal(signal: Signal) -> bool {
+    is_stop(signal) || !(HARMLESS.contains(&signal) || ignored().contains(&signal))
+}
+
+/// Pauses this process after SIGTSTP.
+pub(super) fn suspend() {
+    if !ignored().contains(&Signal::TSTP) {
+        sys::suspend();
+    }
+}
+
+pub struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    /// From now on, signals do not end this process by themselves. So notes and warnings no longer wait for standard error.
+    pub fn catch() -> io::Result<Signals> {
+        // Remember them before handlers replace them.
+        ignored();
+        print::notes::detach()?;
+        let catch = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
+        let caught = passed_on().map(catch).collect::<io::Result<_>>()?;
+        init::leave_signals_to_caller();
+        Ok(Signals(caught))
+    }
+
+    /// Waits for a signal that would have ended this process. Cancel-safe.
+    pub async fn next(&mut self) -> Signal {
+        loop {
+            match self.any().await {
+                Signal::TSTP => suspend(),
+                signal if is_fatal(signal) => return signal,
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) async fn any(&mut self) -> Signal {
+        poll_fn(|context| {
+            let mut all = self.0.iter_mut();
+            let received =
+                all.find_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
+            received.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
