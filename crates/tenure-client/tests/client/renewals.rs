@@ -1,0 +1,150 @@
+//! Renewing a lease in the background, and detecting its loss.
+
+use std::time::{Duration, Instant};
+
+use tenure_client::{ClientError, Hold, LeaseId, Loss, Watch};
+
+use super::{client, within};
+use crate::fake::{Fake, Script};
+
+#[tokio::test]
+async fn a_silent_member_loses_the_lease_before_its_time_is_over() {
+    let member = Fake::start(Script { renewal_ttl_s: None, ..Script::default() });
+    let asked = Instant::now();
+    let grant = client(&[&member]).grant(Duration::from_secs(1)).await.expect("granted");
+    assert_eq!(grant.id, LeaseId(7));
+    let alive = client(&[&member]).keep_alive(&grant);
+    assert!(alive.is_held());
+    let loss = within(Duration::from_secs(5), alive.lost()).await;
+    let lasted = asked.elapsed();
+    assert!(matches!(loss, Loss::Unanswered { last_error: Some(_), .. }), "{loss}");
+    assert!(!alive.is_held());
+    // 1 s, minus 1%, minus 5 ms. The upper bound allows for a slow machine, which may wake up late. That does not
+    // affect `is_held`.
+    assert!(lasted >= Duration::from_millis(980) && lasted < Duration::from_millis(1400), "{lasted:?}");
+    assert!(member.script().renewals.len() >= 2, "a silent answer is asked for again");
+}
+
+#[tokio::test]
+async fn a_lease_is_kept_beyond_its_ttl_until_the_server_says_that_it_is_gone() {
+    let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
+    let client = client(&[&member]);
+    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let alive = client.keep_alive(&grant);
+    let watched = tokio::time::timeout(Duration::from_millis(2200), alive.lost()).await;
+    assert!(watched.is_err(), "{watched:?}");
+    assert!(alive.is_held());
+    let renewals = member.script().renewals.clone();
+    assert!((5..=9).contains(&renewals.len()), "{}", renewals.len());
+
+    member.script().renewal_ttl_s = Some(0);
+    let loss = within(Duration::from_secs(1), alive.lost()).await;
+    assert_eq!(loss, Loss::Gone { id: grant.id });
+    assert_eq!(alive.remaining(), Duration::ZERO);
+}
+
+#[tokio::test]
+async fn a_renewal_finds_another_member_when_its_own_dies() {
+    let mut first = Fake::start(Script { renewal_ttl_s: Some(2), ..Script::default() });
+    let second = Fake::start(Script { renewal_ttl_s: Some(2), ..Script::default() });
+    let client = client(&[&first, &second]);
+    let grant = client.grant(Duration::from_secs(2)).await.expect("granted");
+    let alive = client.keep_alive(&grant);
+    tokio::time::sleep(Duration::from_millis(900)).await;
+    assert!(!first.script().renewals.is_empty());
+    first.kill();
+    let lost = tokio::time::timeout(Duration::from_millis(2500), alive.lost()).await;
+    assert!(lost.is_err(), "{lost:?}");
+    assert!(!second.script().renewals.is_empty());
+}
+
+#[tokio::test]
+async fn an_answer_that_leaves_less_takes_nothing_back() {
+    let member =
+        Fake::start(Script { renewal_ttls_s: [3].into(), renewal_ttl_s: Some(1), ..Script::default() });
+    let client = client(&[&member]);
+    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let alive = client.keep_alive(&grant);
+    let mut hold = alive.subscribe();
+    let limit = Duration::from_secs(20);
+    let mut deadline_after = async |count| {
+        let is_it = |hold: &Hold| !matches!(hold, Hold::Held { renewals, .. } if *renewals < count);
+        let told = within(limit, hold.wait_for(is_it)).await.expect("it is kept").clone();
+        let Hold::Held { deadline, .. } = told else { panic!("{told:?}") };
+        deadline
+    };
+    let first = deadline_after(1).await;
+    assert!(deadline_after(2).await >= first);
+}
+
+#[tokio::test]
+async fn an_answer_about_another_lease_keeps_nothing() {
+    let member = Fake::start(Script { renewal_ttl_s: Some(1), renewal_id: Some(8), ..Script::default() });
+    let client = client(&[&member]);
+    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let loss = within(Duration::from_secs(5), client.keep_alive(&grant).lost()).await;
+    let Loss::Unanswered { last_error: Some(error), .. } = loss else { panic!("{loss}") };
+    assert!(error.contains("another lease"), "{error}");
+}
+
+#[tokio::test]
+async fn what_is_dropped_is_renewed_no_more() {
+    let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
+    let client = client(&[&member]);
+    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let alive = client.keep_alive(&grant);
+    let mut hold = alive.subscribe();
+    hold.borrow_and_update();
+    drop(alive);
+    let ended = async { while hold.changed().await.is_ok() {} };
+    within(Duration::from_secs(5), ended).await;
+    assert!(matches!(&*hold.borrow(), Hold::Held { .. }), "it was not lost, only let go of");
+}
+
+#[tokio::test]
+async fn streams_ask_for_a_member_that_has_a_leader() {
+    let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
+    let client = client(&[&member]);
+    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let alive = client.keep_alive(&grant);
+    let mut hold = alive.subscribe();
+    let renewed = hold.wait_for(|hold| matches!(hold, Hold::Held { renewals: 1.., .. }));
+    within(Duration::from_secs(5), renewed).await.expect("it is kept");
+    let _watcher = client.watch(Watch::key("k")).await.expect("watching");
+    let script = member.script();
+    assert_eq!((script.streams, script.streams_with_leader), (2, 2));
+}
+
+#[tokio::test]
+async fn renewing_once_tells_a_lease_that_is_gone_from_a_failure() {
+    let member = Fake::start(Script { renewal_ttl_s: Some(0), ..Script::default() });
+    let error = client(&[&member]).keep_alive_once(LeaseId(9)).await.expect_err("gone");
+    assert!(matches!(error, ClientError::LeaseNotFound { id: LeaseId(9) }), "{error}");
+}
+
+#[tokio::test]
+async fn a_renewal_that_another_cluster_answers_does_not_count() {
+    let script = |cluster_id| Script { cluster_id, renewal_ttl_s: Some(6), ..Script::default() };
+    let mut first = Fake::start(script(1));
+    let stranger = Fake::start(script(2));
+    let third = Fake::start(script(1));
+    let all = client(&[&first, &stranger, &third]);
+    let grant = all.grant(Duration::from_secs(6)).await.expect("granted");
+    let alive = all.keep_alive(&grant);
+    first.kill();
+    let mut hold = alive.subscribe();
+    within(Duration::from_secs(10), hold.changed()).await.expect("it is kept");
+    assert!(matches!(alive.hold(), Hold::Held { renewals: 1, .. }), "{:?}", alive.hold());
+    assert_eq!(third.script().renewals.len(), 1, "the one that counts is its answer");
+    assert!(!stranger.script().renewals.is_empty(), "it was asked, and not believed");
+
+    // If no other member is left, the client reports the loss at once, not only when the TTL is over.
+    let mut alone = Fake::start(Script { cluster_id: 1, renewal_ttl_s: None, ..Script::default() });
+    let two = client(&[&alone, &stranger]);
+    let grant = two.grant(Duration::from_secs(6)).await.expect("granted");
+    alone.kill();
+    let loss = within(Duration::from_secs(10), two.keep_alive(&grant).lost()).await;
+    assert!(matches!(loss, Loss::OtherCluster { .. }), "{loss:?}");
+    let text = loss.to_string();
+    assert!(text.contains("lost: http://") && text.contains("belongs to another cluster now"), "{text}");
+}

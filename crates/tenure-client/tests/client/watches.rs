@@ -1,0 +1,165 @@
+//! Watches that resume on another member, or report why they cannot.
+
+use std::time::{Duration, Instant};
+
+use tenure_client::{
+    Client, ClientError, Notice, Options, Watch,
+    etcdserverpb::{ResponseHeader, WatchResponse},
+    mvccpb::{Event, KeyValue},
+};
+use tonic::{Code, Status};
+
+use super::{client, within};
+use crate::fake::{Fake, Script};
+
+fn put_event(revision: i64) -> WatchResponse {
+    let kv = KeyValue { key: "k".into(), mod_revision: revision, ..Default::default() };
+    WatchResponse {
+        header: Some(ResponseHeader { revision, ..Default::default() }),
+        events: vec![Event { kv: Some(kv), ..Default::default() }],
+        ..Default::default()
+    }
+}
+
+#[tokio::test]
+async fn a_watch_goes_on_at_another_member_after_the_last_revision_it_told() {
+    let mut first = Fake::start(Script {
+        revision: 10,
+        watch_answers: vec![put_event(11), put_event(14)],
+        ..Script::default()
+    });
+    let second =
+        Fake::start(Script { revision: 20, watch_answers: vec![put_event(15)], ..Script::default() });
+    let mut watcher = client(&[&first, &second]).watch(Watch::prefix("")).await.expect("watching");
+    let limit = Duration::from_secs(3);
+    let mut next = async || within(limit, watcher.next()).await;
+    assert_eq!(next().await.expect("created"), Notice::Created { revision: 10 });
+    for revision in [11, 14] {
+        assert!(matches!(next().await, Ok(Notice::Events { revision: told, .. }) if told == revision));
+    }
+    first.kill();
+    assert!(matches!(next().await, Ok(Notice::Events { revision: 15, .. })));
+    assert_eq!(first.script().watch_starts, [0]);
+    assert_eq!(second.script().watch_starts, [15]);
+}
+
+/// Another cluster may have taken over a member's address. Its revisions are unrelated.
+#[tokio::test]
+async fn a_watch_ends_where_all_that_answers_is_of_another_cluster() {
+    let mut first = Fake::start(Script { cluster_id: 1, revision: 10, ..Script::default() });
+    let stranger = Fake::start(Script {
+        cluster_id: 2,
+        revision: 20,
+        watch_answers: vec![put_event(15)],
+        ..Script::default()
+    });
+    let mut watcher = client(&[&first, &stranger]).watch(Watch::prefix("")).await.expect("watching");
+    let mut outage = watcher.outage();
+    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
+    first.kill();
+    let error = within(Duration::from_secs(5), watcher.next()).await.expect_err("nothing to go on with");
+    let text = format!(
+        "http://{} belongs to another cluster now: 0000000000000002, not 0000000000000001",
+        stranger.endpoint()
+    );
+    assert_eq!(error.to_string(), text);
+    assert!(matches!(error, ClientError::OtherCluster { known: 1, found: 2, .. }), "{error:?}");
+    assert!(outage.borrow_and_update().is_some(), "it is never said to be back");
+}
+
+#[tokio::test]
+async fn a_watch_passes_over_an_endpoint_of_another_cluster_while_others_answer() {
+    let answers = |revision| Script {
+        cluster_id: 1,
+        revision,
+        watch_answers: vec![put_event(revision + 1)],
+        ..Script::default()
+    };
+    let mut first = Fake::start(answers(10));
+    let stranger = Fake::start(Script { cluster_id: 2, ..answers(10) });
+    let third = Fake::start(answers(11));
+    let mut watcher = client(&[&first, &stranger, &third]).watch(Watch::prefix("")).await.expect("watching");
+    let limit = Duration::from_secs(5);
+    let mut next = async || within(limit, watcher.next()).await;
+    assert_eq!(next().await.expect("created"), Notice::Created { revision: 10 });
+    assert!(matches!(next().await, Ok(Notice::Events { revision: 11, .. })));
+    first.kill();
+    assert!(matches!(next().await, Ok(Notice::Events { revision: 12, .. })));
+    assert_eq!(stranger.script().watch_starts, [12], "it was asked, and not believed");
+}
+
+#[tokio::test]
+async fn a_watch_leaves_a_member_that_ends_it_and_tells_the_outage_from_its_beginning_to_its_end() {
+    let first = Fake::start(Script { revision: 10, watch_ends: true, ..Script::default() });
+    let second = Fake::start(Script {
+        revision: 20,
+        watch_refusal: Some(Status::unavailable("etcdserver: no leader")),
+        ..Script::default()
+    });
+    let mut watcher = client(&[&first, &second]).watch(Watch::key("k")).await.expect("watching");
+    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
+    // From now on, the first member would accept the watch again.
+    first.script().watch_ends = false;
+    first.script().watch_refusal = Some(Status::unavailable("etcdserver: no leader"));
+    let mut outage = watcher.outage();
+    let running = tokio::spawn(async move { watcher.next().await });
+    let limit = Duration::from_secs(10);
+    within(limit, outage.wait_for(Option::is_some)).await.expect("it is told");
+    second.script().watch_answers = vec![put_event(21)];
+    second.script().watch_refusal = None;
+    let told = within(limit, running).await.expect("no panic");
+    assert!(matches!(told, Ok(Notice::Events { revision: 21, .. })), "{told:?}");
+    assert!(outage.borrow().is_none());
+    assert_eq!(
+        (first.script().watch_starts.clone(), second.script().watch_starts.clone()),
+        (vec![0], vec![11])
+    );
+}
+
+#[tokio::test]
+async fn a_watch_goes_to_another_member_when_its_own_ends_it() {
+    let first = Fake::start(Script { revision: 10, watch_ends: true, ..Script::default() });
+    let second =
+        Fake::start(Script { revision: 10, watch_answers: vec![put_event(11)], ..Script::default() });
+    let mut watcher = client(&[&first, &second]).watch(Watch::key("k")).await.expect("watching");
+    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
+    let told = within(Duration::from_secs(10), watcher.next()).await;
+    assert!(matches!(told, Ok(Notice::Events { revision: 11, .. })), "{told:?}");
+    assert_eq!(first.script().watch_starts, [0]);
+}
+
+#[tokio::test]
+async fn a_watch_of_a_cluster_that_nobody_reaches_says_so_at_once() {
+    let mut dead = Fake::start(Script::default());
+    dead.kill();
+    let options = Options { request_timeout: Duration::from_secs(600), ..Options::default() };
+    let client = Client::new([dead.endpoint()], options).expect("a well formed endpoint");
+    let error =
+        within(Duration::from_secs(20), client.watch(Watch::key("k"))).await.expect_err("nobody is there");
+    assert!(matches!(error, ClientError::Connect { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_watch_that_asks_for_compacted_history_says_so() {
+    let gone = WatchResponse { canceled: true, compact_revision: 5, ..Default::default() };
+    let member = Fake::start(Script { revision: 10, watch_answers: vec![gone], ..Script::default() });
+    let watch = Watch::key("k").start_revision(2);
+    let mut watcher = client(&[&member]).watch(watch).await.expect("created first, as etcd does");
+    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
+    let error = watcher.next().await.expect_err("the history is gone");
+    assert!(matches!(error, ClientError::Compacted { compact_revision: 5 }), "{error}");
+}
+
+#[tokio::test]
+async fn a_watch_that_cannot_start_says_why_and_one_that_is_refused_says_so_at_once() {
+    let refusal = |status| Script { watch_refusal: Some(status), ..Script::default() };
+    let member = Fake::start(refusal(Status::unavailable("etcdserver: no leader")));
+    let error = client(&[&member]).watch(Watch::key("k")).await.expect_err("no leader all the time");
+    assert_eq!(error.to_string(), "etcdserver: no leader");
+
+    let member = Fake::start(refusal(Status::unauthenticated("etcdserver: invalid auth token")));
+    let asked = Instant::now();
+    let error = client(&[&member]).watch(Watch::key("k")).await.expect_err("refused");
+    assert_eq!(error.code(), Some(Code::Unauthenticated));
+    assert!(asked.elapsed() < Duration::from_millis(700), "{:?}", asked.elapsed());
+}

@@ -1,0 +1,151 @@
+//! Locks and elections as services: the server waits in the queue for the client.
+
+use std::time::Duration;
+
+use tenure_proto::etcdserverpb as pb;
+use tenure_proto::v3electionpb::election_client::ElectionClient;
+use tenure_proto::v3electionpb::{self, CampaignRequest, LeaderKey, LeaderRequest};
+use tenure_proto::v3lockpb::lock_client::LockClient;
+use tenure_proto::v3lockpb::{LockRequest, UnlockRequest};
+use tokio::task::JoinHandle;
+use tokio_stream::StreamExt;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::served::{Served, check, put};
+
+/// The key of a lock, or an error.
+type Locked = Result<String, Status>;
+
+async fn lock(channel: Channel, lease: i64) -> Locked {
+    let response = LockClient::new(channel).lock(LockRequest { name: "a".into(), lease }).await?;
+    Ok(String::from_utf8(response.into_inner().key.to_vec()).expect("text"))
+}
+
+async fn unlock(served: &Served, key: &str) {
+    let request = UnlockRequest { key: key.to_owned().into() };
+    LockClient::new(served.channel()).unlock(request).await.expect("unlocked");
+}
+
+fn key_of(lease: i64) -> String {
+    format!("a/{lease:x}")
+}
+
+/// Returns once exactly these leases queue for the lock.
+async fn queued(served: &Served, leases: &[i64]) {
+    let mut keys: Vec<_> = leases.iter().copied().map(key_of).collect();
+    keys.sort_unstable();
+    while served.keys().await != keys {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Starts to wait for the lock, behind `ahead`.
+async fn waiter(served: &Served, ahead: &[i64], lease: i64) -> JoinHandle<Locked> {
+    let waiting = tokio::spawn(lock(served.channel(), lease));
+    queued(served, &[ahead, &[lease]].concat()).await;
+    waiting
+}
+
+async fn revoke(served: &Served, id: i64) {
+    served.lease().lease_revoke(pb::LeaseRevokeRequest { id }).await.expect("it lived");
+}
+
+#[tokio::test]
+async fn a_lock_passes_from_holder_to_holder_in_the_order_of_the_queue() {
+    let served = Served::start().await;
+    let [a, b, c] = [served.grant(60).await, served.grant(60).await, served.grant(60).await];
+    assert_eq!(lock(served.channel(), a).await.expect("it was free"), key_of(a));
+    assert_eq!(lock(served.channel(), a).await.expect("it holds it already"), key_of(a));
+    let second = waiter(&served, &[a], b).await;
+    let third = waiter(&served, &[a, b], c).await;
+    unlock(&served, &key_of(a)).await;
+    assert_eq!(second.await.expect("no panic").expect("it was next"), key_of(b));
+    assert!(!third.is_finished());
+    revoke(&served, b).await;
+    assert_eq!(third.await.expect("no panic").expect("it was next"), key_of(c));
+    check(lock(served.channel(), b).await, Code::Unknown, "etcdserver: requested lease not found");
+}
+
+#[tokio::test]
+async fn a_waiter_whose_lease_ends_is_told_so_at_once() {
+    let served = Served::start().await;
+    let [a, b] = [served.grant(60).await, served.grant(60).await];
+    lock(served.channel(), a).await.expect("it was free");
+    let waiting = waiter(&served, &[a], b).await;
+    revoke(&served, b).await;
+    check(waiting.await.expect("no panic"), Code::Unknown, "mutex: session is expired");
+}
+
+#[tokio::test]
+async fn a_cancelled_waiter_leaves_nothing_behind() {
+    let served = Served::start().await;
+    let [a, b] = [served.grant(60).await, served.grant(60).await];
+    lock(served.channel(), a).await.expect("it was free");
+    waiter(&served, &[a], b).await.abort();
+    queued(&served, &[a]).await;
+    // Cancelled at any time, also before its key is there.
+    for delay in 0..20 {
+        let waiting = lock(served.connect().await, b);
+        let _ = tokio::time::timeout(Duration::from_micros(delay * 100), waiting).await;
+    }
+    queued(&served, &[a]).await;
+    // Without a lease, the server grants one for the call, and revokes it.
+    let waiting = tokio::spawn(lock(served.connect().await, 0));
+    while served.keys().await.len() < 2 {
+        tokio::task::yield_now().await;
+    }
+    waiting.abort();
+    queued(&served, &[a]).await;
+    let leases = served.lease().lease_leases(pb::LeaseLeasesRequest {}).await.expect("a list").into_inner();
+    assert_eq!(leases.leases.len(), 2);
+}
+
+#[tokio::test]
+async fn the_lease_of_a_waiter_is_renewed() {
+    let served = Served::start().await;
+    let [a, b] = [served.grant(60).await, served.grant(3).await];
+    lock(served.channel(), a).await.expect("it was free");
+    let waiting = waiter(&served, &[a], b).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    unlock(&served, &key_of(a)).await;
+    assert_eq!(waiting.await.expect("no panic").expect("it lives"), key_of(b));
+}
+
+#[tokio::test]
+async fn an_election_has_one_leader_whose_values_are_observed() {
+    let served = Served::start().await;
+    let [a, b] = [served.grant(60).await, served.grant(60).await];
+    let mut election = ElectionClient::new(served.channel());
+    let name = || LeaderRequest { name: "a".into() };
+    check(election.leader(name()).await, Code::Unknown, "election: no leader");
+    let mut observed = election.observe(name()).await.expect("a stream").into_inner();
+
+    let campaign = |lease, value: &'static str| {
+        let request = CampaignRequest { name: "a".into(), lease, value: value.into() };
+        let mut election = election.clone();
+        async move { election.campaign(request).await.map(|won| won.into_inner().leader.expect("a leader")) }
+    };
+    let first = campaign(a, "one").await.expect("nobody else");
+    assert_eq!((first.key.as_ref(), first.lease), (key_of(a).as_bytes(), a));
+    let second = tokio::spawn(campaign(b, "two"));
+    queued(&served, &[a, b]).await;
+    let proclaim = |leader: &LeaderKey, value: &'static str| v3electionpb::ProclaimRequest {
+        leader: Some(leader.clone()),
+        value: value.into(),
+    };
+    election.proclaim(proclaim(&first, "one again")).await.expect("it leads");
+    let leader = election.leader(name()).await.expect("a leader").into_inner().kv.expect("a key");
+    assert_eq!((leader.value.as_ref(), leader.create_revision), (&b"one again"[..], first.rev));
+
+    election.resign(v3electionpb::ResignRequest { leader: Some(first.clone()) }).await.expect("resigned");
+    second.await.expect("no panic").expect("it was next");
+    check(election.proclaim(proclaim(&first, "late")).await, Code::Unknown, "election: not leader");
+    for value in ["one", "one again", "two"] {
+        let kv = observed.next().await.expect("a report").expect("no error").kv.expect("a key");
+        assert_eq!(kv.value, value);
+    }
+    put(&mut served.kv(), "ab", "no candidate").await;
+    revoke(&served, b).await;
+    check(election.leader(name()).await, Code::Unknown, "election: no leader");
+}

@@ -1,0 +1,111 @@
+//! Watches of the lease table: live changes, and leases that ended since a position.
+
+use tenure_proto::leases::{self as pb, State};
+use tonic::Code;
+
+use super::api::{Watch, grant, grant_one, ids, key_value, leases, minute, queuing, revoke};
+use crate::served::{Served, check};
+
+#[tokio::test]
+async fn changes_are_told_with_the_new_values() {
+    let served = Served::start().await;
+    let mut watch = Watch::start(&served).await;
+    grant(&served, vec![queuing(1, "r"), queuing(2, "r")]).await;
+    let first = watch.next().await;
+    assert_eq!(ids(&first.leases), [1, 2]);
+    assert_eq!(
+        first.leases.iter().map(pb::Lease::state).collect::<Vec<_>>(),
+        [State::Active, State::Pending]
+    );
+
+    revoke(&served, vec![1], "deploy").await;
+    let ended = watch.until(1, State::Revoked).await.end.expect("it ended");
+    assert_eq!((ended.cause(), ended.reason.as_str()), (pb::end::Cause::RevokedByClient, "deploy"));
+}
+
+#[tokio::test]
+async fn a_waiting_lease_is_told_when_it_starts_to_hold_its_resource() {
+    let served = Served::start().await;
+    grant(&served, vec![queuing(1, "r"), queuing(2, "r"), queuing(3, "r")]).await;
+    let request = pb::WatchRequest { ids: vec![3], ..Default::default() };
+    let mut watch = Watch::of(&served, request).await;
+    assert_eq!(watch.next().await.leases, []);
+    // Number 3 moves up, but still waits.
+    revoke(&served, vec![1], "").await;
+    revoke(&served, vec![2], "").await;
+    let told = watch.next().await.leases;
+    assert_eq!((ids(&told), told[0].state(), told[0].claims[0].ahead), (vec![3], State::Active, 0));
+}
+
+#[tokio::test]
+async fn a_watch_continues_after_any_position_without_missing_an_ended_lease() {
+    const COUNT: i64 = 2_500;
+    let served = Served::start().await;
+    let start = Watch::start(&served).await.position;
+    grant(&served, (1..=COUNT).map(minute).collect()).await;
+    for id in [COUNT, 1] {
+        revoke(&served, vec![id], "").await;
+    }
+    revoke(&served, (1..=COUNT).collect(), "").await;
+
+    let mut seen = Vec::new();
+    let mut watch = Watch::of(&served, pb::WatchRequest { after: start, ..Default::default() }).await;
+    let mut positions = Vec::new();
+    while seen.len() < COUNT as usize {
+        let response = watch.next().await;
+        assert!(response.leases.len() <= 1_000 && !response.history_lost);
+        seen.extend(ids(&response.leases));
+        positions.push((response.position, seen.len()));
+    }
+    assert_eq!(seen[..2], [COUNT, 1], "the oldest come first");
+    let mut sorted = seen.clone();
+    sorted.sort_unstable();
+    assert!(sorted.iter().copied().eq(1..=COUNT));
+    grant_one(&served, minute(7)).await;
+    assert_eq!(watch.until(7, State::Active).await.id, 7, "it goes on with live changes");
+
+    for (after, count) in positions {
+        let mut watch = Watch::of(&served, pb::WatchRequest { after, ..Default::default() }).await;
+        assert_eq!(watch.next().await.leases.first().map(|lease| lease.id), seen.get(count).copied());
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_position_is_told_and_the_watch_goes_on() {
+    let served = Served::start().await;
+    let now = Watch::start(&served).await.position;
+    let mut watch = Watch::of(&served, pb::WatchRequest { after: u64::MAX, ..Default::default() }).await;
+    let first = watch.next().await;
+    assert_eq!((first.history_lost, first.position, first.leases), (true, now, vec![]));
+    grant_one(&served, minute(1)).await;
+    let next = watch.next().await;
+    assert_eq!((next.history_lost, ids(&next.leases)), (false, vec![1]));
+}
+
+#[tokio::test]
+async fn a_watch_can_be_limited_to_leases_with_a_key_prefix() {
+    let served = Served::start().await;
+    let request = pb::WatchRequest { key_prefix: "x/".into(), ..Default::default() };
+    let mut watch = Watch::of(&served, request).await;
+    watch.next().await;
+    let with = |id, key| pb::NewLease { keys: vec![key_value(key)], ..minute(id) };
+    grant_one(&served, with(1, "y/1")).await;
+    grant_one(&served, with(2, "x/2")).await;
+    assert_eq!(ids(&watch.next().await.leases), [2]);
+    revoke(&served, vec![1], "").await;
+    revoke(&served, vec![2], "").await;
+    assert_eq!(ids(&watch.next().await.leases), [2]);
+}
+
+#[tokio::test]
+async fn open_streams_end_when_the_server_stops() {
+    let mut served = Served::start().await;
+    let mut client = leases(&served);
+    let mut watch = client.watch(pb::WatchRequest::default()).await.expect("a stream").into_inner();
+    watch.message().await.expect("no error").expect("the position");
+    let mut renewals = client.keep_alive(tokio_stream::pending()).await.expect("a stream").into_inner();
+    served.stop().await;
+    let text = "etcdserver: server stopped";
+    check(watch.message().await, Code::Unavailable, text);
+    check(renewals.message().await, Code::Unavailable, text);
+}

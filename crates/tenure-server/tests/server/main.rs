@@ -1,0 +1,6 @@
+//! Tests of whole servers in this process, over real connections.
+
+mod cluster;
+mod etcd_api;
+mod leases;
+mod served;

@@ -1,0 +1,11 @@
+//! Tests of the replicated state through its public interface.
+
+mod auth;
+mod large;
+mod lease_model;
+mod lease_rules;
+mod loader;
+mod model;
+mod permissions;
+mod scripts;
+mod txn_check;
