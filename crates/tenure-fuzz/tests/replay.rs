@@ -39,7 +39,7 @@ fn no_input_of_a_corpus_makes_its_target_panic() {
 }
 
 #[test]
-fn every_target_takes_nothing_at_all_and_every_single_byte() {
+fn every_target_accepts_empty_and_one_byte_inputs() {
     for (_, target) in TARGETS {
         target(&[]);
         (0..=u8::MAX).for_each(|byte| target(&[byte]));
@@ -53,7 +53,7 @@ fn every_corpus_has_a_target() {
 }
 
 #[test]
-fn a_replay_finds_what_panics() {
+fn a_replay_reports_inputs_that_panic() {
     let folder = tempfile::tempdir().expect("a scratch directory can be made");
     fs::create_dir(folder.path().join("picky")).expect("it can be written");
     for (name, data) in [("good", "fine"), ("bad", "boom")] {

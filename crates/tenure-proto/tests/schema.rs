@@ -127,7 +127,7 @@ const TRICKY: &[&str] = &[
 ];
 
 #[test]
-fn the_tricky_ones_are_as_etcd_has_them() {
+fn unusual_fields_match_etcd() {
     let now = listing();
     for line in TRICKY {
         assert!(now.lines().any(|other| other == *line), "missing: {line}");
@@ -135,7 +135,7 @@ fn the_tricky_ones_are_as_etcd_has_them() {
 }
 
 #[test]
-fn bytes_worked_out_by_hand() {
+fn messages_encode_to_known_bytes() {
     let compare = pb::Compare {
         result: pb::compare::CompareResult::NotEqual as i32,
         target: pb::compare::CompareTarget::Lease as i32,

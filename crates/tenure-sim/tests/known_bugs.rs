@@ -42,185 +42,185 @@ fn finds_in(workload: Workload, bug: Bug, known: u64, promises: &[&str]) {
 }
 
 #[test]
-fn what_is_answered_before_it_is_durable_is_seen() {
+fn finds_a_write_that_is_acknowledged_before_it_is_durable() {
     finds(Bug::AnswerBeforeFsync, 2, &["K1", "K2", "K5"]);
 }
 
 #[test]
-fn a_log_that_is_never_synced_is_seen() {
+fn finds_a_log_that_is_never_synced() {
     finds(Bug::SkipFsync, 4, &["K1", "K2", "K5"]);
 }
 
 #[test]
-fn damage_that_is_cut_like_a_torn_write_is_seen() {
+fn finds_damage_that_is_cut_like_a_torn_write() {
     finds(Bug::CutSyncedTail, 2, &["K2"]);
 }
 
 #[test]
-fn a_checkpoint_whose_rows_are_newer_than_its_applied_index_is_seen() {
+fn finds_a_checkpoint_whose_rows_are_newer_than_its_applied_index() {
     finds(Bug::CheckpointApart, 1, &["K1", "K2", "K3", "K5"]);
 }
 
 #[test]
-fn a_renewal_that_is_answered_before_it_is_in_the_log_is_seen() {
+fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
     finds(Bug::AnswerRenewalEarly, 1, &["L1", "L4"]);
 }
 
 #[test]
-fn expiry_by_id_without_a_look_at_the_deadline_is_seen() {
+fn finds_expiry_by_id_without_a_look_at_the_deadline() {
     finds(Bug::ExpireById, 1, &["L1", "L4"]);
 }
 
 #[test]
-fn a_renewal_that_is_lost_at_a_restart_is_seen() {
+fn finds_a_renewal_that_is_lost_at_a_restart() {
     finds(Bug::RenewalLostAtRestart, 4, &["L1", "K7"]);
 }
 
 #[test]
-fn a_lease_clock_that_runs_fast_is_seen() {
+fn finds_a_lease_clock_that_runs_fast() {
     finds(Bug::FastClock, 1, &["L1", "L17"]);
 }
 
 #[test]
-fn a_lease_clock_that_runs_slow_when_idle_is_seen() {
+fn finds_a_lease_clock_that_runs_slow_when_idle() {
     finds(Bug::SlowWhenIdle, 2, &["L2"]);
 }
 
 #[test]
-fn take_overs_that_make_leases_immortal_is_seen() {
+fn finds_take_overs_that_make_leases_immortal() {
     finds(Bug::TakeOverWithoutBase, 214, &["L2"]);
 }
 
 #[test]
-fn keys_of_a_lease_in_two_revisions_is_seen() {
+fn finds_keys_of_a_lease_in_two_revisions() {
     finds(Bug::KeysInTwoRevisions, 1, &["L3"]);
 }
 
 #[test]
-fn a_batch_in_too_many_revisions_is_seen() {
+fn finds_a_batch_in_too_many_revisions() {
     finds(Bug::KeysInTwoRevisions, 5, &["L10"]);
     finds(Bug::KeysInTwoRevisions, 3, &["L12"]);
 }
 
 #[test]
-fn a_child_that_outlives_its_parent_is_seen() {
+fn finds_a_child_that_outlives_its_parent() {
     finds(Bug::ChildNotCapped, 1, &["L6", "K2", "an invariant"]);
 }
 
 #[test]
-fn a_leader_that_does_not_wait_for_its_take_over_is_seen() {
+fn finds_a_leader_that_does_not_wait_for_its_take_over() {
     finds(Bug::ActiveBeforeTakeOver, 5, &["L1", "L2", "L8", "L17"]);
 }
 
 #[test]
-fn a_lease_clock_that_counts_a_pause_is_seen() {
+fn finds_a_lease_clock_that_counts_a_pause() {
     finds(Bug::CountPause, 25, &["L18"]);
 }
 
 #[test]
-fn a_note_of_progress_before_its_events_is_seen() {
+fn finds_a_progress_notification_before_its_events() {
     finds(Bug::NoteBeforeEvents, 9, &["W6", "W7"]);
 }
 
 #[test]
-fn a_watch_event_that_is_lost_at_compaction_is_seen() {
+fn finds_a_watch_event_that_is_lost_at_compaction() {
     finds(Bug::EventLostAtCompaction, 7, &["W9"]);
 }
 
 #[test]
-fn a_leader_that_counts_the_time_without_one_is_seen() {
+fn finds_a_lease_clock_that_counts_time_without_a_leader() {
     finds(Bug::CountInterregnum, 1, &["L13"]);
 }
 
 #[test]
-fn a_read_that_an_earlier_answer_confirms_is_seen() {
+fn finds_a_read_that_an_earlier_answer_confirms() {
     finds(Bug::ReadContextAgain, 3, &["K1", "K5"]);
 }
 
 #[test]
-fn a_read_of_a_leader_that_is_deposed_is_seen() {
+fn finds_a_read_of_a_leader_that_is_deposed() {
     finds(Bug::ReadUnconfirmed, 52, &["K1", "K5", "L15"]);
 }
 
 #[test]
-fn a_renewal_that_a_deposed_leader_answers_is_seen() {
+fn finds_a_renewal_that_a_deposed_leader_answers() {
     finds(Bug::RenewalByDeposed, 79, &["L1", "L4", "L15"]);
 }
 
 #[test]
-fn a_renewal_that_a_follower_answers_from_its_table_is_seen() {
+fn finds_a_renewal_that_a_follower_answers_from_its_table() {
     finds(Bug::RenewalByFollower, 1, &["L1", "L4"]);
 }
 
 #[test]
-fn take_overs_that_refill_leases_is_seen() {
+fn finds_take_overs_that_refill_leases() {
     finds(Bug::TakeOverRefills, 54, &["L2", "L14"]);
 }
 
 #[test]
-fn a_member_that_applies_something_else_is_seen() {
+fn finds_a_member_that_applies_something_else() {
     finds(Bug::SlicesShow, 6, &["K7"]);
     let noticed = broken(Workload::Mixed, 6, Some(Bug::SlicesShow));
     assert!(!noticed.contains(&"S5".to_owned()), "the members find it themselves: {noticed:?}");
 }
 
 #[test]
-fn members_that_differ_and_go_on_are_seen() {
+fn finds_members_that_differ_and_go_on() {
     finds(Bug::DivergenceUnseen, 6, &["S5"]);
 }
 
 #[test]
-fn a_member_that_forgets_who_the_members_are_is_seen() {
+fn finds_a_member_that_forgets_who_the_members_are() {
     finds(Bug::CommitForgotten, 48, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
 }
 
 #[test]
-fn leases_with_the_same_fencing_token_are_seen() {
+fn finds_leases_with_the_same_fencing_token() {
     finds(Bug::GrantsShareRevision, 19, &["L5"]);
 }
 
 #[test]
-fn a_held_resource_that_counts_as_free_is_seen() {
+fn finds_a_held_resource_that_counts_as_free() {
     finds(Bug::HeldCountsAsFree, 5, &["L19"]);
 }
 
 #[test]
-fn a_renewal_that_forgets_the_grace_period_is_seen() {
+fn finds_a_renewal_that_forgets_the_grace_period() {
     finds(Bug::RenewalWithoutGrace, 10, &["L20"]);
 }
 
 #[test]
-fn a_lease_that_outlives_its_lifetime_is_seen() {
+fn finds_a_lease_that_outlives_its_lifetime() {
     finds(Bug::LifetimeNotCapped, 36, &["L21"]);
 }
 
 #[test]
-fn an_ended_lease_that_is_missing_is_seen() {
+fn finds_an_ended_lease_that_is_missing() {
     finds(Bug::EndedChildrenLost, 1, &["L22"]);
 }
 
 #[test]
-fn a_watch_of_leases_that_forgets_its_position_is_seen() {
+fn finds_a_watch_of_leases_that_forgets_its_position() {
     finds(Bug::PositionIgnored, 47, &["L23"]);
 }
 
 #[test]
-fn a_watch_of_leases_that_leaves_out_the_next_holder_is_seen() {
+fn finds_a_watch_of_leases_that_leaves_out_the_next_holder() {
     finds(Bug::NextHolderUntold, 5, &["L23"]);
 }
 
 #[test]
-fn a_lock_holder_that_counts_its_lease_from_the_response_is_seen() {
+fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
     finds_in(Workload::Locks, Bug::DeadlineFromResponse, 3, &["L7"]);
 }
 
 #[test]
-fn a_lock_holder_that_takes_its_token_from_the_header_is_seen() {
+fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
     finds_in(Workload::Locks, Bug::TokenFromHeader, 46, &["L5"]);
     finds_in(Workload::Locks, Bug::TokenFromHeader, 46, &["L24"]);
 }
 
 #[test]
-fn transactions_without_permission_are_seen() {
+fn finds_transactions_without_permission() {
     finds_in(Workload::Users, Bug::TxnUnchecked, 1, &["A1"]);
 }

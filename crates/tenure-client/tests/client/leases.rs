@@ -58,7 +58,7 @@ async fn a_server_without_the_service_is_named() {
 }
 
 #[tokio::test]
-async fn a_lease_of_less_than_a_second_is_held_and_its_loss_is_called_back() {
+async fn a_lease_of_less_than_a_second_is_held_and_its_loss_runs_the_callback() {
     let member = with(Table::default());
     let client = client(&[&member]);
     let granted = client.grant_lease(lasting(600)).await.expect("granted");
@@ -136,7 +136,7 @@ async fn a_batch_of_renewals_names_exceptions_and_continues_on_another_member() 
 }
 
 #[tokio::test]
-async fn leases_are_taken_up_again_by_their_ids() {
+async fn leases_can_be_resumed_by_id() {
     let lease = Lease { id: 1, ttl_ms: 9000, remaining_ms: 8000, ..Lease::default() };
     let member = with(Table { leases: vec![lease.clone()], ..Table::default() });
     let found = client(&[&member]).renew_leases(&[LeaseId(1), LeaseId(2)]).await.expect("answered");

@@ -81,7 +81,7 @@ fn keys_are_read_in_the_formats_of_openssl() {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_with_what_to_do() {
+fn errors_about_invalid_files_name_the_file_and_give_advice() {
     let Identity { certificate, key } = Ca::new("another").issue(&["a"]);
     let (certificate_der, key_der) = (certificate.der().to_vec(), key.serialize_der());
     let (certificate, key) = (certificate.pem(), key.serialize_pem());

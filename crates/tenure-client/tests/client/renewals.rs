@@ -8,7 +8,7 @@ use super::{client, within};
 use crate::fake::{Fake, Script};
 
 #[tokio::test]
-async fn a_silent_member_loses_the_lease_before_its_time_is_over() {
+async fn a_lease_counts_as_lost_before_its_ttl_ends_if_renewals_get_no_response() {
     let member = Fake::start(Script { renewal_ttl_s: None, ..Script::default() });
     let asked = Instant::now();
     let grant = client(&[&member]).grant(Duration::from_secs(1)).await.expect("granted");
@@ -59,7 +59,7 @@ async fn a_renewal_finds_another_member_when_its_own_dies() {
 }
 
 #[tokio::test]
-async fn an_answer_that_leaves_less_takes_nothing_back() {
+async fn a_response_with_a_shorter_ttl_does_not_shorten_the_deadline() {
     let member =
         Fake::start(Script { renewal_ttls_s: [3].into(), renewal_ttl_s: Some(1), ..Script::default() });
     let client = client(&[&member]);
@@ -78,7 +78,7 @@ async fn an_answer_that_leaves_less_takes_nothing_back() {
 }
 
 #[tokio::test]
-async fn an_answer_about_another_lease_keeps_nothing() {
+async fn a_response_about_another_lease_is_not_a_renewal() {
     let member = Fake::start(Script { renewal_ttl_s: Some(1), renewal_id: Some(8), ..Script::default() });
     let client = client(&[&member]);
     let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
@@ -88,7 +88,7 @@ async fn an_answer_about_another_lease_keeps_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_dropped_is_renewed_no_more() {
+async fn dropping_a_keep_alive_stops_its_renewals() {
     let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
     let client = client(&[&member]);
     let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
@@ -116,7 +116,7 @@ async fn streams_ask_for_a_member_that_has_a_leader() {
 }
 
 #[tokio::test]
-async fn renewing_once_tells_a_lease_that_is_gone_from_a_failure() {
+async fn a_single_renewal_reports_an_expired_lease_as_not_found() {
     let member = Fake::start(Script { renewal_ttl_s: Some(0), ..Script::default() });
     let error = client(&[&member]).keep_alive_once(LeaseId(9)).await.expect_err("gone");
     assert!(matches!(error, ClientError::LeaseNotFound { id: LeaseId(9) }), "{error}");

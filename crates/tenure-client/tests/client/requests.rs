@@ -11,7 +11,7 @@ use super::{client, within};
 use crate::fake::{Change, Fake, Script};
 
 #[tokio::test]
-async fn reads_are_repeated_while_members_are_unavailable_and_writes_never() {
+async fn reads_are_retried_while_members_are_unavailable_but_writes_are_not() {
     let too_late = || Some(Status::unavailable("etcdserver: request timed out"));
     let member = Fake::start(Script { kv_refusal: too_late(), ..Script::default() });
     let client = client(&[&member]);
@@ -60,7 +60,7 @@ async fn a_write_goes_to_the_next_member_when_the_connection_was_gone_before_it_
 }
 
 #[tokio::test]
-async fn a_write_goes_to_the_next_member_when_one_certainly_did_nothing_and_stays_when_its_fate_is_unknown() {
+async fn a_write_is_retried_on_the_next_member_only_if_it_had_no_effect() {
     let refuse = |text: &str| Some(Status::unavailable(text));
     let first = Fake::start(Script { kv_refusal: refuse("etcdserver: no leader"), ..Script::default() });
     let second = Fake::start(Script::default());
@@ -83,7 +83,7 @@ async fn a_write_goes_to_the_next_member_when_one_certainly_did_nothing_and_stay
 
 /// A leader that is removed may exit before it responds. The client then looks for the outcome in the member list.
 #[tokio::test]
-async fn a_change_of_members_whose_answer_is_lost_is_looked_up_and_never_made_again() {
+async fn a_membership_change_without_a_response_is_looked_up_and_not_repeated() {
     let urls = |port: u16| vec![format!("http://h:{port}"), format!("http://g:{port}")];
     let member = |port, is_learner| Member {
         id: u64::from(port),
@@ -138,7 +138,7 @@ fn hung_from_the_start() -> (std::net::TcpListener, String) {
 }
 
 #[tokio::test]
-async fn an_endpoint_that_hangs_from_the_start_holds_nothing_up() {
+async fn an_endpoint_that_hangs_from_the_start_blocks_no_request() {
     let (_listener, hung) = hung_from_the_start();
     let member = Fake::start(Script { renewal_ttl_s: Some(60), ..Script::default() });
     let endpoints = [hung, member.endpoint()];
@@ -156,7 +156,7 @@ async fn an_endpoint_that_hangs_from_the_start_holds_nothing_up() {
 }
 
 #[tokio::test]
-async fn where_every_endpoint_hangs_nothing_was_sent_and_each_is_named() {
+async fn the_error_lists_all_endpoints_if_all_of_them_hang() {
     let (_one, first) = hung_from_the_start();
     let (_two, second) = hung_from_the_start();
     for dial in [Duration::from_millis(100), Duration::from_secs(60)] {
@@ -171,7 +171,7 @@ async fn where_every_endpoint_hangs_nothing_was_sent_and_each_is_named() {
 }
 
 #[tokio::test]
-async fn a_member_that_hangs_later_is_left_by_what_may_be_asked_twice() {
+async fn idempotent_requests_switch_members_if_theirs_hangs() {
     let script = || Script { renewal_ttl_s: Some(60), ..Script::default() };
     let (first, second) = (Fake::start(script()), Fake::start(script()));
     let endpoints = [first.endpoint(), second.endpoint()];
@@ -218,7 +218,7 @@ async fn a_write_to_a_member_that_hangs_is_not_repeated_and_names_it() {
 
 /// The client waits for a slow response, because the member still answers other requests.
 #[tokio::test]
-async fn a_member_that_is_slow_is_not_left() {
+async fn the_client_stays_with_a_slow_member() {
     let slow = || Script { kv_delay: Duration::from_millis(1500), ..Script::default() };
     let (first, second) = (Fake::start(slow()), Fake::start(slow()));
     let options = Options { dial_timeout: Duration::from_secs(60), request_timeout: Duration::from_secs(60) };
@@ -239,7 +239,7 @@ async fn a_watch_leaves_a_learner() {
 }
 
 #[tokio::test]
-async fn each_endpoint_answers_for_itself_or_with_the_reason_why_not() {
+async fn each_endpoint_returns_its_own_status_or_error() {
     let member = Fake::start(Script { revision: 3, ..Script::default() });
     let mut dead = Fake::start(Script::default());
     dead.kill();
@@ -251,7 +251,7 @@ async fn each_endpoint_answers_for_itself_or_with_the_reason_why_not() {
 
 /// The peer port of a member accepts connections, but closes them if it does not understand the protocol.
 #[tokio::test]
-async fn a_connection_that_ends_before_a_word_may_be_to_a_port_for_members() {
+async fn a_connection_that_closes_without_a_response_suggests_a_peer_url() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("the machine has free ports");
     let endpoint = listener.local_addr().expect("it is bound").to_string();
     std::thread::spawn(move || listener.incoming().for_each(drop));

@@ -60,7 +60,7 @@ async fn unix_sockets_can_use_tls_with_a_certificate_for_localhost() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_the_right_one_gets_no_request_and_the_error_says_why() {
+async fn an_untrusted_server_gets_no_request_and_the_error_says_why() {
     let (member, ca) = (Fake::start(Script::default()), Ca::new("ours"));
     let key = || KeyPair::generate().expect("there is randomness");
     let cases = [

@@ -22,7 +22,7 @@ fn put_event(revision: i64) -> WatchResponse {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_at_another_member_after_the_last_revision_it_told() {
+async fn a_watch_resumes_on_another_member_after_its_last_revision() {
     let mut first = Fake::start(Script {
         revision: 10,
         watch_answers: vec![put_event(11), put_event(14)],
@@ -45,7 +45,7 @@ async fn a_watch_goes_on_at_another_member_after_the_last_revision_it_told() {
 
 /// Another cluster may have taken over a member's address. Its revisions are unrelated.
 #[tokio::test]
-async fn a_watch_ends_where_all_that_answers_is_of_another_cluster() {
+async fn a_watch_fails_if_only_another_cluster_responds() {
     let mut first = Fake::start(Script { cluster_id: 1, revision: 10, ..Script::default() });
     let stranger = Fake::start(Script {
         cluster_id: 2,
@@ -68,7 +68,7 @@ async fn a_watch_ends_where_all_that_answers_is_of_another_cluster() {
 }
 
 #[tokio::test]
-async fn a_watch_passes_over_an_endpoint_of_another_cluster_while_others_answer() {
+async fn a_watch_skips_an_endpoint_of_another_cluster() {
     let answers = |revision| Script {
         cluster_id: 1,
         revision,
@@ -89,7 +89,7 @@ async fn a_watch_passes_over_an_endpoint_of_another_cluster_while_others_answer(
 }
 
 #[tokio::test]
-async fn a_watch_leaves_a_member_that_ends_it_and_tells_the_outage_from_its_beginning_to_its_end() {
+async fn a_watch_reports_the_start_and_end_of_an_outage() {
     let first = Fake::start(Script { revision: 10, watch_ends: true, ..Script::default() });
     let second = Fake::start(Script {
         revision: 20,
@@ -117,7 +117,7 @@ async fn a_watch_leaves_a_member_that_ends_it_and_tells_the_outage_from_its_begi
 }
 
 #[tokio::test]
-async fn a_watch_goes_to_another_member_when_its_own_ends_it() {
+async fn a_watch_switches_members_if_its_stream_ends() {
     let first = Fake::start(Script { revision: 10, watch_ends: true, ..Script::default() });
     let second =
         Fake::start(Script { revision: 10, watch_answers: vec![put_event(11)], ..Script::default() });
@@ -129,7 +129,7 @@ async fn a_watch_goes_to_another_member_when_its_own_ends_it() {
 }
 
 #[tokio::test]
-async fn a_watch_of_a_cluster_that_nobody_reaches_says_so_at_once() {
+async fn a_watch_of_an_unreachable_cluster_fails_at_once() {
     let mut dead = Fake::start(Script::default());
     dead.kill();
     let options = Options { request_timeout: Duration::from_secs(600), ..Options::default() };
@@ -140,7 +140,7 @@ async fn a_watch_of_a_cluster_that_nobody_reaches_says_so_at_once() {
 }
 
 #[tokio::test]
-async fn a_watch_that_asks_for_compacted_history_says_so() {
+async fn a_watch_of_compacted_history_fails() {
     let gone = WatchResponse { canceled: true, compact_revision: 5, ..Default::default() };
     let member = Fake::start(Script { revision: 10, watch_answers: vec![gone], ..Script::default() });
     let watch = Watch::key("k").start_revision(2);
@@ -151,7 +151,7 @@ async fn a_watch_that_asks_for_compacted_history_says_so() {
 }
 
 #[tokio::test]
-async fn a_watch_that_cannot_start_says_why_and_one_that_is_refused_says_so_at_once() {
+async fn a_watch_that_cannot_start_returns_the_servers_error() {
     let refusal = |status| Script { watch_refusal: Some(status), ..Script::default() };
     let member = Fake::start(refusal(Status::unavailable("etcdserver: no leader")));
     let error = client(&[&member]).watch(Watch::key("k")).await.expect_err("no leader all the time");

@@ -160,7 +160,7 @@ fn http_over_ipv4_ipv6_localhost_and_a_socket_file() {
 }
 
 #[test]
-fn all_addresses_are_those_of_ipv4_and_ipv6() {
+fn the_wildcard_address_listens_on_ipv4_and_ipv6() {
     for url in ["http://0.0.0.0:0", "http://[::]:0"] {
         let flag = |name| format!("--listen-{name}-urls={url}");
         let config = config(&[&flag("client"), &flag("metrics"), &flag("peer")]);
@@ -176,7 +176,7 @@ fn all_addresses_are_those_of_ipv4_and_ipv6() {
 }
 
 #[test]
-fn an_address_in_use_is_named_with_what_to_do() {
+fn the_error_for_an_address_in_use_gives_advice() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port();
     for (url, flag) in [
@@ -360,7 +360,7 @@ async fn a_drain_lets_calls_finish_and_closes_every_connection() {
 }
 
 #[tokio::test]
-async fn a_call_without_end_is_cut_when_the_time_is_over() {
+async fn an_endless_call_is_closed_at_the_end_of_a_drain() {
     let mut running = start(&["--listen-client-urls=http://127.0.0.1:0"]);
     let (client, end) = connect(&running.urls[0]).await;
     let endless = tokio::spawn(call(client, "RangeStream"));
@@ -462,7 +462,7 @@ fn calls_are_answered_whatever_their_authority_is() {
 }
 
 #[tokio::test]
-async fn a_flood_of_frames_that_carry_nothing_is_answered_with_goaway() {
+async fn a_flood_of_empty_frames_is_answered_with_goaway() {
     const GOAWAY: u8 = 7;
     let running = start(&[URL]);
     let (client, _connection) = connect(&running.urls[0]).await;
@@ -483,7 +483,7 @@ async fn a_flood_of_frames_that_carry_nothing_is_answered_with_goaway() {
 }
 
 #[tokio::test]
-async fn who_opens_calls_only_to_reset_them_is_cut() {
+async fn connections_that_reset_too_many_calls_are_closed() {
     let running = start(&[URL]);
     let (client, connection) = connect(&running.urls[0]).await;
     let flood = async {
@@ -509,7 +509,7 @@ async fn who_opens_calls_only_to_reset_them_is_cut() {
 
 /// Clients do this if their calls time out while the server is paused.
 #[tokio::test]
-async fn calls_that_were_given_up_before_they_were_read_cost_nobody_his_connection() {
+async fn calls_that_are_cancelled_before_they_are_read_do_not_close_the_connection() {
     let running = start(&[URL]);
     let (client, _connection) = connect(&running.urls[0]).await;
     for _ in 0..500 {
@@ -593,7 +593,7 @@ async fn half_sent_requests_share_a_limit_over_all_connections() {
 }
 
 #[tokio::test]
-async fn a_request_that_never_ends_is_refused_in_the_end() {
+async fn an_incomplete_request_times_out() {
     let config = config(&[URL]);
     let bound = Bound::bind(&config).expect("free addresses");
     let running =
@@ -612,7 +612,7 @@ async fn large(client: &Client, bytes: u32) -> h2::RecvStream {
 }
 
 #[tokio::test]
-async fn who_does_not_read_a_large_response_is_cut() {
+async fn connections_that_do_not_read_a_large_response_are_closed() {
     const RESPONSES_HELD: &str = "tenure_responses_held_bytes";
     let config = config(&[URL]);
     let mut bound = Bound::bind(&config).expect("free addresses");
@@ -642,7 +642,7 @@ async fn who_does_not_read_a_large_response_is_cut() {
 
 /// All listeners have the same rules, also those for metrics.
 #[tokio::test]
-async fn connections_with_tls_are_served_and_handshakes_that_never_end_are_cut() {
+async fn tls_connections_are_served_and_stalled_handshakes_time_out() {
     let urls = "--listen-client-urls=https://127.0.0.1:0,http://127.0.0.1:0";
     let config = config(&[urls, "--listen-metrics-urls=https://127.0.0.1:0", "--auto-tls"]);
     let mut bound = Bound::bind(&config).expect("free addresses");
@@ -666,7 +666,7 @@ async fn connections_with_tls_are_served_and_handshakes_that_never_end_are_cut()
 }
 
 #[tokio::test]
-async fn handshakes_that_never_end_do_not_keep_others_out() {
+async fn stalled_handshakes_do_not_block_other_clients() {
     let config = config(&["--listen-client-urls=https://127.0.0.1:0", "--auto-tls"]);
     let mut bound = Bound::bind(&config).expect("free addresses");
     bound.connections_max = 4;

@@ -94,7 +94,7 @@ async fn get(server: &Server, key: &str) -> usize {
 }
 
 #[tokio::test]
-async fn three_members_begin_a_cluster_and_one_of_them_goes_on_alone() {
+async fn three_members_form_a_cluster_and_shrink_to_one() {
     let dir = tempfile::tempdir().expect("a directory");
     let ports = [port(), port(), port()];
     let names = ["n1", "n2", "n3"];
@@ -164,7 +164,7 @@ async fn three_members_begin_a_cluster_and_one_of_them_goes_on_alone() {
 }
 
 #[tokio::test]
-async fn a_member_that_was_added_finds_itself_in_the_cluster_that_it_joins() {
+async fn an_added_member_joins_the_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let (first, second) = (port(), port());
     let one = start(config(dir.path(), "n1", first, &[]));

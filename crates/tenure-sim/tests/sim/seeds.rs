@@ -7,7 +7,7 @@ use tenure_sim::{Workload, command, failed_seeds, history::Op, run};
 use tenure_state::applied::Reply;
 
 #[test]
-fn fixed_seeds_are_good() {
+fn fixed_seeds_violate_no_guarantee() {
     let first = |workload, count| (1..=count).map(move |seed| (workload, seed));
     let seeds = failed_seeds().chain(first(Workload::Mixed, 12)).chain(first(Workload::Locks, 6));
     let seeds = seeds.chain(first(Workload::Users, 6));

@@ -124,7 +124,7 @@ impl Numbers {
 }
 
 #[test]
-fn history_stays_whole_while_chunks_thin_out_and_merge() {
+fn history_stays_complete_while_chunks_shrink_and_merge() {
     let mut log = Log::new();
     let mut numbers = Numbers(1);
     for round in 0..12 {
@@ -240,7 +240,7 @@ fn trees_of_very_many_keys_take_several_turns_and_each_lease_is_described_as_a_w
 }
 
 #[test]
-fn hashing_and_telling_in_pages_comes_to_the_same_while_scrubs_go_on() {
+fn paged_hashes_and_reads_are_not_affected_by_scrubs() {
     let mut log = Log::new();
     let mut numbers = Numbers(2);
     for _ in 0..3000 {
@@ -313,7 +313,7 @@ fn a_page_looks_at_a_bounded_number_of_dead_keys() {
 }
 
 #[test]
-fn the_digest_sees_what_only_leases_know() {
+fn the_digest_includes_lease_data() {
     let step = |renew| LeaseStep { renew, limit: 9, may_expire: true };
     let digest = |commands: Vec<Command>| {
         let mut log = Log::new();
@@ -336,7 +336,7 @@ fn the_digest_sees_what_only_leases_know() {
 }
 
 #[test]
-fn a_transaction_nested_very_deep_is_refused_and_not_followed() {
+fn a_very_deeply_nested_transaction_is_refused() {
     let mut txn = Txn::default();
     for _ in 0..1000 {
         txn = Txn { compare: Vec::new(), success: vec![Op::Txn(Box::new(txn))], failure: Vec::new() };

@@ -90,7 +90,7 @@ fn a_lease_ends_at_its_deadline_and_not_a_nanosecond_before() {
 }
 
 #[test]
-fn a_renewal_answers_what_is_left_on_the_later_of_two_clocks() {
+fn a_renewal_returns_the_remaining_ttl_by_the_later_of_two_clocks() {
     let mut table = table();
     grant(&mut table, 1, 1000, NONE);
     table.advance(ms(400));
@@ -124,7 +124,7 @@ fn a_child_is_renewed_after_its_parent_whatever_their_ids() {
 }
 
 #[test]
-fn only_rows_that_a_renewal_changed_are_told() {
+fn a_renewal_reports_only_the_rows_that_it_changed() {
     let mut table = table();
     let row = grant(&mut table, 1, 1000, NONE);
     let mut changed = Vec::new();
@@ -190,14 +190,14 @@ fn a_key_is_on_one_lease_at_a_time() {
 
 #[test]
 #[should_panic(expected = "does not have the key")]
-fn a_key_taken_off_the_wrong_lease_is_our_mistake() {
+fn detaching_a_key_from_the_wrong_lease_panics() {
     let mut table = table();
     grant(&mut table, 1, 1000, NONE);
     table.detach(&key("a"), id(1));
 }
 
 #[test]
-fn a_take_over_gives_grace_to_what_would_end_within_it() {
+fn a_take_over_extends_leases_that_would_expire_within_the_grace() {
     let mut table = table();
     grant(&mut table, 1, 1000, NONE);
     grant(&mut table, 2, 1700, NONE);
@@ -251,7 +251,7 @@ fn a_take_over_long_after_the_deadline_is_bounded_by_the_base() {
 }
 
 #[test]
-fn a_renewal_lets_the_count_of_graces_start_anew() {
+fn a_renewal_resets_the_count_of_graces() {
     let mut table = table();
     grant(&mut table, 1, 1000, NONE);
     table.advance(ms(990));
@@ -264,7 +264,7 @@ fn a_renewal_lets_the_count_of_graces_start_anew() {
 }
 
 #[test]
-fn a_take_over_lifts_children_as_far_as_their_parents() {
+fn a_take_over_extends_children_up_to_the_deadline_of_their_parent() {
     let mut table = table();
     // Deeper leases have lower IDs, so sorting by ID alone would be wrong.
     grant(&mut table, 9, 1000, NONE);
@@ -386,7 +386,7 @@ fn a_renewal_can_change_the_ttl_but_takes_no_time_away() {
 }
 
 #[test]
-fn a_lease_that_lost_its_claim_is_not_whole() {
+fn a_renewal_reports_that_a_lease_lost_its_claim() {
     let mut table = table();
     let on = |resource: &'static str| LeaseDetails { resource: resource.into(), ..LeaseDetails::default() };
     table.grant(terms(0x1a, ms(1000), NONE).with(on("locks/a")), Nanos::ZERO).expect("nothing is in the way");
@@ -410,7 +410,7 @@ fn a_lease_that_lost_its_claim_is_not_whole() {
 }
 
 #[test]
-fn the_longest_ttl_and_the_end_of_time_are_times_like_others() {
+fn the_longest_ttl_and_the_latest_time_do_not_overflow() {
     let mut table = table();
     let longest = Nanos::from_secs(9_000_000_000);
     table.grant(terms(1, longest, NONE), Nanos::ZERO).expect("nothing is in the way");

@@ -127,7 +127,7 @@ fn refused(change: impl FnOnce(&mut Rows), expected: &str) {
 }
 
 #[test]
-fn sound_rows_load() {
+fn valid_rows_are_loaded() {
     let state = load(sound()).expect("these are sound");
     state.assert_invariants();
     assert_eq!(state.meta(), sound().meta);
@@ -167,7 +167,7 @@ fn records_must_follow_each_other() {
 }
 
 #[test]
-fn a_key_may_only_name_a_lease_that_lives() {
+fn a_key_must_not_refer_to_a_missing_lease() {
     refused(
         |rows| rows.records[4].lease = LeaseId(9),
         "record 6.0 is on lease 0000000000000009, which does not live",
@@ -196,7 +196,7 @@ fn ended_leases_must_be_complete() {
 }
 
 #[test]
-fn a_member_is_there_or_was_removed() {
+fn a_member_cannot_be_both_present_and_removed() {
     refused(|rows| rows.members.push(member(2, false)), "two members have the same id");
     refused(|rows| rows.members.push(member(2, true)), "two members have the same id");
     refused(|rows| rows.gone.push(MemberId(2)), "a member exists, but was removed");
@@ -205,7 +205,7 @@ fn a_member_is_there_or_was_removed() {
 }
 
 #[test]
-fn the_meta_row_must_make_sense() {
+fn the_meta_row_must_be_consistent() {
     refused(|rows| rows.meta.revision = Revision(0), "revision 0 cannot be");
     refused(|rows| rows.meta.compacted = Revision(7), "compact revision 7 at revision 6 cannot be");
     refused(|rows| rows.meta.compacted = Revision(-2), "compact revision -2 at revision 6 cannot be");
@@ -224,7 +224,7 @@ fn the_meta_row_must_make_sense() {
 }
 
 #[test]
-fn the_seed_of_the_index_changes_nothing_that_can_be_seen() {
+fn the_seed_of_the_index_has_no_visible_effect() {
     let load = |seed| {
         let rows = sound();
         let meta = Meta { auth: AuthSettings::default(), ..rows.meta };

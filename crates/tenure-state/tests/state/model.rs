@@ -733,7 +733,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_state_does_what_the_model_does(
+    fn the_state_behaves_like_the_model(
         steps in vec(step(), 1..COMMANDS_MAX),
         split in 0..COMMANDS_MAX,
     ) {

@@ -246,7 +246,7 @@ fn other_writes_need_their_permissions() {
 }
 
 #[test]
-fn every_user_may_do_what_touches_no_keys() {
+fn requests_without_keys_need_no_permission() {
     for write in [
         Write::grant(LeaseId(20), Nanos::from_secs(60)),
         Write::Grant(child_of(OWN, 20)),
@@ -287,7 +287,7 @@ fn clients_that_have_not_logged_in_may_do_nothing() {
 }
 
 #[test]
-fn members_go_on_without_a_user() {
+fn commands_of_members_need_no_user() {
     let mut state = store(&[]);
     let disk = |action| Write::Alarm { action, member: MemberId(1), alarm: Alarm::DiskFull };
     let step = LeaseStep { renew: vec![THEIRS], limit: 9, may_expire: true };
@@ -360,7 +360,7 @@ fn a_restored_member_decides_as_before() {
 }
 
 #[test]
-fn everything_is_allowed_while_nobody_must_log_in() {
+fn everything_is_allowed_while_authentication_is_disabled() {
     let mut state = store(&[]);
     done(&mut state, "root", Write::Auth(AuthChange::Disable));
     for user in [None, Some("ann"), Some("bob")] {

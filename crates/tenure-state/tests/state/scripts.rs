@@ -15,7 +15,7 @@ use std::{env, fs};
 use self::session::Session;
 
 #[test]
-fn all_scripts_print_what_they_printed() {
+fn all_scripts_print_their_expected_output() {
     let rewrite = env::var_os("REWRITE").is_some();
     let mut different = Vec::new();
     let scripts = scripts();
@@ -36,7 +36,7 @@ fn all_scripts_print_what_they_printed() {
 }
 
 #[test]
-fn a_script_that_claims_something_else_is_found() {
+fn a_script_with_wrong_output_fails() {
     let true_one = "> put a 1\nok rev=2\nevent PUT a=1 v1 created@2 @2.0 (no prev)\n";
     let path = Path::new("in this test");
     assert_eq!(run(path, true_one), true_one);

@@ -309,7 +309,7 @@ pub fn lay_down(image: &Image, root: &Path) {
 }
 
 #[test]
-fn what_is_not_synced_may_be_lost_and_what_is_may_not() {
+fn only_unsynced_data_can_be_lost() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
     let root = dir.path();
     let name = |name: &str| {

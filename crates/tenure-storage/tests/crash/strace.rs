@@ -73,7 +73,7 @@ pub fn strings(arguments: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn calls_that_were_torn_apart_are_whole_again() {
+fn interrupted_lines_of_a_trace_are_joined() {
     let trace = "7 openat(AT_FDCWD, \"\\x2f\\x61\", O_RDWR|O_CREAT, 0600) = 3\n\
                  7 fdatasync(3 <unfinished ...>\n\
                  8 pwrite64(4, \"\\x00\\x0a\", 2, 512) = 2\n\

@@ -187,7 +187,7 @@ fn watching_and_cancelling_in_turns_queues_no_more_than_one_watch() {
 }
 
 #[test]
-fn those_who_do_not_read_cannot_use_up_what_all_share() {
+fn watchers_that_do_not_read_cannot_use_up_the_shared_memory() {
     let credit_total = 10 * EVENT_BYTES as u64;
     let mut world = World::new(WatchConfig { credit_total, ..config() });
     for stream in 1..=100 {

@@ -108,7 +108,7 @@ fn members_are_changed_only_by_root() {
 
 /// A full disk raises and clears an alarm without a user.
 #[test]
-fn members_go_on_while_users_must_log_in() {
+fn commands_of_members_work_while_authentication_is_enabled() {
     let mut cluster = enabled(3);
     let follower = cluster.follower();
     let has_alarm = |cluster: &Cluster, member: MemberId| {

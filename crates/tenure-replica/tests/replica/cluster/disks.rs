@@ -66,7 +66,7 @@ fn a_checkpoint_from_before_a_snapshot_is_ignored() {
 }
 
 #[test]
-fn a_leader_whose_checkpoint_is_far_behind_takes_nothing_from_others_that_adds() {
+fn a_leader_with_a_lagging_checkpoint_refuses_forwarded_new_data() {
     let mut cluster = Cluster::of(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put(follower, "a", 0).expect("its checkpoint keeps up");
@@ -82,7 +82,7 @@ fn a_leader_whose_checkpoint_is_far_behind_takes_nothing_from_others_that_adds()
 }
 
 #[test]
-fn followers_whose_checkpoints_are_behind_stop_what_adds_only_where_too_few_others_keep_up() {
+fn lagging_checkpoints_of_followers_block_new_data_only_if_too_few_keep_up() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let followers = cluster.others(leader);
@@ -316,7 +316,7 @@ fn a_wiped_member_does_not_count_for_a_majority() {
 }
 
 #[test]
-fn a_member_that_lost_its_log_is_told_so_until_it_hears_it() {
+fn the_notice_about_a_lost_log_is_repeated_until_it_arrives() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let followers = cluster.others(leader);

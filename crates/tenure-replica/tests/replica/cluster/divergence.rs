@@ -44,7 +44,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_member_that_differs_stops_and_the_others_go_on() {
+fn a_diverged_member_exits_and_the_others_continue() {
     for count in [3, 5] {
         let leader = first_leader(count);
         for wrong in (1..=count).map(MemberId) {
@@ -65,7 +65,7 @@ fn a_member_that_differs_stops_and_the_others_go_on() {
 }
 
 #[test]
-fn a_member_that_comes_back_with_another_state_is_found_also_while_nothing_happens() {
+fn a_member_that_restarts_with_another_state_is_detected_in_an_idle_cluster() {
     let mut cluster = Cluster::holding(3, values(&[]));
     let victim = cluster.follower();
     cluster.run(Nanos::from_secs(5));
@@ -77,7 +77,7 @@ fn a_member_that_comes_back_with_another_state_is_found_also_while_nothing_happe
 }
 
 #[test]
-fn members_that_are_equal_know_it_and_then_say_no_more_of_it() {
+fn members_stop_comparing_states_once_they_agree() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "k", 0).is_ok());
@@ -102,7 +102,7 @@ fn members_that_are_equal_know_it_and_then_say_no_more_of_it() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_written_until_somebody_decides() {
+fn writes_wait_for_an_operator_if_no_majority_has_the_same_state() {
     let mut cluster = Cluster::holding(2, values(&[MemberId(2)]));
     let leader = cluster.leader();
     cluster
@@ -127,7 +127,7 @@ fn without_a_majority_nothing_is_written_until_somebody_decides() {
 }
 
 #[test]
-fn two_of_three_that_differ_are_told_apart_by_the_third() {
+fn the_third_member_decides_which_of_two_members_diverged() {
     let leader = first_leader(3);
     let away = MemberId(leader.0 % 3 + 1);
     let wrong = MemberId(away.0 % 3 + 1);
@@ -143,7 +143,7 @@ fn two_of_three_that_differ_are_told_apart_by_the_third() {
 }
 
 #[test]
-fn a_learner_that_differs_stops_and_has_no_say() {
+fn a_diverged_learner_exits_and_does_not_count_for_the_majority() {
     let mut cluster = Cluster::holding(3, values(&[]));
     let leader = cluster.leader();
     let new = cluster.add_learner(leader, 4);
@@ -156,7 +156,7 @@ fn a_learner_that_differs_stops_and_has_no_say() {
 }
 
 #[test]
-fn a_member_that_nobody_can_tell_that_it_differs_stops_by_itself() {
+fn a_diverged_member_exits_even_if_it_cannot_be_notified() {
     let leader = first_leader(3);
     let wrong = MemberId(leader.0 % 3 + 1);
     let mut cluster = Cluster::holding(3, values(&[wrong]));
@@ -173,7 +173,7 @@ fn a_member_that_nobody_can_tell_that_it_differs_stops_by_itself() {
 
 /// Otherwise its watchers would see old revisions again.
 #[test]
-fn a_member_whose_revisions_a_snapshot_would_take_back_stops_and_keeps_what_it_has() {
+fn a_member_exits_and_keeps_its_data_if_a_snapshot_would_lower_its_revision() {
     let mut cluster = Cluster::holding(3, |id| (id == 3).then_some("wrong"));
     let leader = cluster.leader();
     let wrong = MemberId(3);

@@ -12,7 +12,7 @@ use tenure_state::refusal::Refusal;
 use super::hand::{Cluster, Disk, ELECTION, LATENCY, LINEARIZABLE, add, ms, put};
 
 #[test]
-fn any_member_takes_any_request() {
+fn every_member_serves_every_request() {
     for count in [3, 5] {
         let mut cluster = Cluster::of(count);
         cluster.leader();
@@ -48,7 +48,7 @@ fn any_member_takes_any_request() {
 
 /// A read takes two round trips. The follower must not give up and ask again before the response arrives.
 #[test]
-fn followers_read_on_links_as_long_as_the_election_timeout_allows() {
+fn followers_serve_reads_with_latencies_up_to_the_election_timeout() {
     let mut cluster = Cluster::of(3);
     cluster.leader();
     let follower = cluster.follower();
@@ -78,7 +78,7 @@ fn a_leader_hands_over_in_the_middle_of_a_change_of_membership() {
 }
 
 #[test]
-fn a_lost_minority_loses_nothing() {
+fn losing_a_minority_loses_no_data() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "a", 0).is_ok());
@@ -227,7 +227,7 @@ fn a_leader_that_cannot_commit_steps_down_even_if_only_other_members_wait() {
 
 /// If all disks are slow, no other leader would be better, and the leadership would move from member to member.
 #[test]
-fn disks_that_are_slow_everywhere_are_no_stall() {
+fn slow_disks_on_all_members_do_not_count_as_a_stall() {
     let mut cluster = Cluster::of(3);
     let mut leader = cluster.leader();
     let mut term = 0;
@@ -251,7 +251,7 @@ fn disks_that_are_slow_everywhere_are_no_stall() {
 }
 
 #[test]
-fn a_large_write_on_a_slow_link_is_no_stall() {
+fn a_large_write_on_a_slow_link_does_not_count_as_a_stall() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "k", 0).is_ok());
@@ -289,7 +289,7 @@ fn the_leader_is_moved_on_request() {
 }
 
 #[test]
-fn a_transfer_to_a_silent_member_is_given_up_and_writes_go_on() {
+fn a_transfer_to_a_silent_member_times_out_and_writes_continue() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let to = cluster.follower();
@@ -303,7 +303,7 @@ fn a_transfer_to_a_silent_member_is_given_up_and_writes_go_on() {
 
 /// Raft restarts its check of the quorum for each new target of a transfer.
 #[test]
-fn a_leader_cut_off_is_not_kept_by_those_who_ask_it_to_hand_over() {
+fn transfer_requests_do_not_keep_an_isolated_leader_in_office() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "k", 0).is_ok());
@@ -321,7 +321,7 @@ fn a_leader_cut_off_is_not_kept_by_those_who_ask_it_to_hand_over() {
 
 /// A new member is reachable, but does not have the log.
 #[test]
-fn leadership_goes_to_nobody_who_needs_a_snapshot() {
+fn leadership_is_not_transferred_to_a_member_that_needs_a_snapshot() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "k", 0).is_ok());
@@ -343,7 +343,7 @@ fn leadership_goes_to_nobody_who_needs_a_snapshot() {
 }
 
 #[test]
-fn leadership_goes_to_nobody_who_is_not_heard() {
+fn leadership_is_not_transferred_to_a_silent_member() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let to = cluster.follower();

@@ -7,7 +7,7 @@ use tenure_state::ids::{LeaseId, Nanos};
 use super::hand::{Cluster, ms};
 
 #[test]
-fn a_lease_comes_through_a_change_of_leader_with_the_time_that_it_had() {
+fn a_lease_keeps_its_remaining_ttl_when_the_leader_changes() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     cluster.grant(leader, 7, Nanos::from_secs(20));

@@ -10,7 +10,7 @@ use tenure_state::refusal::Refusal;
 use super::hand::{Cluster, Disk, ELECTION, LINEARIZABLE, add, ms, promote, put};
 
 #[test]
-fn a_new_member_learns_and_then_votes() {
+fn a_new_member_joins_as_a_learner_and_is_promoted() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let via = cluster.follower();
@@ -41,7 +41,7 @@ fn a_new_member_learns_and_then_votes() {
 
 /// If two changes are pending, Raft silently replaces the second one by an empty entry.
 #[test]
-fn changes_of_membership_that_come_at_once_are_made_one_after_the_other() {
+fn concurrent_membership_changes_are_applied_one_at_a_time() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let via = cluster.follower();
@@ -79,7 +79,7 @@ fn members_are_removed_and_the_leader_hands_over_first() {
 }
 
 #[test]
-fn a_leader_that_nobody_could_follow_is_not_removed() {
+fn a_leader_without_a_possible_successor_is_not_removed() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "k", 0).is_ok());
@@ -114,7 +114,7 @@ fn changes_of_membership_that_could_cost_the_quorum_are_refused() {
 
 /// A cluster of three members grows to five. Two of the first three are killed at once, so they know only what is on their disks.
 #[test]
-fn members_that_are_killed_know_of_the_members_that_were_added() {
+fn members_remember_added_members_after_a_crash() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let old = cluster.others(leader);
@@ -142,7 +142,7 @@ fn members_that_are_killed_know_of_the_members_that_were_added() {
 
 /// The vote of a removed member does not count.
 #[test]
-fn a_removed_member_elects_nobody_who_was_killed_after_its_removal() {
+fn the_vote_of_a_removed_member_does_not_count_after_a_crash() {
     let mut cluster = Cluster::of(3);
     let removed = cluster.follower();
     cluster.kill(removed);
@@ -169,7 +169,7 @@ fn a_removed_member_elects_nobody_who_was_killed_after_its_removal() {
 
 /// One of two members is removed and exits. The other one knows only in memory that this was committed.
 #[test]
-fn a_member_that_is_left_alone_and_killed_at_once_goes_on() {
+fn the_last_member_recovers_from_a_crash_right_after_a_removal() {
     let mut cluster = Cluster::of(2);
     let leader = cluster.leader();
     let other = cluster.others(leader)[0];
@@ -195,7 +195,7 @@ fn a_member_that_is_left_alone_and_killed_at_once_goes_on() {
 /// No other member can take over when it is asked to remove itself. It exits when its removal is committed, before the other member hears
 /// of that.
 #[test]
-fn a_member_that_is_left_alone_by_a_leader_that_removed_itself_goes_on() {
+fn the_last_member_continues_after_the_leader_removes_itself() {
     let (mut cluster, leader, other) = Cluster::whose_leader_removes_itself();
     cluster.until("it stops", |cluster| cluster.nodes[&leader].halted == Some(Halt::Removed));
     assert_eq!(cluster.status(other).applied, cluster.nodes[&leader].replica.state().applied() - 1);
@@ -208,7 +208,7 @@ fn a_member_that_is_left_alone_by_a_leader_that_removed_itself_goes_on() {
 /// The member that acknowledges a removal is the first to know that it was committed. If that knowledge was lost, the others would still
 /// count the removed member for their quorum.
 #[test]
-fn a_removal_that_was_answered_outlives_the_loss_of_a_minority_and_the_death_of_the_others() {
+fn an_acknowledged_removal_survives_a_lost_minority_and_a_crash_of_the_rest() {
     for (count, through_leader) in [(4, true), (4, false), (6, true), (6, false)] {
         let mut cluster = Cluster::of(count);
         let leader = cluster.leader();
@@ -233,7 +233,7 @@ fn a_removal_that_was_answered_outlives_the_loss_of_a_minority_and_the_death_of_
 
 /// A leader that is cut off does not know whether the others will learn that the change is committed.
 #[test]
-fn a_change_that_may_be_forgotten_is_not_said_to_be_made() {
+fn a_membership_change_is_not_acknowledged_while_it_can_be_lost() {
     let mut cluster = Cluster::of(4);
     let leader = cluster.leader();
     let removed = cluster.follower();
@@ -252,7 +252,7 @@ fn a_change_that_may_be_forgotten_is_not_said_to_be_made() {
 
 /// If a connection is refused, the member counts as unreachable at once, without an election timeout.
 #[test]
-fn a_voter_that_just_died_counts_for_no_change() {
+fn a_voter_that_just_crashed_does_not_count_for_a_membership_change() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let [dead, alive] = cluster.others(leader)[..] else { panic!("three members") };

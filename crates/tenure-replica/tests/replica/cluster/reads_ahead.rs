@@ -48,7 +48,7 @@ fn a_member_that_is_behind_answers_as_soon_as_it_catches_up() {
 }
 
 #[test]
-fn a_revision_that_nobody_has_is_refused_by_every_member() {
+fn every_member_refuses_a_future_revision() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "a", 0).is_ok());
@@ -61,7 +61,7 @@ fn a_revision_that_nobody_has_is_refused_by_every_member() {
 }
 
 #[test]
-fn a_member_that_can_ask_nobody_says_that_it_has_no_leader() {
+fn an_isolated_member_reports_no_leader() {
     let mut cluster = Cluster::of(3);
     let cut_off = cluster.follower();
     cluster.isolate(cut_off);

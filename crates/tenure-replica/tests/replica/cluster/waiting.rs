@@ -72,7 +72,7 @@ fn a_member_that_is_left_alone_with_an_unsynced_log_leads() {
 
 /// A new leader applies an entry of the last one that exceeds the quota. It is delayed before it becomes active.
 #[test]
-fn what_is_over_the_quota_is_answered_though_the_alarm_was_held_up() {
+fn a_write_over_the_quota_is_answered_even_if_the_alarm_is_delayed() {
     let mut cluster = Cluster::with(3, |config| config.quota_bytes = 150);
     let first = cluster.leader();
     assert!(cluster.put(first, "a", 0).is_ok());

@@ -61,7 +61,7 @@ impl Watcher {
 }
 
 #[test]
-fn a_watcher_is_told_at_once_where_it_starts_and_then_what_changes() {
+fn a_watcher_receives_its_start_position_and_then_the_changes() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(60));
     let mut all = Watcher::start(&mut member, &[]);

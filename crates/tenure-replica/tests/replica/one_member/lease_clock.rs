@@ -8,7 +8,7 @@ use tenure_state::ids::{LeaseId, Nanos};
 use super::member::Member;
 
 #[test]
-fn a_pause_of_the_process_costs_no_lease_that_renews() {
+fn renewed_leases_survive_a_pause_of_the_process() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(1));
     member.put("a", 1).expect("a put on a living lease");
@@ -22,7 +22,7 @@ fn a_pause_of_the_process_costs_no_lease_that_renews() {
 }
 
 #[test]
-fn how_far_the_lease_clock_fell_behind_is_told() {
+fn the_lag_of_the_lease_clock_is_reported() {
     let mut member = Member::start();
     let told = |member: &mut Member| {
         let ticket = member.ticket();

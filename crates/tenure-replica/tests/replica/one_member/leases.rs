@@ -26,7 +26,7 @@ fn a_lease_ends_on_time_with_its_key_and_never_early() {
 }
 
 #[test]
-fn leases_that_end_are_told_with_the_reason() {
+fn ended_leases_are_reported_with_their_cause() {
     let mut member = Member::start();
     for id in [1, 2] {
         member.grant(id, Nanos::from_secs(2));
@@ -43,7 +43,7 @@ fn leases_that_end_are_told_with_the_reason() {
 }
 
 #[test]
-fn a_lease_ends_within_milliseconds_though_nobody_asks() {
+fn a_lease_expires_within_milliseconds_on_an_idle_member() {
     let mut member = Member::start();
     for n in 0..12 {
         let ttl = Nanos::from_millis(1500 + 7 * n);
@@ -116,7 +116,7 @@ fn a_read_asked_after_the_deadline_does_not_see_the_key() {
 }
 
 #[test]
-fn what_is_left_of_a_lease_is_what_the_leaders_clock_leaves_and_never_more_than_its_ttl() {
+fn the_remaining_ttl_follows_the_leaders_clock_and_never_exceeds_the_ttl() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(10));
     member.put("a", 1).expect("a put on a living lease");
@@ -197,7 +197,7 @@ fn leases_due_together_end_in_revisions_of_their_own_in_the_order_of_their_deadl
 }
 
 #[test]
-fn what_is_left_of_a_lease_is_not_overstated_to_who_asked_before_there_was_a_leader() {
+fn the_remaining_ttl_is_not_overstated_after_waiting_for_a_leader() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(9));
     member.run(Nanos::from_secs(8));

@@ -90,7 +90,7 @@ fn read_long(member: &mut Member, read: Read, lease: i64) -> Answer {
 }
 
 #[test]
-fn long_lists_are_read_over_several_turns_and_are_those_of_the_end() {
+fn long_lists_are_read_over_several_turns_and_show_the_final_state() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(60));
     let ids: Vec<u64> = (0..12_000).collect();
@@ -157,7 +157,7 @@ fn long_transactions_come_in_pages_and_bounded_turns() {
 }
 
 #[test]
-fn a_read_that_is_forgotten_costs_nothing_any_more() {
+fn a_cancelled_read_stops() {
     let mut member = full(25_000);
     for consistency in [Consistency::Serializable, Consistency::Linearizable] {
         for read in [long_txn(100), Read::Range(all()), Read::HashKv { revision: Revision(0) }] {
@@ -190,7 +190,7 @@ fn a_read_that_is_forgotten_costs_nothing_any_more() {
 }
 
 #[test]
-fn a_read_is_not_left_waiting_for_a_leader_that_never_comes() {
+fn a_read_fails_if_no_leader_is_elected() {
     let mut member = Member::unstarted();
     member.disk_works = false;
     let ticket = member.read(Consistency::Linearizable);
@@ -207,7 +207,7 @@ fn a_read_that_came_before_the_first_leader_is_answered_as_soon_as_there_is_one(
 }
 
 #[test]
-fn a_long_read_goes_on_over_a_compaction_but_not_for_ever() {
+fn a_long_read_survives_a_compaction_for_a_limited_time() {
     for (pause, goes_on) in [(Nanos::from_secs(4), true), (Nanos::from_secs(6), false)] {
         let mut member = full(2500);
         let ticket = member.read(Consistency::Serializable);
@@ -237,7 +237,7 @@ fn a_long_read_goes_on_over_a_compaction_but_not_for_ever() {
 }
 
 #[test]
-fn a_transaction_about_the_past_goes_on_over_a_compaction() {
+fn a_transaction_that_reads_an_old_revision_survives_a_compaction() {
     let mut member = full(2500);
     let past = member.replica.state().revision();
     let again = |from: u64| {

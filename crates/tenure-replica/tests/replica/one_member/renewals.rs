@@ -9,7 +9,7 @@ use tenure_state::ids::{LeaseId, Nanos, Revision};
 use super::member::{Member, put};
 
 #[test]
-fn a_renewal_rolls_the_end_forward_and_a_late_one_is_told_so() {
+fn a_renewal_extends_the_deadline_and_a_late_renewal_fails() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(1));
     for _ in 0..5 {
@@ -38,7 +38,7 @@ fn all_answered(member: &mut Member, tickets: &[Ticket]) -> bool {
 }
 
 #[test]
-fn an_answer_names_the_revision_at_which_it_held_whatever_else_the_turn_applied() {
+fn a_response_has_its_own_revision_even_if_the_turn_applies_more_entries() {
     let mut member = Member::start();
     member.grant(1, Nanos::from_secs(60));
     member.put("a", 1).expect("a put on a living lease");

@@ -27,7 +27,7 @@ fn a_write_refused_just_before_the_disk_has_space_again_leaves_no_alarm_behind()
 }
 
 #[test]
-fn the_quotas_alarm_is_up_when_it_is_told_and_stays_until_it_is_disarmed() {
+fn the_quota_alarm_is_raised_before_the_error_and_stays_until_disarmed() {
     let now = Nanos::from_secs(100);
     let small = Config { quota_bytes: 400, ..config(1) };
     let mut member = Member::with(Replica::new(small, Start::fresh(members()), now), now);
@@ -81,7 +81,7 @@ fn deleting_everything_and_compacting_frees_the_whole_quota() {
 }
 
 #[test]
-fn the_disks_alarm_of_an_earlier_life_goes_when_there_is_space_and_the_quotas_stays() {
+fn a_restart_with_free_space_clears_the_disk_alarm_but_not_the_quota_alarm() {
     let mut member = Member::start();
     member.turn(vec![Input::DiskSpace { full: true }]);
     member.run(Nanos::from_millis(5));
@@ -110,7 +110,7 @@ fn the_disks_alarm_of_an_earlier_life_goes_when_there_is_space_and_the_quotas_st
 }
 
 #[test]
-fn while_the_checkpoint_is_far_behind_nothing_is_added_and_leases_go_on() {
+fn a_lagging_checkpoint_blocks_new_data_but_not_renewals() {
     let mut member = Member::start();
     member.put("b", 0).expect("the checkpoint keeps up");
     member.grant(1, Nanos::from_secs(2));

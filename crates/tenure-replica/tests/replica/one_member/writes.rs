@@ -25,7 +25,7 @@ fn a_put_is_answered_only_when_it_is_durable() {
 }
 
 #[test]
-fn what_is_durable_answers_no_write_behind_it() {
+fn a_sync_does_not_acknowledge_later_writes() {
     let mut member = Member::start();
     member.disk_works = false;
     let first = member.ask(put("a", 0));
@@ -39,7 +39,7 @@ fn what_is_durable_answers_no_write_behind_it() {
 }
 
 #[test]
-fn what_was_answered_survives_a_crash() {
+fn acknowledged_writes_survive_a_crash() {
     let mut member = Member::start();
     member.put("a", 0).expect("a put");
     member.disk_works = false;
@@ -51,7 +51,7 @@ fn what_was_answered_survives_a_crash() {
 }
 
 #[test]
-fn a_pause_of_the_process_fails_no_write_that_its_disk_has() {
+fn a_pause_of_the_process_fails_no_durable_write() {
     let mut member = Member::start();
     member.disk_works = false;
     let ticket = member.ask(put("a", 0));
@@ -110,7 +110,7 @@ fn too_many_writes_are_refused_and_renewals_are_not() {
 }
 
 #[test]
-fn nothing_is_left_waiting_when_the_disk_never_comes_back() {
+fn all_requests_fail_if_the_disk_stalls_forever() {
     let mut member = Member::start();
     member.disk_works = false;
     let put = member.ask(put("a", 0));
@@ -125,7 +125,7 @@ fn nothing_is_left_waiting_when_the_disk_never_comes_back() {
 }
 
 #[test]
-fn what_was_given_up_before_it_was_proposed_is_never_done() {
+fn a_write_that_times_out_before_it_is_proposed_is_never_applied() {
     let mut member = Member::unstarted();
     // The take-over never reaches the disk, so no writes of clients are proposed.
     member.disk_works = false;
@@ -139,7 +139,7 @@ fn what_was_given_up_before_it_was_proposed_is_never_done() {
 }
 
 #[test]
-fn what_an_earlier_life_asked_for_answers_nobody_of_this_one() {
+fn entries_from_before_a_restart_do_not_answer_new_requests() {
     let mut member = Member::start();
     member.disk_works = false;
     for key in ["a", "b", "c"] {
@@ -189,7 +189,7 @@ fn writes_that_wait_are_bounded_by_their_bytes_too() {
 }
 
 #[test]
-fn deleting_nothing_is_no_revision() {
+fn deleting_no_keys_keeps_the_revision() {
     let mut member = Member::start();
     let reply = member.write(delete("nothing")).expect("a delete");
     assert!(
@@ -198,7 +198,7 @@ fn deleting_nothing_is_no_revision() {
 }
 
 #[test]
-fn what_takes_long_to_apply_is_not_taken_for_a_disk_that_stalls() {
+fn a_slow_apply_does_not_count_as_a_disk_stall() {
     let now = Nanos::from_secs(100);
     let impatient = Config { election_timeout: Nanos::from_millis(100), ..config(1) };
     let mut member = Member::with(Replica::new(impatient, Start::fresh(members()), now), now);

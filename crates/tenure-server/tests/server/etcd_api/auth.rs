@@ -135,7 +135,7 @@ async fn with_users_and(flags: &[&str]) -> Served {
 }
 
 #[tokio::test]
-async fn users_do_what_their_roles_allow_and_others_nothing() {
+async fn requests_need_a_login_and_a_role_that_allows_them() {
     let served = with_users().await;
     check(served.kv().range(range("a", "")).await, Code::InvalidArgument, EMPTY);
     check(
@@ -321,7 +321,7 @@ async fn users_see_themselves_and_their_roles_only() {
 
 /// CVE-2023-32082 for the names of keys. etcd let users renew and revoke all leases until 2017.
 #[tokio::test]
-async fn leases_belong_to_those_who_may_write_their_keys() {
+async fn lease_requests_need_write_permission_for_the_attached_keys() {
     let served = with_users().await;
     let [root, ann, bob] = [
         User::log_in(&served, "root").await,
@@ -412,7 +412,7 @@ async fn a_permission_for_one_key_does_not_cover_the_keys_after_it() {
 }
 
 #[tokio::test]
-async fn whoever_can_write_to_the_data_directory_is_root() {
+async fn write_access_to_the_data_directory_grants_root_access() {
     let served = with_users().await;
     let token = format!("root.{}", "5c".repeat(32));
     check(User::with(&served, &token).get("a").await, Code::Unauthenticated, INVALID);

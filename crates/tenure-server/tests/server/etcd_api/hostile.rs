@@ -17,7 +17,7 @@ fn put_of_bytes(bytes: usize) -> pb::PutRequest {
 }
 
 #[tokio::test]
-async fn a_request_at_its_limit_is_kept_and_one_over_it_is_not() {
+async fn requests_are_accepted_up_to_the_size_limit() {
     let served = Served::start().await;
     let mut kv = served.kv();
     let largest = MAX_REQUEST_BYTES - 50;
@@ -35,7 +35,7 @@ async fn a_request_at_its_limit_is_kept_and_one_over_it_is_not() {
 }
 
 #[tokio::test]
-async fn transactions_a_thousand_deep_are_too_many_operations() {
+async fn deeply_nested_transactions_exceed_the_operation_limit() {
     let served = Served::start().await;
     for depth in [30, 100, 1_000] {
         let mut txn = pb::TxnRequest::default();
@@ -56,7 +56,7 @@ async fn transactions_a_thousand_deep_are_too_many_operations() {
 /// 74,088 operations are within etcd's limit for nested ones, and take half of the maximum size of a request. Comparing each put with each
 /// deletion took 90 s in a build without optimization.
 #[tokio::test]
-async fn a_transaction_as_full_as_it_may_be_is_soon_checked() {
+async fn the_largest_transaction_is_validated_without_a_timeout() {
     let served = Served::start().await;
     let mut names = (0u32..).map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
     let mut next = || names.next().expect("there are plenty");
@@ -74,7 +74,7 @@ async fn a_transaction_as_full_as_it_may_be_is_soon_checked() {
 }
 
 #[tokio::test]
-async fn numbers_that_nobody_knows_are_refused_where_etcd_refuses_them() {
+async fn unknown_enum_values_are_refused_as_on_etcd() {
     let served = Served::start().await;
     let of = |sort_order, sort_target| pb::RangeRequest {
         key: "k".into(),
@@ -94,7 +94,7 @@ async fn numbers_that_nobody_knows_are_refused_where_etcd_refuses_them() {
 }
 
 #[tokio::test]
-async fn a_client_that_never_reads_its_answers_holds_up_nobody() {
+async fn a_client_that_reads_no_responses_does_not_block_others() {
     let served = Served::start().await;
     let lease = served.grant(600).await;
     let requests = tokio_stream::iter(std::iter::repeat(pb::LeaseKeepAliveRequest { id: lease }));
@@ -113,7 +113,7 @@ async fn a_client_that_never_reads_its_answers_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn large_answers_that_are_not_read_hold_up_only_other_large_ones() {
+async fn unread_large_responses_block_only_other_large_responses() {
     let served = Served::start_with(&["--response-memory-bytes=1048576"]).await;
     served.fill_large(3).await;
     let all = || pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
@@ -144,7 +144,7 @@ async fn large_answers_that_are_not_read_hold_up_only_other_large_ones() {
 }
 
 #[tokio::test]
-async fn a_thousand_streams_that_are_half_closed_end_well() {
+async fn a_thousand_half_closed_streams_end_without_errors() {
     let served = Served::start().await;
     let lease = served.grant(600).await;
     let mut streams = Vec::new();
@@ -159,7 +159,7 @@ async fn a_thousand_streams_that_are_half_closed_end_well() {
 }
 
 #[tokio::test]
-async fn ten_thousand_idle_streams_are_carried() {
+async fn the_server_supports_ten_thousand_idle_streams() {
     let served = Served::start().await;
     let lease = served.grant(600).await;
     let mut streams = Vec::new();

@@ -92,7 +92,7 @@ async fn value_and_lease_can_be_kept() {
 }
 
 #[tokio::test]
-async fn a_put_on_a_lease_that_does_not_live_writes_nothing() {
+async fn a_put_with_an_unknown_lease_writes_nothing() {
     let served = Served::start().await;
     let mut kv = served.kv();
     for lease in [999, -999, i64::MIN] {
@@ -103,7 +103,7 @@ async fn a_put_on_a_lease_that_does_not_live_writes_nothing() {
 }
 
 #[tokio::test]
-async fn deletions_take_the_ranges_that_reads_take() {
+async fn deletes_accept_the_same_ranges_as_reads() {
     let served = Served::start().await;
     let mut kv = served.kv();
     for (key, range_end, left) in [
@@ -123,7 +123,7 @@ async fn deletions_take_the_ranges_that_reads_take() {
 }
 
 #[tokio::test]
-async fn any_bytes_are_a_key() {
+async fn keys_may_contain_any_bytes() {
     let served = Served::start().await;
     let mut kv = served.kv();
     let keys: [&'static [u8]; 4] = [b"\0", b"\0\0", b"\xff\xff", "ключ".as_bytes()];

@@ -31,7 +31,7 @@ async fn keep_alive(served: &Served, ids: Vec<i64>) -> Vec<pb::LeaseKeepAliveRes
 }
 
 #[tokio::test]
-async fn a_ttl_is_what_was_asked_for_within_its_bounds() {
+async fn the_requested_ttl_is_granted_within_its_limits() {
     let served = Served::start().await;
     for (asked, granted) in
         [(-5, 1), (i64::MIN, 1), (0, 1), (1, 1), (2, 2), (60, 60), (9_000_000_000, 9_000_000_000)]
@@ -64,7 +64,7 @@ async fn any_number_can_be_the_id_of_a_single_lease() {
 }
 
 #[tokio::test]
-async fn leases_are_listed_by_what_is_left_of_them() {
+async fn leases_are_listed_by_remaining_ttl() {
     let served = Served::start().await;
     for (id, ttl) in [(1, 300), (2, 100), (3, 200)] {
         grant(&served, id, ttl).await.expect("a lease");
@@ -74,7 +74,7 @@ async fn leases_are_listed_by_what_is_left_of_them() {
 }
 
 #[tokio::test]
-async fn a_revoked_lease_takes_its_keys_along_at_one_revision() {
+async fn a_revoke_deletes_all_keys_of_the_lease_in_one_revision() {
     let served = Served::start().await;
     let mut kv = served.kv();
     grant(&served, 7, 60).await.expect("a lease");
@@ -142,7 +142,7 @@ async fn renewals_are_answered_in_order_and_the_stream_ends_with_the_client() {
 }
 
 #[tokio::test]
-async fn a_stream_goes_on_after_a_lease_that_does_not_live() {
+async fn a_renewal_stream_continues_after_an_unknown_lease() {
     let served = Served::start().await;
     let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
     let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(receiver);
@@ -158,7 +158,7 @@ async fn a_stream_goes_on_after_a_lease_that_does_not_live() {
 }
 
 #[tokio::test]
-async fn a_lease_ends_when_it_was_told_and_not_before() {
+async fn a_lease_expires_after_its_ttl_and_not_before() {
     let served = Served::start().await;
     let mut kv = served.kv();
     // Long enough to put both keys, even on a busy machine.
@@ -180,7 +180,7 @@ async fn a_lease_ends_when_it_was_told_and_not_before() {
 }
 
 #[tokio::test]
-async fn a_lease_that_is_renewed_lives_on() {
+async fn a_renewed_lease_does_not_expire() {
     let served = Served::start().await;
     // As short as is possible if a busy machine may pause.
     grant(&served, 1, 3).await.expect("a lease");

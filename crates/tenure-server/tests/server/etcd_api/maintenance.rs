@@ -13,7 +13,7 @@ const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted"
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
 #[tokio::test]
-async fn a_compaction_goes_forward_and_not_into_the_future() {
+async fn compaction_refuses_compacted_and_future_revisions() {
     let served = Served::start().await;
     for _ in 0..9 {
         put(&mut served.kv(), "k", "v").await;
@@ -49,7 +49,7 @@ async fn hash_kv(served: &Served, revision: i64) -> Result<pb::HashKvResponse, t
 }
 
 #[tokio::test]
-async fn the_hash_of_a_revision_stays_what_it_was() {
+async fn the_hash_of_a_revision_does_not_change() {
     let served = Served::start().await;
     for key in ["a", "b", "a"] {
         put(&mut served.kv(), key, "v").await;
@@ -67,7 +67,7 @@ async fn the_hash_of_a_revision_stays_what_it_was() {
 }
 
 #[tokio::test]
-async fn the_hash_of_everything_sees_leases_too() {
+async fn the_full_hash_includes_leases() {
     let served = Served::start().await;
     let mut maintenance = served.maintenance();
     let before = maintenance.hash(pb::HashRequest {}).await.expect("a hash").into_inner();
@@ -78,7 +78,7 @@ async fn the_hash_of_everything_sees_leases_too() {
 }
 
 #[tokio::test]
-async fn a_full_store_takes_what_makes_it_smaller() {
+async fn a_full_store_accepts_requests_that_free_space() {
     let served = Served::start().await;
     let mut kv = served.kv();
     let member = get(&mut kv, "k").await.header.expect("a header").member_id;
@@ -116,7 +116,7 @@ async fn a_full_store_takes_what_makes_it_smaller() {
 }
 
 #[tokio::test]
-async fn a_status_says_how_a_member_stands() {
+async fn status_reports_the_state_of_the_member() {
     let served = Served::start().await;
     put(&mut served.kv(), "k", "v").await;
     let status = served.maintenance().status(pb::StatusRequest {}).await.expect("a status").into_inner();
@@ -183,7 +183,7 @@ fn restored(snapshot: &[u8], origin: Origin) -> tenure_state::State {
 }
 
 #[tokio::test]
-async fn a_snapshot_holds_what_was_acknowledged_before_it() {
+async fn a_snapshot_contains_all_acknowledged_writes() {
     let served = Served::start().await;
     served.fill(2_000).await;
     let lease = served.grant(600).await;
@@ -202,7 +202,7 @@ async fn an_empty_store_has_a_snapshot_too() {
 }
 
 #[tokio::test]
-async fn only_so_many_snapshots_are_read_at_once() {
+async fn the_number_of_concurrent_snapshots_is_limited() {
     let served = Served::start().await;
     // More data than the buffers hold for a client that does not read.
     served.fill_large(6).await;

@@ -26,7 +26,7 @@ async fn five() -> Served {
 }
 
 #[tokio::test]
-async fn a_range_is_what_its_ends_say() {
+async fn a_range_returns_the_keys_between_its_bounds() {
     let served = five().await;
     let mut kv = served.kv();
     for (key, range_end, found) in [
@@ -104,7 +104,7 @@ async fn the_past_can_be_read_until_it_is_compacted() {
 }
 
 #[tokio::test]
-async fn answers_are_sorted_by_what_was_asked() {
+async fn results_are_sorted_as_requested() {
     let served = five().await;
     let mut kv = served.kv();
     let (none, ascend, descend) = (0, 1, 2);
@@ -183,7 +183,7 @@ async fn a_serializable_read_sees_what_this_member_knows() {
 }
 
 #[tokio::test]
-async fn a_long_range_comes_whole() {
+async fn a_long_range_is_returned_completely() {
     let served = Served::start().await;
     served.fill(3_500).await;
     let answer = served.kv().range(all()).await.expect("a range").into_inner();
@@ -211,7 +211,7 @@ async fn streamed(served: &Served, request: pb::RangeRequest) -> pb::RangeRespon
 }
 
 #[tokio::test]
-async fn a_range_in_chunks_is_the_same_range() {
+async fn a_streamed_range_equals_the_unary_range() {
     let served = Served::start().await;
     served.fill(2_500).await;
     for request in [
@@ -231,7 +231,7 @@ async fn a_range_in_chunks_is_the_same_range() {
 }
 
 #[tokio::test]
-async fn a_range_in_chunks_stands_at_one_revision() {
+async fn a_streamed_range_is_read_at_one_revision() {
     let served = Served::start().await;
     served.fill(5_000).await;
     let before = get(&mut served.kv(), "k").await.header.expect("a header").revision;
@@ -249,7 +249,7 @@ async fn a_range_in_chunks_stands_at_one_revision() {
 }
 
 #[tokio::test]
-async fn a_range_in_chunks_is_refused_like_any_other() {
+async fn a_streamed_range_has_the_same_errors_as_a_unary_range() {
     let served = five().await;
     for (request, code, text) in [
         (

@@ -52,7 +52,7 @@ async fn a_stop_writes_all_of_the_log_into_the_checkpoint() {
 }
 
 #[tokio::test]
-async fn everything_is_there_after_a_restart() {
+async fn keys_leases_and_history_survive_a_restart() {
     let served = Served::start().await;
     let mut kv = served.kv();
     for id in [7, -8] {

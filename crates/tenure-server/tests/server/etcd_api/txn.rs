@@ -131,7 +131,7 @@ async fn all_compares_must_hold() {
 }
 
 #[tokio::test]
-async fn numbers_that_nobody_knows_compare_as_on_etcd() {
+async fn unknown_enum_values_compare_as_on_etcd() {
     let served = Served::start().await;
     put(&mut served.kv(), "k", "v").await;
     let raw = |key: &'static str, result, target| {
@@ -196,7 +196,7 @@ async fn one_branch_is_taken_at_one_revision() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_changes_nothing_is_no_revision() {
+async fn a_transaction_without_changes_keeps_the_revision() {
     let served = Served::start().await;
     for success in [vec![], vec![op_range("a")], vec![op_delete("a", "")], vec![nest(then(vec![]))]] {
         let answer = txn(&served, then(success)).await.expect("a transaction");
@@ -293,7 +293,7 @@ async fn an_error_in_one_operation_undoes_all() {
 }
 
 #[tokio::test]
-async fn a_transaction_has_room_for_so_many_operations() {
+async fn the_number_of_operations_in_a_transaction_is_limited() {
     let served = Served::start().await;
     let names: Vec<String> = (0..129).map(|number| format!("k{number}")).collect();
     let puts = |count: usize| names[..count].iter().map(|name| op_put(name.clone(), "v")).collect::<Vec<_>>();
@@ -308,7 +308,7 @@ async fn a_transaction_has_room_for_so_many_operations() {
 }
 
 #[tokio::test]
-async fn deletions_in_a_transaction_answer_what_they_deleted() {
+async fn deletes_in_a_transaction_return_the_deleted_keys() {
     let served = Served::start().await;
     let mut kv = served.kv();
     put(&mut kv, "a", "1").await;

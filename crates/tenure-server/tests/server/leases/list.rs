@@ -20,7 +20,7 @@ async fn pages(served: &Served, mut request: pb::ListRequest) -> Vec<Vec<i64>> {
 }
 
 #[tokio::test]
-async fn all_leases_are_on_one_page_each() {
+async fn each_lease_is_on_exactly_one_page() {
     let served = Served::start().await;
     let granted = [5, -1, 3, 4, i64::MAX, 1, 2].map(|id| queuing(id, "r"));
     grant(&served, granted.into()).await;
@@ -88,7 +88,7 @@ async fn ended_leases_are_kept_over_a_restart_unless_they_are_to_be_forgotten() 
 }
 
 #[tokio::test]
-async fn pages_that_are_not_ours_are_refused() {
+async fn invalid_page_tokens_are_refused() {
     let served = Served::start().await;
     let request = pb::ListRequest { page: "3".into(), ..Default::default() };
     let text = "tenure: page must be the next_page of an earlier response";

@@ -7,7 +7,7 @@ use super::api::{Watch, grant, grant_one, ids, key_value, leases, minute, queuin
 use crate::served::{Served, check};
 
 #[tokio::test]
-async fn changes_are_told_with_the_new_values() {
+async fn changes_are_reported_with_the_new_values() {
     let served = Served::start().await;
     let mut watch = Watch::start(&served).await;
     grant(&served, vec![queuing(1, "r"), queuing(2, "r")]).await;
@@ -71,7 +71,7 @@ async fn a_watch_continues_after_any_position_without_missing_an_ended_lease() {
 }
 
 #[tokio::test]
-async fn an_unknown_position_is_told_and_the_watch_goes_on() {
+async fn an_unknown_position_is_reported_and_the_watch_continues() {
     let served = Served::start().await;
     let now = Watch::start(&served).await.position;
     let mut watch = Watch::of(&served, pb::WatchRequest { after: u64::MAX, ..Default::default() }).await;
