@@ -255,7 +255,7 @@ impl Fake {
             let _ = hangs.send(());
             let _ = resumed.recv();
         });
-        is_hanging.recv().expect("the thread takes the script");
+        is_hanging.recv_timeout(crate::PATIENCE).expect("the thread takes the script");
         Hang(Some((resume, thread)))
     }
 

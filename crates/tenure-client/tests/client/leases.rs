@@ -9,10 +9,8 @@ use tenure_client::{
 use tenure_proto::leases::WatchResponse;
 use tokio::sync::oneshot;
 
-use super::{client, within};
+use super::{PATIENCE, client, impatient, within};
 use crate::fake::{Fake, Script, Table};
-
-const LIMIT: Duration = Duration::from_secs(20);
 
 fn with(table: Table) -> Fake {
     Fake::start(Script { table, ..Script::default() })
@@ -32,7 +30,7 @@ async fn a_grant_without_an_answer_is_repeated_with_the_same_id() {
     assert!(granted.deadline.remaining() < Duration::from_millis(250));
 
     member.script().table.grants_to_lose = usize::MAX;
-    let error = client(&[&member]).grant_lease(lasting(250)).await.expect_err("nobody knows");
+    let error = impatient(&[&member]).grant_lease(lasting(250)).await.expect_err("nobody knows");
     assert!(error.is_unknown(), "{error:?}");
 }
 
@@ -68,12 +66,12 @@ async fn a_lease_of_less_than_a_second_is_held_and_its_loss_runs_the_callback() 
     let mut hold = alive.subscribe();
     // More than the TTL.
     let renewed = hold.wait_for(|hold| matches!(hold, Hold::Held { renewals: 5.., .. }));
-    within(LIMIT, renewed).await.expect("it is kept");
+    within(renewed).await.expect("it is kept");
     assert!(alive.is_held());
     assert!(member.script().table.renewals.iter().all(|renewal| renewal.ttl_ms == 0), "the TTL is the same");
 
     member.script().table.exceptions = vec![Lease { id: granted.lease.id, ..Lease::default() }];
-    assert_eq!(within(LIMIT, told).await, Ok(Loss::Gone { id: granted.id() }));
+    assert_eq!(within(told).await, Ok(Loss::Gone { id: granted.id() }));
     assert!(!alive.is_held());
 }
 
@@ -91,9 +89,9 @@ async fn a_lease_whose_claim_was_deleted_is_lost() {
     let alive = client.hold(&granted, None);
     let mut hold = alive.subscribe();
     let renewed = hold.wait_for(|hold| matches!(hold, Hold::Held { renewals: 2.., .. }));
-    within(LIMIT, renewed).await.expect("it is kept");
+    within(renewed).await.expect("it is kept");
     member.script().table.exceptions = exception(State::Pending);
-    assert_eq!(within(LIMIT, alive.lost()).await, Loss::Unclaimed { id });
+    assert_eq!(within(alive.lost()).await, Loss::Unclaimed { id });
 }
 
 #[tokio::test]
@@ -106,7 +104,7 @@ async fn the_ttl_follows_the_delays_of_renewals() {
     let mut hold = alive.subscribe();
     let mut ttl_is = async |wanted: std::ops::Range<Duration>| {
         let is_it = |hold: &Hold| !matches!(hold, Hold::Held { ttl, .. } if !wanted.contains(ttl));
-        within(LIMIT, hold.wait_for(is_it)).await.expect("it is kept").clone()
+        within(hold.wait_for(is_it)).await.expect("it is kept").clone()
     };
     // Six times as long as a renewal takes.
     assert!(matches!(ttl_is(3 * second..6 * second).await, Hold::Held { .. }));
@@ -127,7 +125,7 @@ async fn a_batch_of_renewals_names_exceptions_and_continues_on_another_member() 
     let ids = [LeaseId(1), LeaseId(2)];
     let renewed = renewals.renew(&ids, None).await.expect("renewed");
     assert_eq!(renewed.exceptions, []);
-    assert!(renewed.deadline(LIMIT).remaining() > LIMIT / 2);
+    assert!(renewed.deadline(2 * PATIENCE).remaining() > PATIENCE);
     first.kill();
     renewals.renew(&ids, None).await.expect_err("the connection is lost");
     let renewed = renewals.renew(&ids, Some(Duration::from_micros(250_001))).await.expect("renewed");
@@ -163,7 +161,7 @@ async fn a_watch_of_leases_continues_at_its_position_and_says_what_may_be_missin
     let mut watcher = client(&[&first, &second]).watch_leases(request.clone()).await.expect("watching");
     let mut told = Vec::new();
     for _ in 0..3 {
-        let next = within(LIMIT, watcher.next()).await.expect("changes");
+        let next = within(watcher.next()).await.expect("changes");
         told.push((next.position, next.reconnected, next.history_lost));
     }
     assert_eq!(told, [(5, false, false), (6, false, false), (9, true, true)]);

@@ -11,7 +11,6 @@ use tonic::Code;
 use super::{client, within};
 use crate::fake::{Fake, Guard, Script};
 
-const LIMIT: Duration = Duration::from_secs(20);
 const RIGHT: &str = "pass:wörd with spaces";
 
 fn guarded() -> Fake {
@@ -67,7 +66,7 @@ async fn a_wrong_password_fails_at_once_and_is_not_sent_all_the_time() {
 
     member.script().guard.password = Some("wrong");
     let accepted = async { while client.get(Get::key("k")).await.is_err() {} };
-    within(LIMIT, accepted).await;
+    within(accepted).await;
 }
 
 #[tokio::test]
@@ -89,7 +88,7 @@ async fn a_client_without_a_login_gets_the_servers_refusal() {
     let member = guarded();
     let error = client(&[&member]).put(Put::new("k", "v")).await.expect_err("refused");
     assert_eq!(error.to_string(), "etcdserver: user name is empty");
-    let error = within(LIMIT, client(&[&member]).watch(Watch::key("k"))).await.expect_err("refused");
+    let error = within(client(&[&member]).watch(Watch::key("k"))).await.expect_err("refused");
     assert_eq!(error.to_string(), "etcdserver: user name is empty");
 }
 
@@ -101,7 +100,7 @@ async fn a_given_token_is_sent_and_its_refusal_is_final() {
     expire_tokens(&member);
     let error = client.put(Put::new("k", "v")).await.expect_err("refused");
     assert_eq!(error.to_string(), "etcdserver: invalid auth token");
-    within(LIMIT, client.watch(Watch::key("k"))).await.expect_err("refused");
+    within(client.watch(Watch::key("k"))).await.expect_err("refused");
     assert_eq!(member.script().guard.logins, 0);
 }
 
@@ -114,13 +113,13 @@ async fn watches_continue_with_a_new_login() {
     member.script().watch_answers = vec![refusal];
     let client = alice(&[&member], RIGHT);
     let mut watcher = client.watch(Watch::key("k")).await.expect("it has begun");
-    assert!(matches!(watcher.next().await, Ok(Notice::Created { .. })));
+    assert!(matches!(within(watcher.next()).await, Ok(Notice::Created { .. })));
     let continues = async {
         while member.script().watch_starts.len() < 2 {
             let _ = tokio::time::timeout(Duration::from_millis(10), watcher.next()).await;
         }
     };
-    within(LIMIT, continues).await;
+    within(continues).await;
     assert_eq!(member.script().guard.logins, 2);
 }
 
@@ -136,7 +135,7 @@ async fn a_short_lease_outlives_the_login_that_renewed_it() {
     let alive = client.hold(&granted, None);
     let mut hold = alive.subscribe();
     let renewed = hold.wait_for(|hold| !matches!(hold, Hold::Held { renewals: 0..3, .. }));
-    let hold = within(LIMIT, renewed).await.expect("the task runs").clone();
+    let hold = within(renewed).await.expect("the task runs").clone();
     assert!(matches!(hold, Hold::Held { .. }), "{hold:?}");
     assert_eq!(member.script().guard.logins, 2);
 }

@@ -15,12 +15,32 @@ use tenure_client::{Client, Options};
 
 use crate::fake::Fake;
 
+/// The deadline of every wait. Only a test that fails waits so long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 fn client(members: &[&Fake]) -> Client {
-    let options =
-        Options { dial_timeout: Duration::from_millis(500), request_timeout: Duration::from_millis(800) };
+    client_with(members, PATIENCE)
+}
+
+/// A client for requests that must time out.
+fn impatient(members: &[&Fake]) -> Client {
+    client_with(members, Duration::from_secs(2))
+}
+
+fn client_with(members: &[&Fake], timeout: Duration) -> Client {
+    let options = Options { dial_timeout: timeout, request_timeout: timeout };
     Client::new(members.iter().map(|member| member.endpoint()), options).expect("well formed endpoints")
 }
 
-async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(limit, future).await.expect("it comes in time")
+async fn within<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    within(async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
 }

@@ -2,74 +2,88 @@
 
 use std::time::{Duration, Instant};
 
-use tenure_client::{ClientError, Hold, LeaseId, Loss, Watch};
+use tenure_client::{ClientError, Hold, KeepAlive, LeaseId, Loss, Watch};
 
 use super::{client, within};
 use crate::fake::{Fake, Script};
+
+/// Long enough to renew in time on a busy machine.
+const TTL_S: i64 = 3;
+const TTL: Duration = Duration::from_secs(TTL_S as u64);
+
+/// Waits until the lease was renewed `count` times, and fails if it is lost.
+async fn renewed(alive: &KeepAlive, count: u64) {
+    let is_done = |hold: &Hold| !matches!(hold, Hold::Held { renewals, .. } if *renewals < count);
+    let hold = within(alive.subscribe().wait_for(is_done)).await.expect("the task runs").clone();
+    assert!(matches!(hold, Hold::Held { .. }), "{hold:?}");
+}
 
 #[tokio::test]
 async fn a_lease_counts_as_lost_before_its_ttl_ends_if_renewals_get_no_response() {
     let member = Fake::start(Script { renewal_ttl_s: None, ..Script::default() });
     let asked = Instant::now();
-    let grant = client(&[&member]).grant(Duration::from_secs(1)).await.expect("granted");
+    let grant = client(&[&member]).grant(TTL).await.expect("granted");
+    let granted = Instant::now();
     assert_eq!(grant.id, LeaseId(7));
     let alive = client(&[&member]).keep_alive(&grant);
     assert!(alive.is_held());
-    let loss = within(Duration::from_secs(5), alive.lost()).await;
-    let lasted = asked.elapsed();
+    let lost = async { (within(alive.lost()).await, asked.elapsed()) };
+    let is_held_after_ttl = async {
+        tokio::time::sleep_until((granted + TTL).into()).await;
+        alive.is_held()
+    };
+    let ((loss, lasted), is_held_after_ttl) = tokio::join!(lost, is_held_after_ttl);
     assert!(matches!(loss, Loss::Unanswered { last_error: Some(_), .. }), "{loss}");
-    assert!(!alive.is_held());
-    // 1 s, minus 1%, minus 5 ms. The upper bound allows for a slow machine, which may wake up late. That does not
-    // affect `is_held`.
-    assert!(lasted >= Duration::from_millis(980) && lasted < Duration::from_millis(1400), "{lasted:?}");
-    assert!(member.script().renewals.len() >= 2, "a silent answer is asked for again");
+    assert!(!is_held_after_ttl);
+    // The client's margin is 1% and 5 ms.
+    assert!(lasted >= TTL * 98 / 100, "{lasted:?}");
+    assert!(member.script().renewals.len() >= 2, "a renewal without a response is repeated");
 }
 
 #[tokio::test]
 async fn a_lease_is_kept_beyond_its_ttl_until_the_server_says_that_it_is_gone() {
-    let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
+    let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&member]);
-    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let grant = client.grant(TTL).await.expect("granted");
     let alive = client.keep_alive(&grant);
-    let watched = tokio::time::timeout(Duration::from_millis(2200), alive.lost()).await;
-    assert!(watched.is_err(), "{watched:?}");
-    assert!(alive.is_held());
-    let renewals = member.script().renewals.clone();
-    assert!((5..=9).contains(&renewals.len()), "{}", renewals.len());
+    let started = Instant::now();
+    renewed(&alive, 5).await;
+    assert!(started.elapsed() > TTL, "the client renews too often");
 
     member.script().renewal_ttl_s = Some(0);
-    let loss = within(Duration::from_secs(1), alive.lost()).await;
+    let loss = within(alive.lost()).await;
     assert_eq!(loss, Loss::Gone { id: grant.id });
     assert_eq!(alive.remaining(), Duration::ZERO);
 }
 
 #[tokio::test]
 async fn a_renewal_finds_another_member_when_its_own_dies() {
-    let mut first = Fake::start(Script { renewal_ttl_s: Some(2), ..Script::default() });
-    let second = Fake::start(Script { renewal_ttl_s: Some(2), ..Script::default() });
+    let mut first = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
+    let second = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&first, &second]);
-    let grant = client.grant(Duration::from_secs(2)).await.expect("granted");
+    let grant = client.grant(TTL).await.expect("granted");
     let alive = client.keep_alive(&grant);
-    tokio::time::sleep(Duration::from_millis(900)).await;
+    renewed(&alive, 1).await;
     assert!(!first.script().renewals.is_empty());
     first.kill();
-    let lost = tokio::time::timeout(Duration::from_millis(2500), alive.lost()).await;
-    assert!(lost.is_err(), "{lost:?}");
+    renewed(&alive, 4).await;
     assert!(!second.script().renewals.is_empty());
 }
 
 #[tokio::test]
 async fn a_response_with_a_shorter_ttl_does_not_shorten_the_deadline() {
-    let member =
-        Fake::start(Script { renewal_ttls_s: [3].into(), renewal_ttl_s: Some(1), ..Script::default() });
+    let member = Fake::start(Script {
+        renewal_ttls_s: [3 * TTL_S].into(),
+        renewal_ttl_s: Some(TTL_S),
+        ..Script::default()
+    });
     let client = client(&[&member]);
-    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let grant = client.grant(TTL).await.expect("granted");
     let alive = client.keep_alive(&grant);
     let mut hold = alive.subscribe();
-    let limit = Duration::from_secs(20);
     let mut deadline_after = async |count| {
         let is_it = |hold: &Hold| !matches!(hold, Hold::Held { renewals, .. } if *renewals < count);
-        let told = within(limit, hold.wait_for(is_it)).await.expect("it is kept").clone();
+        let told = within(hold.wait_for(is_it)).await.expect("it is kept").clone();
         let Hold::Held { deadline, .. } = told else { panic!("{told:?}") };
         deadline
     };
@@ -79,37 +93,35 @@ async fn a_response_with_a_shorter_ttl_does_not_shorten_the_deadline() {
 
 #[tokio::test]
 async fn a_response_about_another_lease_is_not_a_renewal() {
-    let member = Fake::start(Script { renewal_ttl_s: Some(1), renewal_id: Some(8), ..Script::default() });
+    let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), renewal_id: Some(8), ..Script::default() });
     let client = client(&[&member]);
-    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
-    let loss = within(Duration::from_secs(5), client.keep_alive(&grant).lost()).await;
+    let grant = client.grant(TTL).await.expect("granted");
+    let loss = within(client.keep_alive(&grant).lost()).await;
     let Loss::Unanswered { last_error: Some(error), .. } = loss else { panic!("{loss}") };
     assert!(error.contains("another lease"), "{error}");
 }
 
 #[tokio::test]
 async fn dropping_a_keep_alive_stops_its_renewals() {
-    let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
+    let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&member]);
-    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let grant = client.grant(TTL).await.expect("granted");
     let alive = client.keep_alive(&grant);
     let mut hold = alive.subscribe();
     hold.borrow_and_update();
     drop(alive);
     let ended = async { while hold.changed().await.is_ok() {} };
-    within(Duration::from_secs(5), ended).await;
+    within(ended).await;
     assert!(matches!(&*hold.borrow(), Hold::Held { .. }), "it was not lost, only let go of");
 }
 
 #[tokio::test]
 async fn streams_ask_for_a_member_that_has_a_leader() {
-    let member = Fake::start(Script { renewal_ttl_s: Some(1), ..Script::default() });
+    let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&member]);
-    let grant = client.grant(Duration::from_secs(1)).await.expect("granted");
+    let grant = client.grant(TTL).await.expect("granted");
     let alive = client.keep_alive(&grant);
-    let mut hold = alive.subscribe();
-    let renewed = hold.wait_for(|hold| matches!(hold, Hold::Held { renewals: 1.., .. }));
-    within(Duration::from_secs(5), renewed).await.expect("it is kept");
+    renewed(&alive, 1).await;
     let _watcher = client.watch(Watch::key("k")).await.expect("watching");
     let script = member.script();
     assert_eq!((script.streams, script.streams_with_leader), (2, 2));
@@ -133,7 +145,7 @@ async fn a_renewal_that_another_cluster_answers_does_not_count() {
     let alive = all.keep_alive(&grant);
     first.kill();
     let mut hold = alive.subscribe();
-    within(Duration::from_secs(10), hold.changed()).await.expect("it is kept");
+    within(hold.changed()).await.expect("it is kept");
     assert!(matches!(alive.hold(), Hold::Held { renewals: 1, .. }), "{:?}", alive.hold());
     assert_eq!(third.script().renewals.len(), 1, "the one that counts is its answer");
     assert!(!stranger.script().renewals.is_empty(), "it was asked, and not believed");
@@ -143,7 +155,7 @@ async fn a_renewal_that_another_cluster_answers_does_not_count() {
     let two = client(&[&alone, &stranger]);
     let grant = two.grant(Duration::from_secs(6)).await.expect("granted");
     alone.kill();
-    let loss = within(Duration::from_secs(10), two.keep_alive(&grant).lost()).await;
+    let loss = within(two.keep_alive(&grant).lost()).await;
     assert!(matches!(loss, Loss::OtherCluster { .. }), "{loss:?}");
     let text = loss.to_string();
     assert!(text.contains("lost: http://") && text.contains("belongs to another cluster now"), "{text}");

@@ -7,7 +7,7 @@ use tenure_client::{
 };
 use tonic::{Code, Status};
 
-use super::{client, within};
+use super::{client, impatient, until, within};
 use crate::fake::{Change, Fake, Script};
 
 #[tokio::test]
@@ -31,7 +31,7 @@ async fn reads_are_retried_while_members_are_unavailable_but_writes_are_not() {
     client.txn(txn).await.expect_err("it may have been done");
     assert_eq!(member.script().kv_requests, 2);
 
-    let error = client.get(Get::key("k")).await.expect_err("nobody serves it");
+    let error = impatient(&[&member]).get(Get::key("k")).await.expect_err("nobody serves it");
     assert_eq!(error.to_string(), "etcdserver: request timed out", "why, not only that time is up");
     assert!(member.script().kv_requests > 3);
     member.script().kv_requests = 0;
@@ -40,7 +40,7 @@ async fn reads_are_retried_while_members_are_unavailable_but_writes_are_not() {
         let client = client.clone();
         async move { client.get(Get::key("k")).await }
     });
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    until(|| member.script().kv_requests > 1).await;
     member.script().kv_refusal = None;
     read.await.expect("no panic").expect("the leader is back");
     assert!(member.script().kv_requests > 1);
@@ -142,16 +142,15 @@ async fn an_endpoint_that_hangs_from_the_start_blocks_no_request() {
     let (_listener, hung) = hung_from_the_start();
     let member = Fake::start(Script { renewal_ttl_s: Some(60), ..Script::default() });
     let endpoints = [hung, member.endpoint()];
-    let limit = Duration::from_secs(60);
     // Use a new client each time, because a client remembers which endpoints hang.
-    within(limit, patient(&endpoints).put(Put::new("k", "v"))).await.expect("it was never sent to the first");
-    within(limit, patient(&endpoints).get(Get::key("k"))).await.expect("read");
+    within(patient(&endpoints).put(Put::new("k", "v"))).await.expect("it was never sent to the first");
+    within(patient(&endpoints).get(Get::key("k"))).await.expect("read");
     assert_eq!(member.script().kv_requests, 2);
-    within(limit, patient(&endpoints).status()).await.expect("asked");
-    within(limit, patient(&endpoints).watch(Watch::key("k"))).await.expect("watching");
-    within(limit, patient(&endpoints).keep_alive_once(LeaseId(7))).await.expect("renewed");
+    within(patient(&endpoints).status()).await.expect("asked");
+    within(patient(&endpoints).watch(Watch::key("k"))).await.expect("watching");
+    within(patient(&endpoints).keep_alive_once(LeaseId(7))).await.expect("renewed");
     let client = patient(&endpoints);
-    let grant = within(limit, client.grant(Duration::from_secs(60))).await.expect("granted");
+    let grant = within(client.grant(Duration::from_secs(60))).await.expect("granted");
     assert!(client.keep_alive(&grant).is_held());
 }
 
@@ -175,18 +174,17 @@ async fn idempotent_requests_switch_members_if_theirs_hangs() {
     let script = || Script { renewal_ttl_s: Some(60), ..Script::default() };
     let (first, second) = (Fake::start(script()), Fake::start(script()));
     let endpoints = [first.endpoint(), second.endpoint()];
-    let limit = Duration::from_secs(60);
     // Four clients that are connected to the first member.
     let clients: Vec<_> = (0..4).map(|_| patient(&endpoints)).collect();
     for client in &clients {
-        within(limit, client.get(Get::key("k"))).await.expect("served by the first");
+        within(client.get(Get::key("k"))).await.expect("served by the first");
     }
     assert_eq!(first.script().kv_requests, 4);
     let hang = first.hang();
-    within(limit, clients[0].get(Get::key("k"))).await.expect("served by the second");
-    within(limit, clients[1].watch(Watch::key("k"))).await.expect("watching the second");
-    within(limit, clients[2].keep_alive_once(LeaseId(7))).await.expect("renewed by the second");
-    within(limit, clients[3].status()).await.expect("told by the second");
+    within(clients[0].get(Get::key("k"))).await.expect("served by the second");
+    within(clients[1].watch(Watch::key("k"))).await.expect("watching the second");
+    within(clients[2].keep_alive_once(LeaseId(7))).await.expect("renewed by the second");
+    within(clients[3].status()).await.expect("told by the second");
     drop(hang);
     let Script { kv_requests, streams, .. } = &*second.script();
     assert_eq!((*kv_requests, *streams), (1, 2));
@@ -233,7 +231,7 @@ async fn a_watch_leaves_a_learner() {
     let learner = Fake::start(Script { watch_refusal: refusal(), ..Script::default() });
     let voter = Fake::start(Script { revision: 3, ..Script::default() });
     let mut watcher = client(&[&learner, &voter]).watch(Watch::key("k")).await.expect("watching the voter");
-    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 3 });
+    assert_eq!(within(watcher.next()).await.expect("created"), Notice::Created { revision: 3 });
     let error = client(&[&learner]).watch(Watch::key("k")).await.expect_err("there is nobody else");
     assert_eq!(error.to_string(), "etcdserver: rpc not supported for learner");
 }
@@ -266,7 +264,7 @@ async fn a_connection_that_closes_without_a_response_suggests_a_peer_url() {
     let mut watcher = client(&[&member]).watch(Watch::key("k")).await.expect("watching");
     let mut outage = watcher.outage();
     member.kill();
-    let why = within(Duration::from_secs(10), async {
+    let why = within(async {
         tokio::select! {
             next = async { while watcher.next().await.is_ok() {} } => panic!("it goes on for ever, not {next:?}"),
             why = outage.wait_for(Option::is_some) => why.expect("the watch lives").clone(),

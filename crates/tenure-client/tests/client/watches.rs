@@ -1,6 +1,6 @@
 //! Watches that resume on another member, or report why they cannot.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tenure_client::{
     Client, ClientError, Notice, Options, Watch,
@@ -9,7 +9,7 @@ use tenure_client::{
 };
 use tonic::{Code, Status};
 
-use super::{client, within};
+use super::{client, impatient, within};
 use crate::fake::{Fake, Script};
 
 fn put_event(revision: i64) -> WatchResponse {
@@ -31,8 +31,7 @@ async fn a_watch_resumes_on_another_member_after_its_last_revision() {
     let second =
         Fake::start(Script { revision: 20, watch_answers: vec![put_event(15)], ..Script::default() });
     let mut watcher = client(&[&first, &second]).watch(Watch::prefix("")).await.expect("watching");
-    let limit = Duration::from_secs(3);
-    let mut next = async || within(limit, watcher.next()).await;
+    let mut next = async || within(watcher.next()).await;
     assert_eq!(next().await.expect("created"), Notice::Created { revision: 10 });
     for revision in [11, 14] {
         assert!(matches!(next().await, Ok(Notice::Events { revision: told, .. }) if told == revision));
@@ -55,9 +54,9 @@ async fn a_watch_fails_if_only_another_cluster_responds() {
     });
     let mut watcher = client(&[&first, &stranger]).watch(Watch::prefix("")).await.expect("watching");
     let mut outage = watcher.outage();
-    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
+    assert_eq!(within(watcher.next()).await.expect("created"), Notice::Created { revision: 10 });
     first.kill();
-    let error = within(Duration::from_secs(5), watcher.next()).await.expect_err("nothing to go on with");
+    let error = within(watcher.next()).await.expect_err("nothing to go on with");
     let text = format!(
         "http://{} belongs to another cluster now: 0000000000000002, not 0000000000000001",
         stranger.endpoint()
@@ -79,8 +78,7 @@ async fn a_watch_skips_an_endpoint_of_another_cluster() {
     let stranger = Fake::start(Script { cluster_id: 2, ..answers(10) });
     let third = Fake::start(answers(11));
     let mut watcher = client(&[&first, &stranger, &third]).watch(Watch::prefix("")).await.expect("watching");
-    let limit = Duration::from_secs(5);
-    let mut next = async || within(limit, watcher.next()).await;
+    let mut next = async || within(watcher.next()).await;
     assert_eq!(next().await.expect("created"), Notice::Created { revision: 10 });
     assert!(matches!(next().await, Ok(Notice::Events { revision: 11, .. })));
     first.kill();
@@ -97,17 +95,16 @@ async fn a_watch_reports_the_start_and_end_of_an_outage() {
         ..Script::default()
     });
     let mut watcher = client(&[&first, &second]).watch(Watch::key("k")).await.expect("watching");
-    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
+    assert_eq!(within(watcher.next()).await.expect("created"), Notice::Created { revision: 10 });
     // From now on, the first member would accept the watch again.
     first.script().watch_ends = false;
     first.script().watch_refusal = Some(Status::unavailable("etcdserver: no leader"));
     let mut outage = watcher.outage();
     let running = tokio::spawn(async move { watcher.next().await });
-    let limit = Duration::from_secs(10);
-    within(limit, outage.wait_for(Option::is_some)).await.expect("it is told");
+    within(outage.wait_for(Option::is_some)).await.expect("it is told");
     second.script().watch_answers = vec![put_event(21)];
     second.script().watch_refusal = None;
-    let told = within(limit, running).await.expect("no panic");
+    let told = within(running).await.expect("no panic");
     assert!(matches!(told, Ok(Notice::Events { revision: 21, .. })), "{told:?}");
     assert!(outage.borrow().is_none());
     assert_eq!(
@@ -122,8 +119,8 @@ async fn a_watch_switches_members_if_its_stream_ends() {
     let second =
         Fake::start(Script { revision: 10, watch_answers: vec![put_event(11)], ..Script::default() });
     let mut watcher = client(&[&first, &second]).watch(Watch::key("k")).await.expect("watching");
-    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
-    let told = within(Duration::from_secs(10), watcher.next()).await;
+    assert_eq!(within(watcher.next()).await.expect("created"), Notice::Created { revision: 10 });
+    let told = within(watcher.next()).await;
     assert!(matches!(told, Ok(Notice::Events { revision: 11, .. })), "{told:?}");
     assert_eq!(first.script().watch_starts, [0]);
 }
@@ -134,8 +131,7 @@ async fn a_watch_of_an_unreachable_cluster_fails_at_once() {
     dead.kill();
     let options = Options { request_timeout: Duration::from_secs(600), ..Options::default() };
     let client = Client::new([dead.endpoint()], options).expect("a well formed endpoint");
-    let error =
-        within(Duration::from_secs(20), client.watch(Watch::key("k"))).await.expect_err("nobody is there");
+    let error = within(client.watch(Watch::key("k"))).await.expect_err("nobody is there");
     assert!(matches!(error, ClientError::Connect { .. }), "{error}");
 }
 
@@ -145,8 +141,8 @@ async fn a_watch_of_compacted_history_fails() {
     let member = Fake::start(Script { revision: 10, watch_answers: vec![gone], ..Script::default() });
     let watch = Watch::key("k").start_revision(2);
     let mut watcher = client(&[&member]).watch(watch).await.expect("created first, as etcd does");
-    assert_eq!(watcher.next().await.expect("created"), Notice::Created { revision: 10 });
-    let error = watcher.next().await.expect_err("the history is gone");
+    assert_eq!(within(watcher.next()).await.expect("created"), Notice::Created { revision: 10 });
+    let error = within(watcher.next()).await.expect_err("the history is gone");
     assert!(matches!(error, ClientError::Compacted { compact_revision: 5 }), "{error}");
 }
 
@@ -154,12 +150,11 @@ async fn a_watch_of_compacted_history_fails() {
 async fn a_watch_that_cannot_start_returns_the_servers_error() {
     let refusal = |status| Script { watch_refusal: Some(status), ..Script::default() };
     let member = Fake::start(refusal(Status::unavailable("etcdserver: no leader")));
-    let error = client(&[&member]).watch(Watch::key("k")).await.expect_err("no leader all the time");
+    let error = impatient(&[&member]).watch(Watch::key("k")).await.expect_err("no leader all the time");
     assert_eq!(error.to_string(), "etcdserver: no leader");
 
     let member = Fake::start(refusal(Status::unauthenticated("etcdserver: invalid auth token")));
-    let asked = Instant::now();
     let error = client(&[&member]).watch(Watch::key("k")).await.expect_err("refused");
     assert_eq!(error.code(), Some(Code::Unauthenticated));
-    assert!(asked.elapsed() < Duration::from_millis(700), "{:?}", asked.elapsed());
+    assert_eq!(member.script().streams, 1, "a refusal is not retried");
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tenure_mailbox::mailbox;
 use tenure_replica::Input;
@@ -171,4 +172,11 @@ impl Fake {
             .await
             .expect("the server listens")
     }
+}
+
+/// The deadline of every wait. Only a test that fails waits so long.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+
+pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
 }

@@ -22,6 +22,13 @@ use crate::request_memory::RequestMemory;
 use crate::response_memory::ResponseMemory;
 use crate::services::{Services, named};
 
+/// The deadline of every wait. Only a test that fails waits so long.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+async fn within<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+}
+
 /// Responds to each call with one message, after a delay that depends on the path.
 #[derive(Clone)]
 struct Echo {
@@ -148,7 +155,7 @@ fn http_over_ipv4_ipv6_localhost_and_a_socket_file() {
     assert!(get(UnixStream::connect(&path).expect("a connection"), "/version").contains("200 OK"));
     let metrics = address(&running.metrics_urls[0]);
     // Earlier connections count until the server notices that they are closed.
-    let end = Instant::now() + Duration::from_secs(60);
+    let end = Instant::now() + PATIENCE;
     while !get(TcpStream::connect(metrics).expect("a connection"), "/metrics")
         .contains("\ntenure_connections 1\n")
     {
@@ -237,7 +244,7 @@ fn clients_cannot_use_up_the_descriptors_of_files_and_metrics() {
     let running = serve(bound, &config);
     let connect = |url| {
         let stream = TcpStream::connect(address(url)).expect("the backlog has room");
-        stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a time");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
         stream
     };
     let idle = [connect(&running.urls[0]), connect(&running.urls[0])];
@@ -269,11 +276,11 @@ async fn call(client: Client, method: &str) -> Result<String, h2::Error> {
         .expect("a request");
     let (response, mut body) = client.send_request(request, false)?;
     body.send_data(Bytes::from_static(b"\0\0\0\0\x03abc"), true)?;
-    let mut body = response.await?.into_body();
-    while let Some(data) = body.data().await {
+    let mut body = within(response).await?.into_body();
+    while let Some(data) = within(body.data()).await {
         data?;
     }
-    let trailers = body.trailers().await?.expect("trailers");
+    let trailers = within(body.trailers()).await?.expect("trailers");
     Ok(trailers["grpc-status"].to_str().expect("text").to_owned())
 }
 
@@ -293,7 +300,7 @@ async fn calls_of_one_connection_and_headers_of_one_call_are_bounded() {
         .body(())
         .expect("a request");
     let (response, _) = client.send_request(request, true).expect("it goes out");
-    let served = response.await.is_ok_and(|response| response.status() == 200);
+    let served = within(response).await.is_ok_and(|response| response.status() == 200);
     assert!(!served, "headers have no bound");
 }
 
@@ -327,34 +334,29 @@ async fn grpc_is_served_on_the_same_port_and_counted() {
     );
 
     // A call that the client cancels counts as cancelled.
-    let given_up = tokio::time::timeout(Duration::from_millis(100), call(client, "RangeStream")).await;
-    assert!(given_up.is_err());
+    let endless = tokio::spawn(call(client, "RangeStream"));
+    until_started(metrics, "RangeStream").await;
+    endless.abort();
     let cancelled = "grpc_server_handled_total{grpc_code=\"Canceled\",grpc_method=\"RangeStream\"";
-    for _ in 0..100 {
-        if sample(metrics, cancelled) == 1.0 {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the call is not counted as cancelled");
+    until(metrics, cancelled, |count| count == 1.0).await;
 }
 
 #[tokio::test]
 async fn a_drain_lets_calls_finish_and_closes_every_connection() {
     let mut running = start(&["--listen-client-urls=http://127.0.0.1:0"]);
     let (busy, busy_end) = connect(&running.urls[0]).await;
-    let (_idle, idle_end) = connect(&running.urls[0]).await;
+    let (idle, idle_end) = connect(&running.urls[0]).await;
+    call(idle.clone(), "Range").await.expect("the connection was accepted");
     let slow = tokio::spawn(call(busy, "Put"));
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    until_started(&running.metrics, "Put").await;
 
-    let began = Instant::now();
     running.serving.drain();
-    let finished = tokio::task::spawn_blocking(move || running.serving.finish(Duration::from_secs(5)));
-    assert_eq!(slow.await.expect("no panic").expect("the call finishes"), "0");
-    idle_end.await.expect("no panic").expect("the idle connection is closed in order");
-    busy_end.await.expect("no panic").expect("the busy connection is closed in order");
-    finished.await.expect("no panic");
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    // The waits below fail if the drain needs its whole time limit.
+    let finished = tokio::task::spawn_blocking(move || running.serving.finish(2 * PATIENCE));
+    assert_eq!(within(slow).await.expect("no panic").expect("the call finishes"), "0");
+    within(idle_end).await.expect("no panic").expect("the idle connection is closed in order");
+    within(busy_end).await.expect("no panic").expect("the busy connection is closed in order");
+    within(finished).await.expect("no panic");
     let refused = tokio::net::TcpStream::connect(address(&running.urls[0])).await;
     assert!(refused.is_err(), "nothing is accepted any more");
 }
@@ -364,15 +366,15 @@ async fn an_endless_call_is_closed_at_the_end_of_a_drain() {
     let mut running = start(&["--listen-client-urls=http://127.0.0.1:0"]);
     let (client, end) = connect(&running.urls[0]).await;
     let endless = tokio::spawn(call(client, "RangeStream"));
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    until_started(&running.metrics, "RangeStream").await;
     let began = Instant::now();
     running.serving.drain();
     let finished = tokio::task::spawn_blocking(move || running.serving.finish(Duration::from_millis(300)));
-    assert!(endless.await.expect("no panic").is_err());
-    let _ = end.await;
-    finished.await.expect("no panic");
+    assert!(within(endless).await.expect("no panic").is_err());
+    let _ = within(end).await;
+    within(finished).await.expect("no panic");
     let took = began.elapsed();
-    assert!((Duration::from_millis(250)..Duration::from_secs(1)).contains(&took), "{took:?}");
+    assert!(took >= Duration::from_millis(250), "{took:?}");
     assert_eq!(sample(&running.metrics, "tenure_connections "), 0.0);
 }
 
@@ -383,7 +385,7 @@ const PING: &[u8] = &[0, 0, 8, 6, 0, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8];
 
 /// Reads until the server closes the connection.
 fn read_to_end(mut stream: TcpStream) -> Vec<u8> {
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
     let (mut all, mut piece) = (Vec::new(), [0; 4096]);
     loop {
         match stream.read(&mut piece) {
@@ -437,7 +439,7 @@ fn calls_are_answered_whatever_their_authority_is() {
     const DATA: u8 = 0;
     let running = start(&[URL]);
     let mut stream = TcpStream::connect(address(&running.urls[0])).expect("a connection");
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
     let frame = |kind, flags, number, payload: &[u8]| {
         [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, number], payload].concat()
     };
@@ -544,16 +546,21 @@ async fn half(
 }
 
 async fn status_of(response: h2::client::ResponseFuture) -> String {
-    let response = response.await.expect("an answer");
+    let response = within(response).await.expect("an answer");
     response.headers()["grpc-status"].to_str().expect("text").to_owned()
 }
 
 async fn until(metrics: &Metrics, name: &str, wanted: impl Fn(f64) -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + PATIENCE;
     while !wanted(sample(metrics, name)) {
         assert!(Instant::now() < deadline, "{name} is {}", sample(metrics, name));
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+async fn until_started(metrics: &Metrics, method: &str) {
+    until(metrics, &format!("grpc_server_started_total{{grpc_method=\"{method}\""), |count| count > 0.0)
+        .await;
 }
 
 const HELD: &str = "tenure_requests_held_bytes";
@@ -608,7 +615,7 @@ async fn an_incomplete_request_times_out() {
 async fn large(client: &Client, bytes: u32) -> h2::RecvStream {
     let (response, mut body) = half(client, bytes, bytes as usize).await;
     body.send_trailers(HeaderMap::new()).expect("an open stream");
-    response.await.expect("an answer").into_body()
+    within(response).await.expect("an answer").into_body()
 }
 
 #[tokio::test]
@@ -622,7 +629,7 @@ async fn connections_that_do_not_read_a_large_response_are_closed() {
     let (reads, _connection) = connect(&running.urls[0]).await;
     let mut body = large(&reads, 1_500_000).await;
     let mut bytes = 0;
-    while let Some(data) = body.data().await {
+    while let Some(data) = within(body.data()).await {
         let data = data.expect("it is not cut");
         bytes += data.len();
         body.flow_control().release_capacity(data.len()).expect("it was read");

@@ -1,8 +1,9 @@
 //! Tests of the metrics' names, because dashboards and alerts depend on them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use tenure_replica::effect::{Failure, LATENESS_BOUNDS_MS, Status};
 use tenure_state::ids::MemberId;
 use tenure_state::refusal::Refusal;
@@ -247,7 +248,9 @@ fn a_client_cannot_grow_the_metrics_by_inventing_versions() {
 fn counting_a_call_is_cheap() {
     let metrics = Metrics::new(MemberId(1), 1, false);
     let calls = 100_000;
-    let start = Instant::now();
+    // Unlike elapsed time, CPU time does not grow if the machine is busy.
+    let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it is not negative");
+    let start = cpu_time();
     for _ in 0..calls {
         let method = metrics.grpc.find("/etcdserverpb.Lease/LeaseGrant").expect("a method");
         metrics.grpc.started(method, Some(b"3.7.3"));
@@ -255,7 +258,7 @@ fn counting_a_call_is_cheap() {
         metrics.grpc.sent(method, 1, 20);
         metrics.grpc.handled(method, 0, Duration::from_micros(100), false);
     }
-    let each = start.elapsed() / calls;
-    // Far more than it takes without optimization on a busy machine. A lock or an allocation would exceed it.
+    let each = (cpu_time() - start) / calls;
+    // Far more than it takes without optimization. A lock or an allocation would exceed it.
     assert!(each < Duration::from_micros(20), "{each:?} a call");
 }

@@ -12,11 +12,9 @@ use tenure_proto::leases::leases_client::LeasesClient;
 use tenure_proto::leases::{GrantRequest, GrantResponse, ListRequest, NewLease};
 use tenure_server::config::Asked;
 use tenure_server::{Config, Server};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// Long enough for any expected event, even on a slow machine.
-const SOON: Duration = Duration::from_secs(60);
+use crate::served::{PATIENCE, connect};
 
 /// A free port. It is unlikely that another process gets it before it is used.
 fn port() -> u16 {
@@ -54,15 +52,10 @@ fn start(config: Config) -> Server {
     start_all(vec![config]).remove(0)
 }
 
-async fn connect(server: &Server) -> Channel {
-    let url = server.client_urls()[0].to_string();
-    Channel::from_shared(url).expect("a URL").connect().await.expect("it listens")
-}
-
 /// The members as `server` lists them, once `wanted` accepts them.
 async fn members_when(server: &Server, wanted: impl Fn(&[pb::Member]) -> bool) -> Vec<pb::Member> {
     let mut cluster = ClusterClient::new(connect(server).await);
-    let give_up = Instant::now() + SOON;
+    let give_up = Instant::now() + PATIENCE;
     loop {
         let list = cluster.member_list(pb::MemberListRequest { linearizable: true }).await;
         let last = match list {
@@ -77,7 +70,7 @@ async fn members_when(server: &Server, wanted: impl Fn(&[pb::Member]) -> bool) -
 
 async fn put_when_possible(server: &Server, key: &str) {
     let mut kv = KvClient::new(connect(server).await);
-    let give_up = Instant::now() + SOON;
+    let give_up = Instant::now() + PATIENCE;
     loop {
         let put = pb::PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
         match kv.put(put).await {
@@ -222,7 +215,7 @@ async fn tenure_v1_works_on_each_member_once_all_support_it() {
     }
     servers.remove(1).stop();
     servers.push(start(upgraded));
-    let give_up = Instant::now() + SOON;
+    let give_up = Instant::now() + PATIENCE;
     for (server, id) in servers.iter().zip(1..) {
         while let Err(status) = grant(server, id).await {
             assert!(Instant::now() < give_up, "{status}");

@@ -1,6 +1,7 @@
 //! A server in this process, and short functions to send requests to it.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tempfile::TempDir;
@@ -13,6 +14,13 @@ use tenure_server::config::Asked;
 use tenure_server::{Config, Server};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
+
+/// The deadline of every wait. Only a test that fails waits so long.
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+
+pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+}
 
 /// The fields are dropped in this order, so that the server has stopped before its directory is deleted.
 pub(super) struct Served {
@@ -137,9 +145,9 @@ impl Served {
     }
 }
 
-async fn connect(server: &Server) -> Channel {
+pub(super) async fn connect(server: &Server) -> Channel {
     let url = server.client_urls()[0].to_string();
-    Channel::from_shared(url).expect("a URL").connect().await.expect("the server listens")
+    Channel::from_shared(url).expect("a URL").timeout(PATIENCE).connect().await.expect("the server listens")
 }
 
 #[track_caller]

@@ -14,6 +14,13 @@ fn refusal(root: &Path) -> DirError {
     DataDir::open(root).expect_err("it is not to be used")
 }
 
+/// Reports that this machine cannot run a test. In CI, where every test can run, the test fails.
+fn left_out(why: &str) {
+    assert!(std::env::var_os("CI").is_none(), "this test must run in CI: {why}");
+    // Written directly, because the test harness hides the output of tests that pass.
+    let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!("left out: {why}\n"));
+}
+
 #[test]
 fn a_new_directory_is_private_and_remembers_whose_it_is() {
     let parent = temporary();
@@ -203,7 +210,7 @@ fn a_directory_that_cannot_be_written_is_said_to_be_so() {
     if mounted {
         assert!(mount(&["umount"]));
     } else if rustix::process::geteuid().is_root() {
-        return;
+        return left_out("no read-only file system can be mounted here");
     }
     let error = refused.expect_err("it is not to be used");
     assert!(matches!(error, DirError::ReadOnly { .. } | DirError::NotPermitted { .. }), "{error}");
@@ -217,7 +224,7 @@ fn another_users_directory_is_accepted_with_a_warning() {
     if !rustix::process::geteuid().is_root()
         || std::os::unix::fs::chown(dir.path(), Some(4711), None).is_err()
     {
-        return;
+        return left_out("the owner of a directory cannot be changed here");
     }
     let warning = warning(dir.path());
     assert!(warning.contains("(user 4711, ") && warning.contains("chown -R 0 "), "{warning}");

@@ -69,7 +69,7 @@ fn directory(keys: u64) -> tempfile::TempDir {
     let (meta, changes) = at_half.expect("it was passed");
     let membership = Membership { voters: vec![2], ..Membership::default() };
     storage.checkpoint(Checkpoint { meta, term: 1, membership, changes });
-    told.recv().expect("the log answers");
+    told.recv_timeout(std::time::Duration::from_secs(120)).expect("the log answers");
     storage.stop();
     dir
 }

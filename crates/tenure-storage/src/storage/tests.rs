@@ -28,6 +28,9 @@ use crate::store::pages::{Met, walk};
 mod install;
 mod upgrade;
 
+/// The deadline of every wait.
+const PATIENCE: Duration = Duration::from_secs(120);
+
 const ORIGIN: Origin = Origin { cluster: 0xc1, member: 0xa1 };
 
 /// A running storage, and the inputs that it sent to the replica.
@@ -85,7 +88,7 @@ fn open(root: &Path) -> (Recovered, Running) {
 impl Running {
     fn wait(&self, mut until: impl FnMut(&Input) -> bool) {
         loop {
-            let input = self.told.recv_timeout(Duration::from_secs(20)).expect("the storage answers");
+            let input = self.told.recv_timeout(PATIENCE).expect("the storage answers");
             if until(&input) {
                 return;
             }
@@ -109,7 +112,7 @@ impl Running {
         self.storage.defragment(Box::new(move |result| {
             let _ = sender.send(result);
         }));
-        done.recv_timeout(Duration::from_secs(20)).expect("it is answered")
+        done.recv_timeout(PATIENCE).expect("it is answered")
     }
 }
 
@@ -233,7 +236,7 @@ fn rows(running: &Running) -> Vec<(Vec<u8>, Vec<u8>)> {
             let _ = done_sender.send(result);
         },
     );
-    done.recv().expect("it is answered").expect("it can be read");
+    done.recv_timeout(PATIENCE).expect("it is answered").expect("it can be read");
     rows.iter().collect()
 }
 
@@ -425,7 +428,7 @@ fn a_long_read_continues_over_commits_and_sees_the_data_from_its_start() {
             let _ = done_sender.send(result);
         },
     );
-    let first = read.recv().expect("it has begun");
+    let first = read.recv_timeout(PATIENCE).expect("it has begun");
     for applied in 2..=4 {
         let gone = (1..=1_000).map(|id| Change::LeaseGone(LeaseId(id)));
         running.checkpoint(applied, gone.chain((1_001..=2_000).map(|id| lease_row(id, applied))).collect());
@@ -435,7 +438,7 @@ fn a_long_read_continues_over_commits_and_sees_the_data_from_its_start() {
         assert!(matches!(running.defragment(), Err(StoreError::Read(_))));
     }
     drop(go_on);
-    done.recv().expect("it is answered").expect("it can be read");
+    done.recv_timeout(PATIENCE).expect("it is answered").expect("it can be read");
     let all: Vec<_> = std::iter::once(first).chain(read.iter()).collect();
     assert!(all == before, "it read {} rows of {}, or others", all.len(), before.len());
     running.checkpoint(5, vec![Change::LeaseGone(LeaseId(2_000))]);
@@ -1019,7 +1022,7 @@ fn a_full_disk_is_survived_on_spares_and_ballast_and_told_of() {
     let (_, running) = open_with(&root, &options).expect("the directory is new");
     let ready = Instant::now();
     while !root.join("ballast").exists() {
-        assert!(ready.elapsed() < Duration::from_secs(20), "no ballast was made");
+        assert!(ready.elapsed() < PATIENCE, "no ballast was made");
         std::thread::yield_now();
     }
     // Something else fills the disk.

@@ -28,7 +28,7 @@ use tonic::codegen::http;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Status};
 
-use crate::edge::fake::{CLUSTER, Fake, MEMBER, header};
+use crate::edge::fake::{CLUSTER, Fake, MEMBER, header, within};
 use crate::edge::leader::Leaderless;
 use crate::edge::{Limits, MESSAGE_OVERHEAD_BYTES, services};
 
@@ -541,9 +541,9 @@ async fn a_stream_that_wants_a_leader_ends_without_one() {
         () = std::future::ready(()) => {}
     }
     fake.lose_leader(Leaderless::ENDS_STREAMS);
-    check(wanting.message().await, Code::Unavailable, "etcdserver: no leader");
+    check(within(wanting.message()).await, Code::Unavailable, "etcdserver: no leader");
     fake.stop();
-    check(other.message().await, Code::Unavailable, "etcdserver: server stopped");
+    check(within(other.message()).await, Code::Unavailable, "etcdserver: server stopped");
 }
 
 #[tokio::test]
@@ -669,8 +669,8 @@ async fn renewals_come_back_over_a_connection() {
     let requests = tokio_stream::iter((1..=1_000).map(|id| pb::LeaseKeepAliveRequest { id }));
     let mut answers = lease.lease_keep_alive(requests).await.expect("a stream").into_inner();
     for id in 1..=1_000 {
-        let answer = answers.next().await.expect("an answer").expect("no error");
+        let answer = within(answers.next()).await.expect("an answer").expect("no error");
         assert_eq!(answer, pb::LeaseKeepAliveResponse { header: at(9), id, ttl: 30 });
     }
-    assert!(answers.next().await.is_none(), "the client was done");
+    assert!(within(answers.next()).await.is_none(), "the client was done");
 }

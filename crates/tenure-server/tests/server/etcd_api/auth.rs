@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::served::{Served, check, op_put, op_range, put, put_of, then};
+use crate::served::{Served, check, op_put, op_range, put, put_of, then, within};
 
 const EMPTY: &str = "etcdserver: user name is empty";
 const DENIED: &str = "etcdserver: permission denied";
@@ -276,7 +276,7 @@ async fn only_root_administers_and_all_users_may_look_at_the_cluster() {
     let activate = pb::AlarmRequest { action: 1, member_id: 1, alarm: 1 };
     let add = pb::MemberAddRequest { peer_ur_ls: vec!["http://x:1".into()], is_learner: true };
     let snapshot = async |mut maintenance: MaintenanceClient<As>| {
-        maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner().message().await
+        within(maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner().message()).await
     };
     for refused in [
         ann.maintenance().alarm(activate).await.map(drop),
@@ -366,7 +366,7 @@ async fn a_watch_ends_with_the_permission_and_its_stream_goes_on() {
     };
     let answers = bob.watch().watch(UnboundedReceiverStream::new(asked)).await;
     let mut answers = answers.expect("a stream").into_inner();
-    let mut next = async || answers.message().await.expect("no error").expect("an answer");
+    let mut next = async || within(answers.message()).await.expect("no error").expect("an answer");
     let denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     ask.send(create("a")).expect("an open stream");
     let refused = next().await;
@@ -396,9 +396,9 @@ async fn the_streams_of_clients_without_a_login_end_when_authentication_is_enabl
     ask.send(pb::WatchRequest { request_union: Some(create) }).expect("an open stream");
     let answers = WatchClient::new(served.channel()).watch(UnboundedReceiverStream::new(asked)).await;
     let mut answers = answers.expect("a stream").into_inner();
-    assert!(answers.message().await.expect("no error").expect("an answer").created);
+    assert!(within(answers.message()).await.expect("no error").expect("an answer").created);
     root.auth().auth_enable(pb::AuthEnableRequest {}).await.expect("there is a root user");
-    check(answers.message().await, Code::Unavailable, "tenure: authentication was enabled");
+    check(within(answers.message()).await, Code::Unavailable, "tenure: authentication was enabled");
 }
 
 /// GHSA-xg4h-6gfc-h4m8: on etcd, a permission for one key covered all keys after it if the request ended with a zero byte.

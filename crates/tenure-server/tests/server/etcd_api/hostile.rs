@@ -8,7 +8,7 @@ use tenure_proto::etcdserverpb as pb;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-use crate::served::{Served, check, del, get, nest, op_put, put, put_of, then};
+use crate::served::{Served, check, del, get, nest, op_put, put, put_of, then, within};
 
 const MAX_REQUEST_BYTES: usize = 1_572_864;
 
@@ -105,9 +105,8 @@ async fn a_client_that_reads_no_responses_does_not_block_others() {
     served.fill_large(20).await;
     let all = pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let long = served.kv().range_stream(all).await.expect("a stream");
-    for number in 0..50 {
-        let answered = tokio::time::timeout(Duration::from_secs(5), served.kv().put(put_of("k", "v"))).await;
-        answered.unwrap_or_else(|_| panic!("put {number} waits")).expect("a put");
+    for _ in 0..50 {
+        put(&mut served.kv(), "k", "v").await;
     }
     drop((unread, long));
 }
@@ -133,7 +132,7 @@ async fn unread_large_responses_block_only_other_large_responses() {
     message.extend((all().encoded_len() as u32).to_be_bytes());
     all().encode(&mut message).expect("it grows");
     body.send_data(Bytes::from(message), true).expect("it is open");
-    let unread = unread.await.expect("an answer");
+    let unread = within(unread).await.expect("an answer");
     let mut other = served.kv();
     let large = tokio::time::timeout(Duration::from_millis(300), other.range(all())).await;
     assert!(large.is_err(), "there is no room for another one");
@@ -170,6 +169,6 @@ async fn the_server_supports_ten_thousand_idle_streams() {
     }
     let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id: lease });
     let mut answers = served.lease().lease_keep_alive(requests).await.expect("a stream").into_inner();
-    assert_eq!(answers.message().await.expect("no error").expect("an answer").id, lease);
+    assert_eq!(within(answers.message()).await.expect("no error").expect("an answer").id, lease);
     assert_eq!(get(&mut served.kv(), "k").await.count, 0);
 }

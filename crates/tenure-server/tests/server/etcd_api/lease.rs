@@ -6,7 +6,7 @@ use tenure_proto::etcdserverpb as pb;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-use crate::served::{Served, check, get, put, put_of};
+use crate::served::{Served, check, get, put, put_of, within};
 
 async fn grant(served: &Served, id: i64, ttl: i64) -> Result<pb::LeaseGrantResponse, tonic::Status> {
     let request = pb::LeaseGrantRequest { id, ttl };
@@ -115,9 +115,11 @@ async fn a_key_belongs_to_the_lease_of_its_last_put() {
 #[tokio::test]
 async fn the_remaining_ttl_is_in_whole_seconds() {
     let served = Served::start().await;
+    let asked = Instant::now();
     grant(&served, 7, 60).await.expect("a lease");
     let alive = time_to_live(&served, 7).await;
-    assert!((58..=60).contains(&alive.ttl), "{alive:?}");
+    let ttl_min = 59 - asked.elapsed().as_secs() as i64;
+    assert!((ttl_min..=60).contains(&alive.ttl), "{alive:?}");
     assert_eq!((alive.id, alive.granted_ttl, alive.keys.len()), (7, 60, 0));
     for id in [0, 8, -7] {
         let missing = time_to_live(&served, id).await;
@@ -152,7 +154,7 @@ async fn a_renewal_stream_continues_after_an_unknown_lease() {
             let _ = grant(&served, 7, 60).await;
         }
         sender.send(pb::LeaseKeepAliveRequest { id }).expect("the stream is open");
-        let answer = answers.message().await.expect("no error").expect("an answer");
+        let answer = within(answers.message()).await.expect("no error").expect("an answer");
         assert_eq!((answer.id, answer.ttl > 0), (id, lives));
     }
 }
@@ -162,16 +164,16 @@ async fn a_lease_expires_after_its_ttl_and_not_before() {
     let served = Served::start().await;
     let mut kv = served.kv();
     // Long enough to put both keys, even on a busy machine.
+    let asked = Instant::now();
     grant(&served, 1, 3).await.expect("a lease");
-    let granted = Instant::now();
     for key in ["a", "b"] {
         kv.put(pb::PutRequest { lease: 1, ..put_of(key, "v") }).await.expect("a put");
     }
     while !served.keys().await.is_empty() {
-        assert!(granted.elapsed() < Duration::from_secs(60), "it is long over");
+        assert!(asked.elapsed() < Duration::from_secs(60), "it is long over");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert!(granted.elapsed() >= Duration::from_millis(2950), "after {:?}", granted.elapsed());
+    assert!(asked.elapsed() >= Duration::from_millis(2950), "after {:?}", asked.elapsed());
     let answer = get(&mut kv, "a").await;
     assert_eq!(answer.header.expect("a header").revision, 4, "both went at one revision");
     assert_eq!(time_to_live(&served, 1).await.ttl, -1);

@@ -12,7 +12,7 @@ use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::served::{Served, check, put};
+use crate::served::{Served, check, put, within};
 
 /// The key of a lock, or an error.
 type Locked = Result<String, Status>;
@@ -35,9 +35,12 @@ fn key_of(lease: i64) -> String {
 async fn queued(served: &Served, leases: &[i64]) {
     let mut keys: Vec<_> = leases.iter().copied().map(key_of).collect();
     keys.sort_unstable();
-    while served.keys().await != keys {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    within(async {
+        while served.keys().await != keys {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
 }
 
 /// Starts to wait for the lock, behind `ahead`.
@@ -92,9 +95,12 @@ async fn a_cancelled_waiter_leaves_nothing_behind() {
     queued(&served, &[a]).await;
     // Without a lease, the server grants one for the call, and revokes it.
     let waiting = tokio::spawn(lock(served.connect().await, 0));
-    while served.keys().await.len() < 2 {
-        tokio::task::yield_now().await;
-    }
+    within(async {
+        while served.keys().await.len() < 2 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     waiting.abort();
     queued(&served, &[a]).await;
     let leases = served.lease().lease_leases(pb::LeaseLeasesRequest {}).await.expect("a list").into_inner();
@@ -142,7 +148,7 @@ async fn an_election_has_one_leader_whose_values_are_observed() {
     second.await.expect("no panic").expect("it was next");
     check(election.proclaim(proclaim(&first, "late")).await, Code::Unknown, "election: not leader");
     for value in ["one", "one again", "two"] {
-        let kv = observed.next().await.expect("a report").expect("no error").kv.expect("a key");
+        let kv = within(observed.next()).await.expect("a report").expect("no error").kv.expect("a key");
         assert_eq!(kv.value, value);
     }
     put(&mut served.kv(), "ab", "no candidate").await;

@@ -7,7 +7,7 @@ use tenure_replica::wal::Origin;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-use crate::served::{Served, check, delete_of, get, nest, op_delete, op_put, put, put_of, then};
+use crate::served::{Served, check, delete_of, get, nest, op_delete, op_put, put, put_of, then, within};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
@@ -213,13 +213,12 @@ async fn the_number_of_concurrent_snapshots_is_limited() {
     let fifth = served.maintenance().snapshot(pb::SnapshotRequest {}).await;
     check(fifth, Code::Unknown, "etcdserver: too many requests");
     drop(open);
-    for tries in 0.. {
-        if served.maintenance().snapshot(pb::SnapshotRequest {}).await.is_ok() {
-            break;
+    within(async {
+        while served.maintenance().snapshot(pb::SnapshotRequest {}).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
-        assert!(tries < 100, "those that are gone still count");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use tenure_proto::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::served::{Served, check, delete_of, get, put, put_of};
+use crate::served::{Served, check, delete_of, get, put, put_of, within};
 
 const ALL: &str = "\0";
 
@@ -198,7 +198,7 @@ async fn a_long_range_is_returned_completely() {
 async fn streamed(served: &Served, request: pb::RangeRequest) -> pb::RangeResponse {
     let mut stream = served.kv().range_stream(request).await.expect("a stream").into_inner();
     let mut whole = pb::RangeResponse::default();
-    while let Some(chunk) = stream.message().await.expect("no error") {
+    while let Some(chunk) = within(stream.message()).await.expect("no error") {
         assert_eq!(whole.header, None, "nothing comes after the last chunk");
         let chunk = chunk.range_response.expect("every chunk is filled");
         whole.header = chunk.header;
@@ -236,11 +236,11 @@ async fn a_streamed_range_is_read_at_one_revision() {
     served.fill(5_000).await;
     let before = get(&mut served.kv(), "k").await.header.expect("a header").revision;
     let mut stream = served.kv().range_stream(all()).await.expect("a stream").into_inner();
-    let first = stream.message().await.expect("no error").expect("a chunk");
+    let first = within(stream.message()).await.expect("no error").expect("a chunk");
     let mut found = first.range_response.expect("a filled chunk").kvs.len();
     served.kv().delete_range(delete_of(ALL, ALL)).await.expect("a deletion");
     let mut header = None;
-    while let Some(chunk) = stream.message().await.expect("no error") {
+    while let Some(chunk) = within(stream.message()).await.expect("no error") {
         let chunk = chunk.range_response.expect("a filled chunk");
         found += chunk.kvs.len();
         header = chunk.header;
@@ -270,7 +270,7 @@ async fn a_streamed_range_has_the_same_errors_as_a_unary_range() {
         ),
     ] {
         let end = match served.kv().range_stream(request).await {
-            Ok(stream) => stream.into_inner().message().await,
+            Ok(stream) => within(stream.into_inner().message()).await,
             Err(status) => Err(status),
         };
         check(end, code, text);

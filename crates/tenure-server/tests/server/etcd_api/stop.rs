@@ -1,7 +1,6 @@
 //! Stopping a server, and its state after a restart.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use tenure_proto::etcdserverpb as pb;
 use tenure_proto::health::HealthCheckRequest;
@@ -9,7 +8,7 @@ use tenure_proto::health::health_client::HealthClient;
 use tenure_storage::{Storage, StorageOptions, Timings};
 use tonic::Code;
 
-use crate::served::{Served, check, delete_of, get, put, put_of};
+use crate::served::{Served, check, delete_of, get, put, put_of, within};
 
 #[tokio::test]
 async fn open_streams_are_told_that_the_server_stops() {
@@ -26,14 +25,12 @@ async fn open_streams_are_told_that_the_server_stops() {
         .await
         .expect("a stream")
         .into_inner();
-    health.message().await.expect("no error").expect("an answer");
-    let started = Instant::now();
+    within(health.message()).await.expect("no error").expect("an answer");
     served.stop().await;
-    assert!(started.elapsed() < Duration::from_secs(2), "it took {:?}", started.elapsed());
     let stopped = "etcdserver: server stopped";
-    check({ keeping }.message().await, Code::Unavailable, stopped);
-    check({ watching }.message().await, Code::Unavailable, stopped);
-    check(health.message().await, Code::Unavailable, stopped);
+    check(within({ keeping }.message()).await, Code::Unavailable, stopped);
+    check(within({ watching }.message()).await, Code::Unavailable, stopped);
+    check(within(health.message()).await, Code::Unavailable, stopped);
 }
 
 /// After this, the next start does not have to apply any entries.

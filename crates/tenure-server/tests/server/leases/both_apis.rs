@@ -4,7 +4,7 @@ use tenure_proto::etcdserverpb as etcd;
 use tenure_proto::leases::{self as pb, State};
 
 use super::api::{Watch, ended, get, grant, grant_one, ids, key_value, list, minute, queuing, revoke};
-use crate::served::{Served, op_put, put_of, then};
+use crate::served::{Served, op_put, put_of, then, within};
 
 async fn time_to_live(served: &Served, id: i64) -> etcd::LeaseTimeToLiveResponse {
     let request = etcd::LeaseTimeToLiveRequest { id, keys: true };
@@ -15,7 +15,7 @@ async fn time_to_live(served: &Served, id: i64) -> etcd::LeaseTimeToLiveResponse
 async fn keep_alive(served: &Served, id: i64) -> i64 {
     let requests = tokio_stream::once(etcd::LeaseKeepAliveRequest { id });
     let mut answers = served.lease().lease_keep_alive(requests).await.expect("a stream").into_inner();
-    answers.message().await.expect("no error").expect("an answer").ttl
+    within(answers.message()).await.expect("no error").expect("an answer").ttl
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn the_connection_that_renews_a_lease_is_known_and_remembered() {
     let mut answers = client.lease_keep_alive(requests).await.expect("a stream").into_inner();
     for id in [1, 2] {
         sender.send(etcd::LeaseKeepAliveRequest { id }).expect("the stream is open");
-        answers.message().await.expect("no error").expect("an answer");
+        within(answers.message()).await.expect("no error").expect("an answer");
     }
     let address = get(&served, 1).await.expect("it exists").renewed_from;
     assert!(address.starts_with("127.0.0.1:"), "{address}");

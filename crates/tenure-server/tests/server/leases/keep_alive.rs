@@ -4,10 +4,10 @@ use tenure_proto::leases::{self as pb, State};
 use tonic::Code;
 
 use super::api::{Watch, get, grant, grant_one, key_value, leases, minute, queuing, renew};
-use crate::served::{Served, check, delete_of};
+use crate::served::{Served, check, delete_of, within};
 
 #[tokio::test]
-async fn only_leases_that_got_less_than_they_should_are_reported() {
+async fn only_incomplete_renewals_are_reported() {
     let served = Served::start().await;
     let child = pb::NewLease { parent: 1, ttl_ms: 300_000, ..minute(2) };
     let untimed = pb::NewLease { parent: 1, ttl_ms: 0, ..minute(3) };
@@ -63,7 +63,7 @@ async fn an_invalid_renewal_ends_the_stream_after_the_responses_before_it() {
         .map(|(count, ttl_ms)| pb::KeepAliveRequest { ids: vec![7; count], ttl_ms });
     let mut responses =
         leases(&served).keep_alive(tokio_stream::iter(requests)).await.expect("a stream").into_inner();
-    assert_eq!(responses.message().await.expect("no error").expect("a response").exceptions.len(), 3);
+    assert_eq!(within(responses.message()).await.expect("no error").expect("a response").exceptions.len(), 3);
     let text = "tenure: 10001 IDs in one request; the maximum is 10000";
-    check(responses.message().await, Code::InvalidArgument, text);
+    check(within(responses.message()).await, Code::InvalidArgument, text);
 }

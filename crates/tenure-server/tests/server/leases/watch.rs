@@ -4,7 +4,7 @@ use tenure_proto::leases::{self as pb, State};
 use tonic::Code;
 
 use super::api::{Watch, grant, grant_one, ids, key_value, leases, minute, queuing, revoke};
-use crate::served::{Served, check};
+use crate::served::{Served, check, within};
 
 #[tokio::test]
 async fn changes_are_reported_with_the_new_values() {
@@ -102,10 +102,10 @@ async fn open_streams_end_when_the_server_stops() {
     let mut served = Served::start().await;
     let mut client = leases(&served);
     let mut watch = client.watch(pb::WatchRequest::default()).await.expect("a stream").into_inner();
-    watch.message().await.expect("no error").expect("the position");
+    within(watch.message()).await.expect("no error").expect("the position");
     let mut renewals = client.keep_alive(tokio_stream::pending()).await.expect("a stream").into_inner();
     served.stop().await;
     let text = "etcdserver: server stopped";
-    check(watch.message().await, Code::Unavailable, text);
-    check(renewals.message().await, Code::Unavailable, text);
+    check(within(watch.message()).await, Code::Unavailable, text);
+    check(within(renewals.message()).await, Code::Unavailable, text);
 }

@@ -23,6 +23,7 @@ use tonic::Code;
 use super::*;
 use crate::edge::Limits;
 use crate::edge::fake;
+use crate::edge::fake::within;
 use crate::handle::Handle;
 use crate::identity::Identity;
 use crate::to_loop::ToLoop;
@@ -99,7 +100,7 @@ impl Pair {
 
     /// The next response, decoded as a client would do it.
     async fn next(&mut self) -> pb::WatchResponse {
-        let response = self.watching.next().await.expect("the stream goes on").expect("no error");
+        let response = within(self.watching.next()).await.expect("the stream goes on").expect("no error");
         let mut bytes = BytesMut::new();
         let events = response.write(&mut bytes);
         bytes.extend_from_slice(&events);
@@ -425,9 +426,9 @@ async fn a_client_that_has_closed_its_side_still_gets_events() {
 #[tokio::test]
 async fn a_stop_ends_the_stream_in_the_words_of_etcd() {
     async fn check(mut watching: Watching<Requests>) {
-        let status = watching.next().await.expect("a last word").expect_err("an error");
+        let status = within(watching.next()).await.expect("a last word").expect_err("an error");
         assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: server stopped"));
-        assert!(watching.next().await.is_none());
+        assert!(within(watching.next()).await.is_none());
     }
     let stopped = pair();
     stopped.stop.send(true).expect("it is heard");
@@ -443,9 +444,9 @@ async fn a_request_that_cannot_be_read_ends_the_stream_and_dropping_it_closes_it
     let mut pair = pair();
     let broken = Status::internal("failed to decode");
     pair.client.as_ref().expect("open").send(Err(broken)).expect("open");
-    let status = pair.watching.next().await.expect("a last word").expect_err("an error");
+    let status = within(pair.watching.next()).await.expect("a last word").expect_err("an error");
     assert_eq!(status.code(), Code::Internal);
-    assert!(pair.watching.next().await.is_none());
+    assert!(within(pair.watching.next()).await.is_none());
     let Pair { watching, mut to_loop, .. } = pair;
     drop(watching);
     let closed = std::iter::from_fn(|| to_loop.try_recv()).last();
@@ -457,7 +458,7 @@ async fn a_request_that_is_too_large_is_refused_in_the_words_of_etcd() {
     let mut pair = pair();
     let by_tonic = "Error, decoded message length too large: found 9 bytes, the limit is: 5 bytes";
     pair.client.as_ref().expect("open").send(Err(Status::out_of_range(by_tonic))).expect("open");
-    let status = pair.watching.next().await.expect("a last word").expect_err("an error");
+    let status = within(pair.watching.next()).await.expect("a last word").expect_err("an error");
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().starts_with("grpc: received message larger than max ("), "{status}");
 }

@@ -8,7 +8,7 @@ use tenure_state::command::{LeaseTerms, Write};
 use tenure_state::ids::Revision;
 
 use super::*;
-use crate::edge::fake::{Fake, header};
+use crate::edge::fake::{Fake, PATIENCE, header, within};
 
 fn renewed(id: i64, left_ms: Option<u64>, is_whole: bool) -> Renewed {
     Renewed { id: LeaseId(id), remaining: left_ms.map(Nanos::from_millis), is_whole }
@@ -28,7 +28,7 @@ async fn exceptions(
     let of = |response: Result<pb::KeepAliveResponse, Status>| {
         response.expect("no error").exceptions.iter().map(|lease| (lease.id, lease.ttl_ms)).collect()
     };
-    responses.map(of).collect().await
+    within(responses.map(of).collect()).await
 }
 
 #[tokio::test]
@@ -83,7 +83,8 @@ async fn messages_are_processed_together_and_answered_in_their_order() {
         response = responses.next() => panic!("nothing is answered, but there is {response:?}"),
         () = std::future::ready(()) => {}
     }
-    let sizes: Vec<usize> = (0..MESSAGES_MAX).map(|_| sizes.recv().expect("it is asked")).collect();
+    let sizes: Vec<usize> =
+        (0..MESSAGES_MAX).map(|_| sizes.recv_timeout(PATIENCE).expect("it is asked")).collect();
     assert_eq!(sizes, (1..=MESSAGES_MAX).collect::<Vec<_>>());
 
     let fake = Fake::new(|input| {

@@ -9,7 +9,7 @@ use tenure_state::command::LeaseTerms;
 use tenure_state::ids::{Nanos, Revision};
 
 use super::*;
-use crate::edge::fake::{Fake, header};
+use crate::edge::fake::{Fake, header, within};
 
 fn row(id: LeaseId) -> LeaseRow {
     LeaseRow::root(LeaseTerms::new(id, Nanos::from_secs(10)), Nanos::ZERO)
@@ -68,7 +68,7 @@ async fn told(fake: &Fake, request: pb::WatchRequest, count: usize) -> Vec<(u64,
         let pb::WatchResponse { leases, position, history_lost, .. } = response.expect("no error");
         (position, history_lost, leases.iter().map(|lease| lease.id).collect())
     };
-    responses.take(count).map(told).collect().await
+    within(responses.take(count).map(told).collect()).await
 }
 
 #[tokio::test]

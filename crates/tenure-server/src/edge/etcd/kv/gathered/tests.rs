@@ -14,7 +14,7 @@ use tonic::Code;
 
 use super::*;
 use crate::edge::Limits;
-use crate::edge::fake::{Fake, header};
+use crate::edge::fake::{Fake, header, within};
 
 const KEYS: usize = 10;
 
@@ -158,11 +158,10 @@ async fn a_client_that_leaves_ends_its_transaction() {
 }
 
 async fn wait_for(forgotten: &Mutex<Vec<Ticket>>, count: usize) {
-    for _ in 0..500 {
-        if forgotten.lock().expect("no panic").len() == count {
-            return;
+    within(async {
+        while forgotten.lock().expect("no panic").len() != count {
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("it was not told to forget");
+    })
+    .await;
 }

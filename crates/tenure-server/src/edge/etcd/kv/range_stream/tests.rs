@@ -9,7 +9,7 @@ use tokio_stream::StreamExt;
 use super::*;
 use crate::edge::Limits;
 use crate::edge::etcd::from_proto;
-use crate::edge::fake::{Fake, header};
+use crate::edge::fake::{Fake, header, within};
 
 const PAGE_KEYS: usize = 7;
 
@@ -54,7 +54,7 @@ async fn chunks(fake: &Fake, request: pb::RangeRequest) -> Vec<pb::RangeResponse
     let range = from_proto::range_stream(request).expect("a valid request");
     let mut stream = RangeStream::new(&fake.ctx, range, Consistency::Linearizable);
     let mut chunks = Vec::new();
-    while let Some(chunk) = stream.next().await {
+    while let Some(chunk) = within(stream.next()).await {
         chunks.push(chunk.expect("no error").range_response.expect("every chunk is filled"));
     }
     chunks
@@ -136,7 +136,7 @@ async fn a_refusal_ends_the_stream() {
     let fake = Fake::failing(Failure::Refused(Refusal::Compacted));
     let range = from_proto::range_stream(pb::RangeRequest { key: "k".into(), ..Default::default() });
     let mut stream = RangeStream::new(&fake.ctx, range.expect("a valid request"), Consistency::Serializable);
-    let status = stream.next().await.expect("an end").expect_err("an error");
+    let status = within(stream.next()).await.expect("an end").expect_err("an error");
     assert_eq!(status.message(), "etcdserver: mvcc: required revision has been compacted");
-    assert!(stream.next().await.is_none());
+    assert!(within(stream.next()).await.is_none());
 }

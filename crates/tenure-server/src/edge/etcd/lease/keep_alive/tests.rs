@@ -16,7 +16,7 @@ use tonic::codegen::http;
 use tonic::{Code, Streaming};
 
 use super::*;
-use crate::edge::fake::{CLUSTER, Fake, MEMBER, header};
+use crate::edge::fake::{CLUSTER, Fake, MEMBER, PATIENCE, header, within};
 
 type Request = Result<pb::LeaseKeepAliveRequest, Status>;
 
@@ -71,7 +71,7 @@ async fn waiting_requests_become_one_batch_with_all_answers_ready_at_once() {
         sender.send(ask(id)).expect("the stream is open");
     }
     let mut stream = stream(&fake, requests);
-    let first = stream.next().await.expect("an answer").expect("no error");
+    let first = within(stream.next()).await.expect("an answer").expect("no error");
     let header = pb::ResponseHeader { cluster_id: CLUSTER, member_id: MEMBER, revision: 9, raft_term: 3 };
     assert_eq!(first, pb::LeaseKeepAliveResponse { header: Some(header), id: 5, ttl: 2 });
     let mut cx = TaskContext::from_waker(Waker::noop());
@@ -86,7 +86,7 @@ async fn waiting_requests_become_one_batch_with_all_answers_ready_at_once() {
 
     // The missing lease did not end the stream.
     sender.send(ask(1)).expect("the stream is open");
-    assert_eq!(stream.next().await.expect("an answer").expect("no error").id, 1);
+    assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, 1);
 }
 
 #[tokio::test]
@@ -124,12 +124,12 @@ async fn a_client_that_is_done_gets_its_last_answers_and_a_good_end() {
     drop(sender);
     let mut stream = stream(&fake, requests);
     let mut answered = Vec::new();
-    while let Some(answer) = stream.next().await {
+    while let Some(answer) = within(stream.next()).await {
         answered.push(answer.expect("no error").id);
     }
     assert_eq!(answered, [1, 2]);
     assert_eq!(batches.lock().expect("no panic").len(), 1);
-    assert!(stream.next().await.is_none(), "it stays ended");
+    assert!(within(stream.next()).await.is_none(), "it stays ended");
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn a_client_that_does_not_wait_for_answers_is_marked_for_a_while() {
     let fake = Fake::new(move |input| {
         let Input::Renew { ids, flowing, .. } = input else { panic!("only renewals, not {input:?}") };
         told.send(flowing).expect("the test listens");
-        wait.recv().expect("the test goes on");
+        wait.recv_timeout(PATIENCE).expect("the test goes on");
         let renewed = ids.into_iter().map(|id| Renewed { id, remaining: None, is_whole: false }).collect();
         Some(Ok((header(9), Answer::Renewed(renewed))))
     });
@@ -150,19 +150,19 @@ async fn a_client_that_does_not_wait_for_answers_is_marked_for_a_while() {
     for id in 1..=20 {
         sender.send(ask(id)).expect("the stream is open");
         assert!(Pin::new(&mut stream).poll_next(&mut cx).is_pending());
-        seen.push(flowing.recv().expect("the loop is asked"));
+        seen.push(flowing.recv_timeout(PATIENCE).expect("the loop is asked"));
         if id == 3 {
             // Another request while the first batch is processed.
             sender.send(ask(100)).expect("the stream is open");
             assert!(Pin::new(&mut stream).poll_next(&mut cx).is_pending());
         }
         go_on.send(()).expect("the loop waits");
-        assert_eq!(stream.next().await.expect("an answer").expect("no error").id, id);
+        assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, id);
         if id == 3 {
             assert!(Pin::new(&mut stream).poll_next(&mut cx).is_pending());
-            seen.push(flowing.recv().expect("the loop is asked"));
+            seen.push(flowing.recv_timeout(PATIENCE).expect("the loop is asked"));
             go_on.send(()).expect("the loop waits");
-            assert_eq!(stream.next().await.expect("an answer").expect("no error").id, 100);
+            assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, 100);
         }
     }
     let flows = usize::from(FLOWS_FOR);
@@ -183,9 +183,9 @@ async fn more_than_a_batch_is_several() {
     // A tokio channel returns at most 128 messages per poll. The network has no such limit.
     tokio::task::unconstrained(async {
         for id in 1..=count {
-            assert_eq!(stream.next().await.expect("an answer").expect("no error").id, id);
+            assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, id);
         }
-        assert!(stream.next().await.is_none());
+        assert!(within(stream.next()).await.is_none());
     })
     .await;
     let sizes: Vec<usize> = batches.lock().expect("no panic").iter().map(Vec::len).collect();
@@ -250,7 +250,7 @@ async fn requests_that_waited_behind_a_batch_are_batched_too() {
     let fake = Fake::new(move |input| {
         let Input::Renew { ids, .. } = input else { panic!("only renewals, not {input:?}") };
         told.send(ids.len()).expect("the test listens");
-        wait.recv().expect("the test goes on");
+        wait.recv_timeout(PATIENCE).expect("the test goes on");
         let renewed = ids.into_iter().map(|id| Renewed { id, remaining: None, is_whole: false }).collect();
         Some(Ok((header(9), Answer::Renewed(renewed))))
     });
@@ -260,7 +260,7 @@ async fn requests_that_waited_behind_a_batch_are_batched_too() {
     (0..3).for_each(|_| go_on.send(()).expect("the loop waits"));
     tokio::task::unconstrained(async {
         for id in 0..3 * BATCH_MAX as i64 {
-            assert_eq!(stream.next().await.expect("an answer").expect("no error").id, id);
+            assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, id);
         }
     })
     .await;
@@ -276,9 +276,9 @@ async fn a_failure_ends_the_stream_with_its_status() {
         let (sender, requests) = requests();
         sender.send(ask(1)).expect("the stream is open");
         let mut stream = stream(&fake, requests);
-        let status = stream.next().await.expect("an end").expect_err("an error");
+        let status = within(stream.next()).await.expect("an end").expect_err("an error");
         assert_eq!((status.code(), status.message()), (Code::Unavailable, text));
-        assert!(stream.next().await.is_none());
+        assert!(within(stream.next()).await.is_none());
     }
 }
 
@@ -289,9 +289,9 @@ async fn a_broken_request_is_told_after_the_answers_before_it() {
     sender.send(ask(1)).expect("the stream is open");
     sender.send(Err(Status::internal("broken"))).expect("the stream is open");
     let mut stream = stream(&fake, requests);
-    assert_eq!(stream.next().await.expect("an answer").expect("no error").id, 1);
-    assert_eq!(stream.next().await.expect("an end").expect_err("an error").message(), "broken");
-    assert!(stream.next().await.is_none());
+    assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, 1);
+    assert_eq!(within(stream.next()).await.expect("an end").expect_err("an error").message(), "broken");
+    assert!(within(stream.next()).await.is_none());
 }
 
 #[tokio::test]
@@ -301,7 +301,7 @@ async fn a_message_that_is_too_large_is_refused_in_the_words_of_etcd() {
     let by_tonic = "Error, decoded message length too large: found 9 bytes, the limit is: 5 bytes";
     sender.send(Err(Status::out_of_range(by_tonic))).expect("the stream is open");
     let mut stream = stream(&fake, requests);
-    let status = stream.next().await.expect("an end").expect_err("an error");
+    let status = within(stream.next()).await.expect("an end").expect_err("an error");
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().starts_with("grpc: received message larger than max ("), "{status}");
 }
@@ -317,8 +317,8 @@ async fn an_idle_stream_and_one_that_waits_end_when_the_server_stops() {
         let mut stream = stream(&waiting, requests);
         assert!(Pin::new(&mut stream).poll_next(&mut TaskContext::from_waker(Waker::noop())).is_pending());
         waiting.stop();
-        let status = stream.next().await.expect("an end").expect_err("an error");
+        let status = within(stream.next()).await.expect("an end").expect_err("an error");
         assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: server stopped"));
-        assert!(stream.next().await.is_none());
+        assert!(within(stream.next()).await.is_none());
     }
 }

@@ -16,6 +16,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::*;
+use crate::edge::fake::within;
 
 /// A replica without Raft: it applies writes at once.
 fn replica(to_loop: Receiver<ToLoop>) {
@@ -94,8 +95,7 @@ fn create(key: &'static str, start_revision: i64) -> pb::WatchRequest {
 }
 
 async fn next(responses: &mut Streaming<pb::WatchResponse>) -> pb::WatchResponse {
-    let response = tokio::time::timeout(Duration::from_secs(10), responses.message());
-    response.await.expect("in time").expect("no error").expect("the stream goes on")
+    within(responses.message()).await.expect("no error").expect("the stream goes on")
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn a_watch_goes_over_the_wire_and_past_the_last_request() {
     assert_eq!(revisions, (3..43).collect::<Vec<i64>>());
 
     served.stop.send(true).expect("it is heard");
-    let status = responses.message().await.expect_err("the server stopped");
+    let status = within(responses.message()).await.expect_err("the server stopped");
     assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: server stopped"));
 }
 
