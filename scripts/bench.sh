@@ -129,7 +129,8 @@ chosen() {
 
 # measure NAME ARGUMENTS…: runs one workload on the current servers, then deletes them.
 measure() {
-	local document="$results/$(printf %02d "$number")-$1.json" name="$1" status=0
+	local document name="$1" status=0
+	document="$results/$(printf %02d "$number")-$1.json"
 	shift
 	rm -f "$document"
 	# --keep saves the cleanup, because the servers are deleted with their directories.
@@ -203,7 +204,7 @@ restart_ms() {
 
 restart() {
 	[[ restart =~ $only ]] || return 0
-	local keys=$((1000000 / scale)) leases=$((100000 / scale)) side port
+	local keys=$((1000000 / scale)) leases=$((100000 / scale)) port
 	say "restart with $keys keys and $leases leases"
 	pair
 	for port in "$tenure_port" "$etcd_port"; do
@@ -239,21 +240,20 @@ restart() {
 scale=1 time=10s events_time=10s short_time=10m
 [ -z "$quick" ] || { scale=10 time=2s events_time=3s short_time=1m; }
 leases=$((100000 / scale))
-cpu() { printf -- '--goal\ncpu_us_per_op.ratio<=%s\n' "$1"; }
 
-run put put --duration $time $(cpu 0.3)
-run txn txn --duration $time $(cpu 0.3)
-run get get --duration $time $(cpu 0.32)
-run range range --duration $time $(cpu 0.25)
-run grant grant --duration $time $(cpu 0.3)
-run revoke revoke --duration $time $(cpu 0.06)
-run revoke-key revoke --attached-keys 1 --duration $time $(cpu 0.15)
+run put put --duration $time --goal 'cpu_us_per_op.ratio<=0.3'
+run txn txn --duration $time --goal 'cpu_us_per_op.ratio<=0.3'
+run get get --duration $time --goal 'cpu_us_per_op.ratio<=0.32'
+run range range --duration $time --goal 'cpu_us_per_op.ratio<=0.25'
+run grant grant --duration $time --goal 'cpu_us_per_op.ratio<=0.3'
+run revoke revoke --duration $time --goal 'cpu_us_per_op.ratio<=0.06'
+run revoke-key revoke --attached-keys 1 --duration $time --goal 'cpu_us_per_op.ratio<=0.15'
 run keepalive keepalive --duration $time
-run keepalive-1024 keepalive --in-flight 1024 --duration $time $(cpu 0.3)
-run lock lock --duration $time $(cpu 0.35)
+run keepalive-1024 keepalive --in-flight 1024 --duration $time --goal 'cpu_us_per_op.ratio<=0.3'
+run lock lock --duration $time --goal 'cpu_us_per_op.ratio<=0.35'
 run_alone lock-waiters lock --waiters 1000 --duration $time --goal 'latency_p99_ms<=10'
-run watch watch --duration $events_time $(cpu 0.35)
-run hold hold --leases $leases --ttl 10s $(cpu 0.3) --goal 'lost<=0' --goal 'bytes_per_lease<=400' --goal 'early<=0'
+run watch watch --duration $events_time --goal 'cpu_us_per_op.ratio<=0.35'
+run hold hold --leases $leases --ttl 10s --goal 'cpu_us_per_op.ratio<=0.3' --goal 'lost<=0' --goal 'bytes_per_lease<=400' --goal 'early<=0'
 run expire-single expire --leases $((200 / scale)) --apart 25ms --ttl 1s --goal 'late_p99_ms<=20' --goal 'early<=0' \
 	--goal 'granted_ttl_s<=1'
 run expire-10000 expire --leases $((10000 / scale)) --ttl 10s --goal 'last_late_ms<=300' --goal 'early<=0' \
@@ -261,10 +261,10 @@ run expire-10000 expire --leases $((10000 / scale)) --ttl 10s --goal 'last_late_
 run expire-100000 expire --leases $leases --ttl 30s --goal 'last_late_ms<=1500' --goal 'early<=0' \
 	--goal "revisions>=$leases" --goal 'put_p99_ms<=50'
 restart
-run_three three-put all put --duration $time $(cpu 0.3)
-run_three three-grant all grant --duration $time $(cpu 0.3)
+run_three three-put all put --duration $time --goal 'cpu_us_per_op.ratio<=0.3'
+run_three three-grant all grant --duration $time --goal 'cpu_us_per_op.ratio<=0.3'
 run_three three-keepalive follower keepalive --duration $time
-run_three three-keepalive-1024 follower keepalive --in-flight 1024 --duration $time $(cpu 0.06)
+run_three three-keepalive-1024 follower keepalive --in-flight 1024 --duration $time --goal 'cpu_us_per_op.ratio<=0.06'
 run_alone leases leases --leases $((1000000 / scale)) --duration $short_time
 
 markdown() {
