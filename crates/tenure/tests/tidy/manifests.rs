@@ -16,6 +16,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("tenure-client", &["tenure-proto"]),
     ("tenure-agent", &["tenure-client"]),
+    ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),
     // The program sends a few requests as plain gRPC messages, because the client has no methods for them.
     ("tenure", &["tenure-agent", "tenure-client", "tenure-proto", "tenure-server", "tenure-storage"]),
@@ -67,7 +68,7 @@ const PURE: &[(&str, &[(&str, &str)])] = &[
 const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("raft", &["tenure-replica"], "consensus is one file there"),
     ("heed", &["tenure-storage"], "the checkpoint is one file there"),
-    ("axum", &["tenure-server", "tenure"], "HTTP is an edge; the program only uses it in a test"),
+    ("axum", &["tenure-server", "tenure", "tenure-guides"], "HTTP is an edge; the others only test with it"),
     ("anyhow", &["tenure", "tenure-server"], "errors that a caller must tell apart are an enum"),
     ("clap", &["tenure"], "flags are the program's"),
     ("mimalloc", &["tenure"], "a library does not choose the allocator"),

@@ -8,7 +8,7 @@ use tenure_proto::etcdserverpb as pb;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-use crate::served::{Served, check, del, get, nest, op_put, put, put_of, then, within};
+use crate::served::{Served, check, del, get, nest, op_put, put, then, within};
 
 const MAX_REQUEST_BYTES: usize = 1_572_864;
 
