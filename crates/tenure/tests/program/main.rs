@@ -16,3 +16,4 @@ mod services;
 mod sessions;
 mod shop;
 mod snapshots;
+mod supervisor;

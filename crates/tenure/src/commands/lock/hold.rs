@@ -21,6 +21,9 @@ use crate::{
 /// The command is killed when this part of the TTL is left.
 const KILL_PARTS: u32 = 10;
 
+/// It is also killed if this process is paused for this part of the TTL, because nothing watches the lock meanwhile.
+const PAUSE_PARTS: u32 = 2;
+
 const LOOK_FOR_RENEWAL_EVERY: Duration = Duration::from_millis(10);
 
 /// Returns when all processes of the command have ended. Without a command, holds the lock until a signal.
@@ -83,7 +86,7 @@ async fn start(name: &Bytes, lock: &Lock, ttl: Duration, command: &[OsString]) -
         .env("TENURE_TOKEN", lock.token().to_string())
         .env("TENURE_LEASE", session.id().to_string())
         .env("TENURE_KEY", OsStr::from_bytes(&claim_key(name, session.id())))
-        .deadline(move || session.remaining().saturating_sub(ttl / KILL_PARTS))
+        .deadline(move || session.remaining().saturating_sub(ttl / KILL_PARTS).min(ttl / PAUSE_PARTS))
         .start()
         .await
 }
