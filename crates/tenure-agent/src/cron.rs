@@ -99,6 +99,7 @@ pub struct Record {
 
 /// A process that takes part in running a job.
 #[derive(Debug)]
+#[must_use]
 pub struct Job {
     client: Client,
     name: String,
@@ -115,6 +116,7 @@ pub struct Job {
 
 /// A run that this process has got, and no other one gets.
 #[derive(Debug)]
+#[must_use]
 pub struct Run {
     client: Client,
     key: String,

@@ -1,5 +1,12 @@
 //! What people build on leases: services, configuration, scheduled jobs and web sessions. Everything is stored in plain keys,
 //! which any etcd client can read.
+//!
+//! | to | use |
+//! |---|---|
+//! | register an instance of a service, or find the healthy ones | [`services::Services`] |
+//! | publish or follow the configuration of an application | [`config::ConfigSet`] |
+//! | run a job on a schedule, once in the whole cluster | [`cron::Job`] |
+//! | store the sessions of a website | [`web_session::WebSessions`] |
 
 pub mod config;
 pub mod cron;

@@ -33,7 +33,7 @@ use serde_json::{Map, Value};
 use tenure_client::{
     Client, ClientError, Compare, Delete, Get, LeaseId, Put, Txn,
     kv::records,
-    leases::{self, NewLease},
+    leases::{self, LEASES_PER_REQUEST_MAX, NewLease},
     mvccpb::KeyValue,
 };
 
@@ -57,8 +57,6 @@ pub const USER_BYTES_MAX: usize = 256;
 
 /// How many sessions are read in one request. etcd's default limit is 128.
 const READS_PER_TXN: usize = 100;
-/// The server's limit for a message.
-const REVOCATIONS_MAX: usize = 10_000;
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -257,7 +255,7 @@ impl WebSessions {
 
     async fn revoke(&self, ids: &[LeaseId]) -> Result<usize, WebSessionError> {
         let mut count = 0;
-        for ids in ids.chunks(REVOCATIONS_MAX) {
+        for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
             count += ids.len() - self.client.revoke_all(ids, "").await?.not_found.len();
         }
         Ok(count)

@@ -44,6 +44,7 @@ const LOAD_PAUSE: Duration = Duration::from_secs(1);
 
 /// An up-to-date copy of all keys with a prefix; see [`Client::cache`]. All clones share it. The last one that is dropped ends the watch.
 #[derive(Clone)]
+#[must_use = "dropping the last clone stops the updates"]
 pub struct Cache(Arc<Inner>);
 
 struct Inner {
@@ -55,6 +56,7 @@ struct Inner {
 
 /// Options for a cache; see [`Client::cache`].
 #[derive(Debug, Clone)]
+#[must_use = "nothing is cached until `open` is called"]
 pub struct CacheOptions {
     client: Client,
     prefix: Bytes,

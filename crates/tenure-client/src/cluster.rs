@@ -12,6 +12,7 @@ use crate::{
 };
 
 /// A backup that is being received.
+#[must_use = "dropping it cancels the download"]
 pub struct Snapshot {
     parts: Streaming<pb::SnapshotResponse>,
     client: Client,

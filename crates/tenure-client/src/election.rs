@@ -53,6 +53,7 @@ impl LockRequest {
 
 /// Reports who holds a lock; see [`Client::observe`].
 #[derive(Debug)]
+#[must_use = "it reports nothing until `next` is called"]
 pub struct Observer {
     client: Client,
     lock: Bytes,

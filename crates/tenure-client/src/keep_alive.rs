@@ -106,7 +106,15 @@ impl fmt::Display for Loss {
 type Refusal = Arc<Mutex<Option<String>>>;
 
 /// Renews a lease as long as this value exists. Dropping it stops the renewals but does not revoke the lease, which then expires.
+///
+/// ```compile_fail
+/// #![deny(unused_must_use)]
+/// # fn demo(client: tenure_client::Client, grant: tenure_client::Grant) {
+/// client.keep_alive(&grant); // Renews nothing, so the compiler warns.
+/// # }
+/// ```
 #[derive(Debug)]
+#[must_use = "dropping it stops the renewals"]
 pub struct KeepAlive {
     id: LeaseId,
     hold: watch::Receiver<Hold>,

@@ -65,6 +65,7 @@ impl KeyRange {
 }
 
 #[derive(Debug, Clone, PartialEq)]
+#[must_use = "a request does nothing until a client sends it"]
 pub struct Put(pb::PutRequest);
 
 impl Put {
@@ -100,6 +101,7 @@ impl Put {
 }
 
 #[derive(Debug, Clone, PartialEq)]
+#[must_use = "a request does nothing until a client sends it"]
 pub struct Get(pb::RangeRequest);
 
 impl Get {
@@ -157,6 +159,7 @@ impl Get {
 }
 
 #[derive(Debug, Clone, PartialEq)]
+#[must_use = "a request does nothing until a client sends it"]
 pub struct Delete(pb::DeleteRangeRequest);
 
 impl Delete {
@@ -177,10 +180,12 @@ impl Delete {
 
 /// A comparison of a transaction: `Compare::version("k").equal(0)`, or `equal("text")` for a value.
 #[derive(Debug, Clone, PartialEq)]
+#[must_use = "a condition does nothing until it is passed to `Txn::when`"]
 pub struct Compare(pb::Compare);
 
 /// A comparison without its operator yet; see [`Compare`].
 #[derive(Debug, Clone)]
+#[must_use = "a condition does nothing until it is passed to `Txn::when`"]
 pub struct Subject<V> {
     key: Bytes,
     target: compare::CompareTarget,
@@ -258,6 +263,7 @@ impl<V> Subject<V> {
 
 /// A transaction: `Txn::new().when(…).then(…).otherwise(…)`. Each method can be called repeatedly to add more.
 #[derive(Debug, Clone, Default, PartialEq)]
+#[must_use = "a request does nothing until a client sends it"]
 pub struct Txn(pb::TxnRequest, Locks);
 
 /// The locks that a transaction depends on.

@@ -15,11 +15,8 @@ use crate::{
     error::ClientError,
     keep_alive::{RENEWALS_PER_TTL, renew_after},
     lease::LeaseId,
-    leases::{Granted, Renewals, State},
+    leases::{Granted, LEASES_PER_REQUEST_MAX, Renewals, State},
 };
-
-/// The largest number of leases in a message.
-const MESSAGE_LEASES_MAX: usize = 10_000;
 
 /// The pause before a retry is this part of the TTL, but not longer than the maximum.
 const RETRY_PAUSES_PER_TTL: u32 = 20;
@@ -27,6 +24,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Leases that are renewed together; see [`Client::lease_group`].
 #[derive(Clone)]
+#[must_use = "nothing is renewed until `keep` is called"]
 pub struct LeaseGroup {
     client: Client,
     by_ttl: Arc<Mutex<BTreeMap<Duration, Members>>>,
@@ -36,6 +34,7 @@ pub struct LeaseGroup {
 type Members = BTreeMap<LeaseId, watch::Sender<()>>;
 
 /// A lease of a group. Dropping it stops the renewals but does not revoke the lease, which then expires.
+#[must_use = "dropping it stops the renewals"]
 pub struct GroupLease {
     id: LeaseId,
     ttl: Duration,
@@ -93,7 +92,7 @@ impl LeaseGroup {
         ttl: Duration,
         ids: &[LeaseId],
     ) -> Result<(), ClientError> {
-        for ids in ids.chunks(MESSAGE_LEASES_MAX) {
+        for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
             let exceptions = renewals.renew(ids, None).await?.exceptions;
             let gone = exceptions.iter().filter(|lease| lease.state() == State::Unspecified);
             self.lose(ttl, &gone.map(|lease| LeaseId(lease.id)).collect::<Vec<_>>());

@@ -31,6 +31,7 @@ pub struct LeaseChanges {
 
 /// A running watch of the lease table. Dropping it cancels the watch.
 #[derive(Debug)]
+#[must_use = "dropping it cancels the watch"]
 pub struct LeaseWatcher(Subscription<LeasePosition>);
 
 #[derive(Debug)]

@@ -37,6 +37,9 @@ pub use tenure_proto::leases::{
     State, WatchRequest, end::Cause,
 };
 
+/// How many leases one request can grant, renew, revoke or list. The server refuses more, so split longer lists with `chunks`.
+pub const LEASES_PER_REQUEST_MAX: usize = 10_000;
+
 /// A lease that was just granted or renewed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Granted {
@@ -86,7 +89,7 @@ impl Client {
         }
     }
 
-    /// Grants up to 10,000 leases in one log entry. Returns one result per lease, in order.
+    /// Grants up to [`LEASES_PER_REQUEST_MAX`] leases in one log entry. Returns one result per lease, in order.
     pub async fn grant_all(
         &self,
         mut leases: Vec<NewLease>,
@@ -118,7 +121,8 @@ impl Client {
         Ok(results)
     }
 
-    /// Renews up to 10,000 leases of which only the IDs are known, and returns what they are. Those that do not exist are missing.
+    /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases of which only the IDs are known, and returns what they are. Those that do not
+    /// exist are missing.
     pub async fn renew_leases(&self, ids: &[LeaseId]) -> Result<Vec<Granted>, ClientError> {
         if ids.is_empty() {
             return Ok(Vec::new());
@@ -156,7 +160,7 @@ impl Client {
         Renewals::new(self, self.options().request_timeout)
     }
 
-    /// Revokes up to 10,000 leases and all their children, in one revision. The reason is kept for people.
+    /// Revokes up to [`LEASES_PER_REQUEST_MAX`] leases and all their children, in one revision. The reason is kept for people.
     pub async fn revoke_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
         let request =
             pb::RevokeRequest { ids: ids.iter().map(|id| id.0).collect(), reason: reason.to_owned() };
@@ -179,6 +183,7 @@ impl Client {
 
 /// A stream that renews many leases; see [`Client::renewals`].
 #[derive(Debug)]
+#[must_use = "nothing is renewed until `renew` is called"]
 pub struct Renewals {
     stream: RenewalStream<pb::KeepAliveRequest>,
     patience: Duration,
@@ -205,7 +210,8 @@ impl Renewals {
         Renewals { stream: RenewalStream::new(client, ClusterCheck::default()), patience }
     }
 
-    /// Renews up to 10,000 leases. With `ttl`, that is their TTL from now on. After an error, the next call uses another member.
+    /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases. With `ttl`, that is their TTL from now on. After an error, the next call uses
+    /// another member.
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {
         let ids = ids.iter().map(|id| id.0).collect();
         let request = pb::KeepAliveRequest { ids, ttl_ms: ttl.map_or(0, ttl_ms) };

@@ -1,7 +1,27 @@
 //! The Rust client of Tenure. It speaks etcd's v3 API, so it also works with etcd. It depends on none of the server's crates.
-//! [`leases`] has what only Tenure offers.
 //!
-//! * It takes several endpoints. If a member fails, it connects to the next one. It retries reads, but never a write that may have been
+//! | to | use | with etcd |
+//! |---|---|---|
+//! | hold locks and keys as long as this process runs | [`Session`], from [`Client::session`] | yes |
+//! | take a lock, a shared lock or a permit | [`Session::lock`] | yes |
+//! | work while this process leads, or see who leads | [`LockRequest::run`], [`Client::observe`] | yes |
+//! | read and write keys | [`Client::get`], [`Client::put`], [`Client::delete`], [`Client::txn`] | yes |
+//! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
+//! | list leases, or follow their changes | [`Client::list_leases`], [`Client::watch_leases`] | no |
+//!
+//! A session grants, renews and revokes its own lease. Five methods grant leases for other uses. None of them renews the lease.
+//!
+//! | to grant | use | then renew with | with etcd |
+//! |---|---|---|---|
+//! | a lease with a TTL in seconds | [`Client::grant`] | [`Client::keep_alive`] | yes |
+//! | the same with an ID that you choose | [`Client::grant_as`] | [`Client::keep_alive`] | yes |
+//! | a lease with milliseconds, a holder, a parent or keys | [`Client::grant_lease`] | [`Client::hold`] | no |
+//! | many such leases at once | [`Client::grant_all`] | [`Client::lease_group`] | no |
+//! | a lease that only lets keys expire | [`Client::grant_anywhere`] | | only the TTL |
+//!
+//! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
+//!
+//! * A client takes several endpoints. If a member fails, it connects to the next one. It retries reads, but never a write that may have been
 //!   sent.
 //! * Watches continue after a lost connection. If the revisions in between have been compacted, they fail ([`Watcher`]).
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).
@@ -11,13 +31,11 @@
 //! ```no_run
 //! # async fn demo() -> Result<(), tenure_client::ClientError> {
 //! use tenure_client::{Client, Options, Put};
-//! use std::time::Duration;
 //!
 //! let client = Client::new(["127.0.0.1:2379"], Options::default())?;
-//! let grant = client.grant(Duration::from_secs(10)).await?;
-//! let alive = client.keep_alive(&grant);
-//! client.put(Put::new("services/web/1", "10.0.0.7:8080").lease(grant.id)).await?;
-//! let loss = alive.lost().await;
+//! let session = client.session("web@node-7").open().await?;
+//! client.put(Put::new("services/web/1", "10.0.0.7:8080").lease(session.id())).await?;
+//! let loss = session.lost().await;
 //! println!("stop working: {loss}");
 //! # Ok(()) }
 //! ```

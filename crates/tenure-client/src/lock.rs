@@ -39,6 +39,7 @@ pub enum LockError {
 
 /// A request for a lock; see [`Session::lock`].
 #[derive(Debug, Clone)]
+#[must_use = "nothing is locked until `acquire`, `try_acquire` or `run` is called"]
 pub struct LockRequest {
     session: Session,
     /// Sorted.
@@ -190,6 +191,7 @@ impl Session {
 ///
 /// A process can be paused until its session expires, then continue as if it still held the lock. To prevent late writes, use
 /// [`Txn::held`], or send the [token](Lock::token) with each write.
+#[must_use = "dropping it releases the lock"]
 pub struct Lock(Claim);
 
 impl Lock {

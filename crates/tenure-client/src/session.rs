@@ -30,6 +30,7 @@ const RISK_PARTS: u32 = 3;
 
 /// A lease that is renewed until the last clone of this value is dropped. Then it is revoked, which also releases its locks.
 #[derive(Clone)]
+#[must_use = "dropping the last clone revokes the lease"]
 pub struct Session(Arc<Inner>);
 
 struct Inner {
@@ -41,6 +42,7 @@ struct Inner {
 
 /// Options for a session; see [`Client::session`].
 #[derive(Clone)]
+#[must_use = "there is no session until `open` or `resume` is called"]
 pub struct SessionOptions {
     client: Client,
     holder: String,

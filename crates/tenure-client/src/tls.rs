@@ -30,6 +30,7 @@ use verifier::{Trusting, Unverified};
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone, Default)]
+#[must_use = "the settings do nothing until they are passed to `Client::with_tls`"]
 pub struct Tls {
     ca: Option<Pem>,
     identity: Option<(Pem, Pem)>,

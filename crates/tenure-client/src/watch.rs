@@ -28,6 +28,7 @@ pub use tenure_proto::etcdserverpb::watch_create_request::FilterType as Filter;
 
 /// The keys to watch, the first revision, and options.
 #[derive(Debug, Clone)]
+#[must_use = "nothing is watched until it is passed to `Client::watch`"]
 pub struct Watch {
     range: KeyRange,
     start_revision: i64,
@@ -87,6 +88,7 @@ pub enum Notice {
 
 /// A running watch. Dropping it cancels the watch.
 #[derive(Debug)]
+#[must_use = "dropping it cancels the watch"]
 pub struct Watcher(Subscription<Position>);
 
 /// The position of a watch.

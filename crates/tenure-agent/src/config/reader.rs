@@ -25,6 +25,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Follows a set until it is dropped.
 #[derive(Debug)]
+#[must_use = "dropping it stops the updates"]
 pub struct Reader {
     latest: watch::Receiver<Latest>,
     task: JoinHandle<()>,

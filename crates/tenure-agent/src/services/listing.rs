@@ -33,6 +33,7 @@ pub(super) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<I
 }
 
 /// A list of instances that is kept up to date; see [`Services::follow`](super::Services::follow).
+#[must_use = "dropping it stops the updates"]
 pub struct Follower {
     prefixes: Prefixes,
     instances: Cache,

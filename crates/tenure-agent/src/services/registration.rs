@@ -22,6 +22,7 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// An instance that is kept registered in the background. Dropping this value deregisters it.
+#[must_use = "dropping it ends the registration"]
 pub struct Registration {
     place: Place,
     reports: watch::Sender<Option<Outcome>>,

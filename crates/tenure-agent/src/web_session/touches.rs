@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use tenure_client::{Client, ClientError, Deadline, LeaseId};
+use tenure_client::{Client, ClientError, Deadline, LeaseId, leases::LEASES_PER_REQUEST_MAX};
 use tokio::time;
 
 /// Renewals are collected for this part of the idle timeout.
@@ -15,9 +15,6 @@ const BATCHES_PER_IDLE: u32 = 10;
 
 /// A session that has less than this part of its idle timeout left is renewed at once.
 const URGENT_PART: u32 = 5;
-
-/// The server's limit for a message.
-const BATCH_LEN_MAX: usize = 10_000;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -91,7 +88,7 @@ impl Touches {
         ttl: Option<Duration>,
     ) -> Result<(), ClientError> {
         let mut renewals = self.client.renewals();
-        for ids in ids.chunks(BATCH_LEN_MAX) {
+        for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
             let renewed = renewals.renew(ids, ttl).await?;
             let mut state = self.state();
             for id in ids {

@@ -24,6 +24,7 @@ const REVISION: &str = "tenure.revision";
 ///
 /// Use `with_always_save(true)` in the middleware, so that each request extends its session. This does not write unchanged sessions.
 #[derive(Debug, Clone)]
+#[must_use = "it stores nothing until it is passed to the middleware"]
 pub struct TowerStore {
     sessions: WebSessions,
     lifetime: Option<Duration>,

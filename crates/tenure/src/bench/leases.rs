@@ -7,6 +7,7 @@ mod short;
 use std::{collections::VecDeque, rc::Rc, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use tenure_client::leases::LEASES_PER_REQUEST_MAX;
 use tenure_proto::leases::KeepAliveRequest;
 
 use self::calls::Calls;
@@ -20,9 +21,6 @@ use super::{
     stats::each,
     target::Target,
 };
-
-/// The most leases that the server accepts in one message.
-const LIST_LEN_MAX: u32 = 10_000;
 
 /// The TTL of the leases in `hold` and `expire`.
 const TTL: Duration = Duration::from_secs(20);
@@ -92,7 +90,7 @@ async fn hold(
     let name = &target.name;
     progress.say(format!("{name}: measuring memory without leases, {} s", (REST + WEIGHING).as_secs()));
     // The server allocates memory for connections, messages and the log only once.
-    let first = calls.grant(LIST_LEN_MAX, TTL, 0).await?;
+    let first = calls.grant(LEASES_PER_REQUEST_MAX as u32, TTL, 0).await?;
     calls.renew(first.clone(), Duration::ZERO).await?;
     calls.revoke(first).await?;
     tokio::time::sleep(REST).await;
@@ -233,8 +231,8 @@ impl<'a> Held<'a> {
     ) -> Result<Held<'a>> {
         let (lists, due) = (Vec::new(), VecDeque::new());
         let mut held = Held { calls, progress, ttl, lists, due, renewals: 0, behind_max_ns: 0 };
-        for first in (0..count).step_by(LIST_LEN_MAX as usize) {
-            let ids = held.calls.grant(LIST_LEN_MAX.min(count - first), ttl, 0).await?;
+        for first in (0..count).step_by(LEASES_PER_REQUEST_MAX) {
+            let ids = held.calls.grant((count - first).min(LEASES_PER_REQUEST_MAX as u32), ttl, 0).await?;
             progress.add(ids.len() as u64);
             held.due.push_back((clock::now_ns() + held.period_ns(), held.lists.len()));
             held.lists.push(List { ids, lost: 0 });

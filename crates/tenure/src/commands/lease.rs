@@ -31,9 +31,6 @@ use crate::{
 pub use rows::{ordinal, rough};
 pub use story::name;
 
-/// The largest number of leases in one request.
-const BATCH_MAX: usize = 10_000;
-
 pub async fn lease(client: &Client, command: Lease, out: &mut Out) -> Result<()> {
     match command {
         Lease::Grant(args) => grant::grant(client, args, out).await,

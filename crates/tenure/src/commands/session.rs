@@ -6,7 +6,7 @@ use anyhow::Result;
 use tenure_agent::web_session::{Content, SessionId, Token, WebSession, WebSessionError, WebSessions};
 use tenure_client::{
     Client,
-    leases::{Lease, ListRequest},
+    leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 
 use super::{input, lease};
@@ -17,9 +17,6 @@ use crate::{
     print::{self, Format, Out, date, shown},
     view,
 };
-
-/// The server's limit for a request.
-const LEASES_MAX: usize = 10_000;
 
 pub async fn session(client: &Client, command: Session, out: &mut Out) -> Result<()> {
     let sessions = WebSessions::new(client.clone());
@@ -174,7 +171,7 @@ fn print_end(count: usize, text: &str, out: &mut Out) -> Result<()> {
 /// Adds what the lease table says. Sessions that have just ended are left out.
 async fn describe(client: &Client, sessions: Vec<WebSession>) -> Result<Vec<view::WebSession>> {
     let mut leases = HashMap::<i64, Lease>::new();
-    for part in sessions.chunks(LEASES_MAX) {
+    for part in sessions.chunks(LEASES_PER_REQUEST_MAX) {
         let ids = part.iter().map(|session| session.lease.0).collect();
         let request = ListRequest { ids, ..ListRequest::default() };
         lease::each(client, request, |lease| drop(leases.insert(lease.id, lease))).await?;

@@ -5,14 +5,14 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::Result;
 use tenure_client::{
     Client, ClientError, Grant, Hold, KeepAlive, LeaseId, Loss,
-    leases::{Granted, Lease, ListRequest},
+    leases::{Granted, LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
 };
 
-use super::{BATCH_MAX, distinct, not_found, story};
+use super::{distinct, not_found, story};
 use crate::{
     abandoned, cli,
     commands::while_read,
@@ -95,7 +95,7 @@ async fn begin(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<Vec<Re
 async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<Renewed>, Vec<LeaseId>)> {
     let mut renewed = Vec::new();
     let mut missing = Vec::new();
-    for batch in ids.chunks(BATCH_MAX) {
+    for batch in ids.chunks(LEASES_PER_REQUEST_MAX) {
         let found = match client.renew_leases(batch).await {
             Err(error) if error.needs_upgrade() => {
                 for &id in batch {

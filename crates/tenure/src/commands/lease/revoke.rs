@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use tenure_client::{Client, ClientError, LeaseId, leases::ListRequest};
+use tenure_client::{
+    Client, ClientError, LeaseId,
+    leases::{LEASES_PER_REQUEST_MAX, ListRequest},
+};
 
-use super::{BATCH_MAX, distinct, each, not_found};
+use super::{distinct, each, not_found};
 use crate::{
     cli,
     exit::Failure,
@@ -23,7 +26,7 @@ pub async fn revoke(client: &Client, args: cli::Revoke, out: &mut Out) -> Result
     let reason = reason.unwrap_or_default();
     let mut missing = Vec::new();
     let mut revoked = Vec::new();
-    for batch in ids.chunks(BATCH_MAX) {
+    for batch in ids.chunks(LEASES_PER_REQUEST_MAX) {
         let answer = match client.revoke_all(batch, &reason).await {
             Err(error) if error.needs_upgrade() && !needs_tenure => {
                 missing.extend(revoke_each(client, batch, &mut revoked, out).await?);

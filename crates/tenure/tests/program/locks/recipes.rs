@@ -149,7 +149,7 @@ fn readers_share_a_lock_and_writers_do_not_starve() {
         assert!(!writer.is_finished());
         second.release().await.expect("released");
         writer.await.expect("no panic").expect("no readers").release().await.expect("released");
-        late.await.expect("no panic").expect("no writer");
+        drop(late.await.expect("no panic").expect("no writer"));
     });
 }
 
@@ -188,7 +188,7 @@ fn a_semaphore_has_as_many_holders_as_permits() {
         let waiting = tokio::spawn(two.lock("a").permits(1).acquire());
         queued(&client, 2).await;
         one.resize("a", 2).await.expect("resized");
-        waiting.await.expect("no panic").expect("there is another permit");
+        drop(waiting.await.expect("no panic").expect("there is another permit"));
         drop(held);
     });
 }
@@ -223,7 +223,7 @@ fn without_renewals_a_lock_has_a_fixed_duration() {
         let last = lock.deadline();
         let loss = timeout(PATIENCE, lock.lost()).await.expect("it is told");
         assert!(matches!(loss, Loss::Stopped { .. }) && last.has_passed(), "{loss}");
-        timeout(PATIENCE, other.lock("a").acquire()).await.expect("in time").expect("it is free");
+        drop(timeout(PATIENCE, other.lock("a").acquire()).await.expect("in time").expect("it is free"));
     });
 }
 
