@@ -3,24 +3,23 @@
 //!
 //! A member can hang: when its process or machine is stopped, the kernel still accepts connections for it. Therefore, if there are several
 //! endpoints, a connection counts only after the member has answered a request. If a member is silent during a request, the client checks
-//! whether it still answers at all. A slow member that answers is waited for.
+//! whether it still answers at all. A slow member that answers is waited for. Renewals and watches cannot wait that long, and ask other
+//! members meanwhile (`failover`).
 
 mod client_channel;
+mod failover;
+mod link;
 mod login;
 
 use std::{
     fmt,
     future::Future,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
-use tenure_proto::etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient};
-use tokio::{sync::Mutex, task::JoinSet, time};
+use tokio::{sync::Mutex as AsyncMutex, task::JoinSet, time};
 use tonic::{Code, Request, Response, Status, metadata::MetadataValue, transport::Channel};
 
 use crate::{
@@ -32,7 +31,11 @@ use crate::{
 pub use client_channel::ClientChannel;
 pub use login::Login;
 
+pub(crate) use failover::Probe;
+pub(crate) use link::Link;
+
 use client_channel::Token;
+use link::Connection;
 use login::Account;
 
 /// The pause before a read is retried. It starts with the minimum and doubles up to the maximum.
@@ -75,78 +78,17 @@ struct Shared {
     endpoints: Vec<Endpoint>,
     options: Options,
     tls: Option<Tls>,
-    link: Mutex<Slot>,
+    slot: Mutex<Slot>,
+    /// Held by the task that connects for all others.
+    connecting: AsyncMutex<()>,
+    /// For each endpoint, the connection on which it is asked while the current member is silent.
+    spares: Vec<AsyncMutex<Weak<Connection>>>,
 }
 
 struct Slot {
     /// The endpoint to try first.
     next: usize,
     current: Option<Link>,
-}
-
-/// A connection and its endpoint.
-#[derive(Debug, Clone)]
-pub(crate) struct Link {
-    pub(crate) channel: ClientChannel,
-    index: usize,
-    pub(crate) endpoint: String,
-    /// Whether the member has answered a request on it.
-    spoke: Arc<AtomicBool>,
-}
-
-impl Link {
-    pub(crate) fn answered(&self) {
-        self.spoke.store(true, Ordering::Relaxed);
-    }
-
-    /// Sends a request that the member answers by itself. Any answer shows that it does not hang.
-    async fn greet(&self) -> Result<(), ClientError> {
-        let told = MaintenanceClient::new(self.channel.clone()).status(StatusRequest {}).await;
-        let error = told.err().map(|status| self.error(&status, Outcome::NothingChanged));
-        if let Some(error @ (ClientError::Connect { .. } | ClientError::Broken { .. })) = error {
-            return Err(error);
-        }
-        // A refusal counts, too, and so does an answer that is not gRPC: then the request itself will fail.
-        self.answered();
-        Ok(())
-    }
-
-    /// The error for a member that hangs, after [`Client::patiently`]. For reads only.
-    pub(crate) fn hangs(&self) -> ClientError {
-        let why = "the server has stopped responding".to_owned();
-        ClientError::Broken { endpoint: self.endpoint.clone(), why, of: Outcome::NothingChanged }
-    }
-
-    /// The error for a failed request on this connection.
-    pub(crate) fn error(&self, status: &Status, of: Outcome) -> ClientError {
-        if Failure::of(status) == Failure::Answered {
-            self.answered();
-        }
-        if let Some(token) = &self.channel.token
-            && refuses_token(status.message())
-        {
-            token.refuse();
-        }
-        match ClientError::from_status(&self.endpoint, status, of) {
-            ClientError::Broken { endpoint, why, of }
-                if !self.spoke.load(Ordering::Relaxed) && !why.contains("timed out") =>
-            {
-                let why = format!("{why}; the server never answered, {}", self.suspicion());
-                ClientError::Broken { endpoint, why, of }
-            }
-            error => error,
-        }
-    }
-
-    /// Why a server may close a new connection without an answer. On its peer URL, a member does so if the client does not use the peer
-    /// protocol.
-    fn suspicion(&self) -> &'static str {
-        if self.endpoint.starts_with("https:") {
-            "does it require another client certificate?"
-        } else {
-            "is it a peer URL? If it uses TLS, the endpoint needs https"
-        }
-    }
 }
 
 /// Whether a request can be retried if the outcome of the first attempt is unknown.
@@ -248,8 +190,10 @@ impl Client {
         if endpoints.is_empty() {
             return Err(ClientError::NoEndpoint);
         }
-        let link = Mutex::new(Slot { next: 0, current: None });
-        Ok(Client { shared: Arc::new(Shared { endpoints, options, tls, link }), account: None })
+        let slot = Mutex::new(Slot { next: 0, current: None });
+        let spares = endpoints.iter().map(|_| AsyncMutex::default()).collect();
+        let shared = Shared { endpoints, options, tls, slot, connecting: AsyncMutex::default(), spares };
+        Ok(Client { shared: Arc::new(shared), account: None })
     }
 
     pub fn options(&self) -> Options {
@@ -291,6 +235,12 @@ impl Client {
         Ok(link)
     }
 
+    /// The same connection with a valid login.
+    pub(crate) async fn logged_in(&self, mut link: Link) -> Result<Link, ClientError> {
+        link.channel.token = self.token().await?;
+        Ok(link)
+    }
+
     async fn token(&self) -> Result<Option<Arc<Token>>, ClientError> {
         match &self.account {
             Some(account) => account.token().await.map(Some),
@@ -308,25 +258,22 @@ impl Client {
     /// answer.
     async fn connected(&self) -> Result<Link, ClientError> {
         let shared = &*self.shared;
-        let mut slot = shared.link.lock().await;
-        if let Some(link) = &slot.current {
-            return Ok(link.clone());
+        if let Some(link) = self.current() {
+            return Ok(link);
         }
+        let _connecting = shared.connecting.lock().await;
+        if let Some(link) = self.current() {
+            return Ok(link);
+        }
+        let next = self.slot().next;
         let count = shared.endpoints.len();
         let mut to_try = 0..count;
         let mut attempts = JoinSet::new();
         let mut tried = Vec::new();
         loop {
             if let Some(step) = to_try.next() {
-                let index = (slot.next + step) % count;
-                let attempt = connect(shared.endpoints[index].clone(), index, count > 1);
-                let within = shared.options.dial_timeout;
-                attempts.spawn(async move {
-                    // tonic's own connect timeout does not cover unix sockets.
-                    let ended = time::timeout(within, attempt).await;
-                    let none_in_time = || Err(format!("no answer within {within:?}"));
-                    (step, ended.unwrap_or_else(|_| none_in_time()))
-                });
+                let client = self.clone();
+                attempts.spawn(async move { (step, client.dial((next + step) % count).await) });
             }
             let first = attempts.join_next();
             let ended = if to_try.is_empty() {
@@ -340,13 +287,9 @@ impl Client {
             let Some(ended) = ended else { break };
             let (step, ended) = ended.expect("the task neither panics nor is aborted");
             match ended {
-                Ok(link) => {
-                    slot.next = link.index;
-                    slot.current = Some(link.clone());
-                    return Ok(link);
-                }
+                Ok(link) => return Ok(self.slot().current.get_or_insert(link).clone()),
                 Err(why) => {
-                    let name = &shared.endpoints[(slot.next + step) % count].name;
+                    let name = &shared.endpoints[(next + step) % count].name;
                     tracing::debug!(endpoint = name, why, "cannot connect");
                     tried.push((step, name.clone(), why));
                 }
@@ -356,14 +299,38 @@ impl Client {
         Err(ClientError::Connect { tried: tried.into_iter().map(|(_, name, why)| (name, why)).collect() })
     }
 
+    async fn dial(&self, index: usize) -> Result<Link, String> {
+        let Shared { endpoints, options, .. } = &*self.shared;
+        let within = options.dial_timeout;
+        // tonic's own connect timeout does not cover unix sockets.
+        let ended = time::timeout(within, Link::connect(&endpoints[index], index, endpoints.len() > 1)).await;
+        ended.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
+    }
+
+    fn slot(&self) -> MutexGuard<'_, Slot> {
+        self.shared.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The current connection, without a login.
+    pub(crate) fn current(&self) -> Option<Link> {
+        self.slot().current.clone()
+    }
+
+    /// Sends the next requests on this connection.
+    pub(crate) fn prefer(&self, link: &Link) {
+        self.slot().current = Some(link.without_login());
+    }
+
+    /// How long a member may be silent. `None` if there is no other one.
+    fn silence(&self) -> Option<Duration> {
+        let count = u32::try_from(self.shared.endpoints.len()).unwrap_or(u32::MAX);
+        let part = self.shared.options.request_timeout / count.saturating_mul(2);
+        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX))
+    }
+
     /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.
     pub(crate) async fn patiently<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
-        let count = u32::try_from(self.shared.endpoints.len()).unwrap_or(u32::MAX);
-        if count == 1 {
-            return Some(answer.await);
-        }
-        let part = self.shared.options.request_timeout / count.saturating_mul(2);
-        let silence = part.clamp(SILENCE_MIN, SILENCE_MAX);
+        let Some(silence) = self.silence() else { return Some(answer.await) };
         let mut answer = pin!(answer);
         loop {
             if let Ok(answer) = time::timeout(silence, &mut answer).await {
@@ -382,15 +349,16 @@ impl Client {
     }
 
     /// Reports that the member failed. The next request uses the next endpoint.
-    pub(crate) async fn give_up(&self, link: &Link) {
+    pub(crate) fn give_up(&self, link: &Link) {
         if link.channel.token.as_ref().is_some_and(|token| token.is_refused()) {
             // The others would refuse it, too.
             return;
         }
-        let mut slot = self.shared.link.lock().await;
-        if slot.current.as_ref().is_some_and(|current| current.index == link.index) {
+        link.connection.give_up();
+        let mut slot = self.slot();
+        if slot.current.as_ref().is_some_and(|current| Arc::ptr_eq(&current.connection, &link.connection)) {
             slot.current = None;
-            slot.next = (link.index + 1) % self.shared.endpoints.len();
+            slot.next = (link.connection.index + 1) % self.shared.endpoints.len();
         }
     }
 
@@ -438,7 +406,7 @@ impl Client {
                 Ok(Some(answered)) => Some(answered),
                 // Others need not find out, too; but whether a write was done only this one can say, should it come back.
                 Ok(None) if repeat == Repeat::Never => {
-                    self.give_up(&link).await;
+                    self.give_up(&link);
                     time::timeout_at(until, answer).await.ok()
                 }
                 Ok(None) | Err(_) => None,
@@ -453,14 +421,14 @@ impl Client {
                     let unavailable = failure != Failure::Answered || status.code() == Code::Unavailable;
                     let learns = is_learners(&status) && self.shared.endpoints.len() > 1;
                     if unavailable || learns {
-                        self.give_up(&link).await;
+                        self.give_up(&link);
                     }
                     let untouched = failure == Failure::NotSent || is_without_leader(&status) || learns;
                     (link.error(&status, of), untouched || (unavailable && repeat != Repeat::Never))
                 }
                 None => {
                     if self.shared.endpoints.len() > 1 {
-                        self.give_up(&link).await;
+                        self.give_up(&link);
                     }
                     let is_all_of_it = last.is_none() && time::Instant::now() >= until;
                     let after = if is_all_of_it { after } else { in_ms(asked_at.elapsed()) };
@@ -495,21 +463,6 @@ fn in_ms(took: Duration) -> Duration {
     Duration::from_millis(u64::try_from(took.as_millis()).unwrap_or(u64::MAX))
 }
 
-async fn connect(endpoint: Endpoint, index: usize, is_one_of_several: bool) -> Result<Link, String> {
-    let channel = endpoint.connect().await?;
-    let channel = ClientChannel::new(channel);
-    let link = Link { channel, index, endpoint: endpoint.name.clone(), spoke: Arc::default() };
-    // With TLS 1.3, a server refuses the client's certificate only after the handshake.
-    if is_one_of_several || endpoint.uses_tls() {
-        match link.greet().await {
-            Ok(()) => (),
-            Err(ClientError::Broken { why, .. }) => return Err(endpoint.objection().await.unwrap_or(why)),
-            Err(error) => return Err(error.to_string()),
-        }
-    }
-    Ok(link)
-}
-
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
@@ -537,30 +490,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_gives_up_an_old_connection_does_not_take_the_next_one_from_the_others() {
+    async fn giving_up_an_old_connection_keeps_the_current_one() {
         let client = Client::new(["a:1", "b:1", "c:1"], Options::default()).expect("well formed endpoints");
-        let connect = async |index: usize| {
-            let link = Link {
-                channel: ClientChannel::new(
-                    tonic::transport::Endpoint::from_static("http://unused").connect_lazy(),
-                ),
-                index,
-                endpoint: client.shared.endpoints[index].name.clone(),
-                spoke: Arc::default(),
-            };
-            client.shared.link.lock().await.current = Some(link.clone());
+        let connect = |index: usize| {
+            let channel = tonic::transport::Endpoint::from_static("http://unused").connect_lazy();
+            let link = Link::new(channel, &client.shared.endpoints[index], index);
+            client.prefer(&link);
             link
         };
-        let first = connect(0).await;
-        client.give_up(&first).await;
-        let slot = client.shared.link.lock().await;
-        assert_eq!((slot.next, slot.current.is_none()), (1, true));
-        drop(slot);
-        let second = connect(1).await;
-        client.give_up(&first).await;
-        assert_eq!(client.link().await.expect("it is there").index, 1);
-        client.give_up(&second).await;
-        assert_eq!(client.shared.link.lock().await.next, 2);
+        let first = connect(0);
+        client.give_up(&first);
+        assert_eq!(client.slot().next, 1);
+        assert!(client.current().is_none());
+        let second = connect(1);
+        client.give_up(&first);
+        assert_eq!(client.link().await.expect("it is there").connection.index, 1);
+        client.give_up(&second);
+        assert_eq!(client.slot().next, 2);
     }
 
     #[tokio::test]

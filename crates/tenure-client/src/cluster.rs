@@ -26,7 +26,7 @@ impl Snapshot {
         match self.parts.message().await {
             Ok(part) => Ok(part),
             Err(status) => {
-                self.client.give_up(&self.link).await;
+                self.client.give_up(&self.link);
                 Err(self.link.error(&status, Outcome::NothingChanged))
             }
         }
@@ -220,7 +220,7 @@ impl Client {
                 Some(Err(status)) => link.error(&status, Outcome::NothingChanged),
                 None => link.hangs(),
             };
-            self.give_up(&link).await;
+            self.give_up(&link);
             if left == 0 || !error.is_unavailable() {
                 return Err(error);
             }

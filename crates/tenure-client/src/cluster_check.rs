@@ -6,7 +6,7 @@ use tenure_proto::etcdserverpb::ResponseHeader;
 use crate::error::ClientError;
 
 /// The cluster that something began with, as the heads of the answers name it.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct ClusterCheck {
     /// 0 as long as no answer has named it; one that names none, as of some proxies, says nothing either way.
     cluster_id: u64,

@@ -173,7 +173,10 @@ impl ClientError {
 
     /// A retry can succeed. If the request was a write, it may have been applied anyway.
     pub fn is_passing(&self) -> bool {
-        self.is_unavailable() || self.is_unknown() || matches!(self, ClientError::Timeout { .. })
+        self.is_unavailable()
+            || self.is_unknown()
+            || matches!(self, ClientError::Timeout { .. })
+            || matches!(self, ClientError::Server { message, .. } if message == "etcdserver: too many requests")
     }
 
     /// The lease does not exist.
@@ -210,8 +213,10 @@ fn is_unsure(status: &Status) -> bool {
 
 /// A member without a leader has not forwarded the request. All other `UNAVAILABLE` answers leave the outcome open.
 pub(crate) fn is_without_leader(status: &Status) -> bool {
-    status.code() == Code::Unavailable && status.message() == "etcdserver: no leader"
+    status.code() == Code::Unavailable && status.message() == NO_LEADER
 }
+
+pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 
 /// A learner refuses most requests without executing anything. A voter accepts them.
 pub(crate) fn is_learners(status: &Status) -> bool {

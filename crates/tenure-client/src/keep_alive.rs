@@ -31,6 +31,14 @@ use crate::{
 /// A lease is renewed after this fraction of its remaining TTL, so that two successive renewals may fail.
 pub(crate) const RENEWALS_PER_TTL: u32 = 3;
 
+/// A lease is at risk when only this fraction of its TTL is left. Holders of locks then stop their work.
+pub(crate) const RISK_PARTS: u32 = 3;
+
+/// How long it takes to replace a leader that hangs, with the default election timeout, and to renew a lease at the new one.
+const FAILOVER: Duration = Duration::from_millis(1600);
+/// Leases are not renewed more often than this to leave time for a failover.
+const EARLY_INTERVAL_MIN: Duration = Duration::from_millis(200);
+
 /// Renewals are up to this much earlier, so that clients that started together do not renew together.
 const JITTER_PERCENT: u32 = 15;
 
@@ -38,7 +46,7 @@ const JITTER_PERCENT: u32 = 15;
 /// remaining TTL.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-const RETRY_PAUSES_PER_TTL: u32 = 10;
+const RETRY_PAUSES_PER_TTL: u32 = 20;
 
 /// The shortest pause, and the shortest time to wait for an answer. A lease that is about to end with its parent has no time left, and must
 /// not be renewed all the time.
@@ -154,6 +162,7 @@ impl Client {
             stream: RenewalStream::new(self, ClusterCheck::of(&granted.header)),
             ttl,
             is_ttl_sure: true,
+            has_stray_ttl: false,
             adaptation: adapt.map(|limits| Adaptation::new(limits, ttl)),
         });
         Keeper::start(api, granted.id(), ttl, granted.deadline, check)
@@ -259,7 +268,7 @@ impl Api {
         };
         let (sent_at, answer) = stream.ask(pb::LeaseKeepAliveRequest { id: id.0 }, patience).await?;
         if answer.id != id.0 {
-            stream.leave().await;
+            stream.leave();
             return Err(OTHER_LEASE);
         }
         let remaining = answered(answer.ttl);
@@ -283,6 +292,8 @@ struct Precise {
     ttl: Duration,
     /// Whether an answer has confirmed this TTL.
     is_ttl_sure: bool,
+    /// A member that hung may apply an old change of the TTL at any time. Answers do not show the TTL, so each renewal must then set it.
+    has_stray_ttl: bool,
     adaptation: Option<Adaptation>,
 }
 
@@ -291,14 +302,15 @@ impl Precise {
         if let Some(adaptation) = &mut self.adaptation {
             adaptation.since.get_or_insert_with(Moment::now);
         }
-        let ttl_ms = if self.is_ttl_sure { 0 } else { ttl_ms(self.ttl) };
-        let (sent_at, answer) =
-            self.stream.ask(KeepAliveRequest { ids: vec![id.0], ttl_ms }, patience).await?;
+        let ttl_ms = if self.is_ttl_sure && !self.has_stray_ttl { 0 } else { ttl_ms(self.ttl) };
+        let answered = self.stream.ask(KeepAliveRequest { ids: vec![id.0], ttl_ms }, patience).await;
+        self.has_stray_ttl |= ttl_ms != 0 && !self.stream.is_settled();
+        let (sent_at, answer) = answered?;
         self.is_ttl_sure = true;
         let remaining = match answer.exceptions.first() {
             None => self.ttl,
             Some(lease) if lease.id != id.0 => {
-                self.stream.leave().await;
+                self.stream.leave();
                 return Err(OTHER_LEASE);
             }
             Some(lease) => match lease.state() {
@@ -449,18 +461,28 @@ impl Keeper {
 
 /// If the answer to the grant was slow, the lease is renewed earlier, because the TTL counts from when the request was sent.
 fn first_pause(granted: Duration, left: Duration) -> Duration {
-    left.saturating_sub(granted - renew_after(granted))
+    left.saturating_sub(granted - jittered(interval(granted)))
 }
 
 /// The same applies after a slow answer to a renewal.
 fn next_pause(renewed: &Renewed, now: Moment) -> Duration {
-    renew_after(renewed.remaining).saturating_sub(renewed.sent_at.until(now))
+    jittered(interval(renewed.remaining)).saturating_sub(renewed.sent_at.until(now))
+}
+
+/// The time between renewals. It is shorter than usual if a failover then ends before the lease is at risk.
+fn interval(ttl: Duration) -> Duration {
+    let usual = ttl / RENEWALS_PER_TTL;
+    let early = (ttl - ttl / RISK_PARTS).saturating_sub(FAILOVER);
+    if early < EARLY_INTERVAL_MIN { usual } else { early.min(usual) }
 }
 
 pub(crate) fn renew_after(remaining: Duration) -> Duration {
-    let percent = 100 - rand::random_range(0..=JITTER_PERCENT);
+    jittered(remaining / RENEWALS_PER_TTL)
+}
+
+fn jittered(interval: Duration) -> Duration {
     // Divided first: what a server answers may be as long as fits.
-    remaining / (100 * RENEWALS_PER_TTL) * percent
+    interval / 100 * (100 - rand::random_range(0..=JITTER_PERCENT))
 }
 
 #[cfg(test)]
@@ -474,6 +496,14 @@ mod tests {
             let after = renew_after(ttl);
             assert!(after <= Duration::from_secs(10) && after >= Duration::from_millis(8500), "{after:?}");
         }
+    }
+
+    #[test]
+    fn from_a_ttl_of_three_seconds_a_failover_ends_before_the_lease_is_at_risk() {
+        for ttl in (3000..20_000).step_by(100).map(Duration::from_millis) {
+            assert!(interval(ttl) + FAILOVER + ttl / RISK_PARTS <= ttl, "{ttl:?}");
+        }
+        assert_eq!(interval(Duration::from_millis(900)), Duration::from_millis(300));
     }
 
     #[test]

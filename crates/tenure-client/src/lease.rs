@@ -94,7 +94,16 @@ impl Client {
 
     /// Revokes the lease and deletes its keys.
     pub async fn revoke(&self, id: LeaseId) -> Result<pb::LeaseRevokeResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| async move {
+        self.send_revoke(id, Repeat::Never).await
+    }
+
+    /// A caller that does not care whether the lease existed can let the request be repeated.
+    pub(crate) async fn send_revoke(
+        &self,
+        id: LeaseId,
+        repeat: Repeat,
+    ) -> Result<pb::LeaseRevokeResponse, ClientError> {
+        self.unary(repeat, |channel| async move {
             lease(channel).lease_revoke(pb::LeaseRevokeRequest { id: id.0 }).await
         })
         .await

@@ -12,6 +12,7 @@ use tokio::{sync::watch, time};
 
 use crate::{
     channel::Client,
+    clock::Moment,
     error::ClientError,
     keep_alive::{RENEWALS_PER_TTL, renew_after},
     lease::LeaseId,
@@ -71,8 +72,9 @@ impl LeaseGroup {
         loop {
             time::sleep(pause).await;
             let Some(ids) = self.members(ttl) else { return };
+            let began = Moment::now();
             pause = match self.renew_once(&mut renewals, ttl, &ids).await {
-                Ok(()) => renew_after(ttl),
+                Ok(()) => renew_after(ttl).saturating_sub(began.until(Moment::now())),
                 Err(ClientError::OtherCluster { .. }) if renewals.is_nowhere() => {
                     self.lose(ttl, &ids);
                     renewals = new_stream();

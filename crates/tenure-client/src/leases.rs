@@ -210,6 +210,13 @@ impl Renewals {
         Renewals { stream: RenewalStream::new(client, ClusterCheck::default()), patience }
     }
 
+    /// Says how soon answers are needed, so that other members are asked early enough if one hangs. The default is the request timeout.
+    /// Later answers still count.
+    pub fn needed_within(mut self, time: Duration) -> Renewals {
+        self.stream.needed_within = time;
+        self
+    }
+
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases. With `ttl`, that is their TTL from now on. After an error, the next call uses
     /// another member.
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {

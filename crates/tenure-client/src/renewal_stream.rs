@@ -1,4 +1,5 @@
 //! A stream on which each renewal gets one answer. It is opened when it is needed. After a failure, the next renewal uses another member.
+//! If an answer is late, the same renewal also goes to the other members, and the stream moves to the one that answers first.
 
 use std::{fmt::Debug, time::Duration};
 
@@ -14,8 +15,14 @@ use crate::{
     error::{ClientError, Outcome},
 };
 
+/// A member has this part of the time for an answer to itself, within the limits. The rest is for connecting to another member and logging
+/// in. A shorter head start would multiply the load on a cluster that is only slow.
+const HEAD_STARTS_PER_PATIENCE: u32 = 6;
+const HEAD_START_MIN: Duration = Duration::from_millis(10);
+const HEAD_START_MAX: Duration = Duration::from_secs(1);
+
 /// The renewals of an API.
-pub(crate) trait Renewal: Sized + Send + 'static {
+pub(crate) trait Renewal: Clone + Send + Sync + 'static {
     type Answer: Debug + Send;
 
     fn stream(
@@ -30,20 +37,30 @@ pub(crate) trait Renewal: Sized + Send + 'static {
 pub(crate) struct RenewalStream<R: Renewal> {
     client: Client,
     cluster: ClusterCheck,
-    /// The connection of the last attempt. It is remembered so that a hanging connection can be closed.
-    link: Option<Link>,
     open: Option<Open<R>>,
+    /// How soon answers are needed, if that is less than the time for which the caller waits.
+    pub(crate) needed_within: Duration,
+    is_settled: bool,
 }
 
+/// A stream without a renewal on its way.
 #[derive(Debug)]
 struct Open<R: Renewal> {
+    link: Link,
     requests: mpsc::Sender<R>,
     answers: Streaming<R::Answer>,
 }
 
+struct Answered<R: Renewal> {
+    open: Open<R>,
+    sent_at: Moment,
+    answer: R::Answer,
+}
+
 impl<R: Renewal> RenewalStream<R> {
     pub(crate) fn new(client: &Client, cluster: ClusterCheck) -> RenewalStream<R> {
-        RenewalStream { client: client.clone(), cluster, link: None, open: None }
+        let client = client.clone();
+        RenewalStream { client, cluster, open: None, needed_within: Duration::MAX, is_settled: true }
     }
 
     /// Sends a renewal and waits for the answer. Also returns when it was sent.
@@ -52,27 +69,43 @@ impl<R: Renewal> RenewalStream<R> {
         renewal: R,
         patience: Duration,
     ) -> Result<(Moment, R::Answer), ClientError> {
-        let answered = time::timeout(patience, self.ask_once(renewal)).await.unwrap_or_else(|_| {
-            let after = Duration::from_millis(patience.as_millis() as u64);
-            Err(match &self.link {
-                Some(Link { endpoint, .. }) => {
-                    let endpoint = endpoint.clone();
-                    ClientError::Timeout { endpoint, after, of: Outcome::NothingChanged }
-                }
-                None => self.client.nobody_within(after),
-            })
-        });
-        if answered.is_err() {
-            self.leave().await;
+        let head_start = patience.min(self.needed_within) / HEAD_STARTS_PER_PATIENCE;
+        let head_start = head_start.clamp(HEAD_START_MIN, HEAD_START_MAX);
+        // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
+        let open = self.open.take();
+        let first = open.as_ref().map(|open| open.link.clone()).or_else(|| self.client.current());
+        let mut asked = first.clone();
+        let began = Moment::now();
+        let copy = {
+            let (client, cluster, renewal) = (self.client.clone(), self.cluster.clone(), renewal.clone());
+            move |link| ask_other(client.clone(), cluster.clone(), link, renewal.clone())
+        };
+        let answered = tokio::select! {
+            biased;
+            answered = ask_first(&self.client, open, &mut asked, renewal) => answered,
+            answered = self.client.ask_others(first.as_ref(), head_start, copy) => Ok(answered),
+            () = time::sleep(patience) => Err(timed_out(&self.client, asked.as_ref(), patience)),
+        };
+        let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));
+        let may_be_copied = self.client.endpoints().count() > 1 && began.until(Moment::now()) >= head_start;
+        self.is_settled = answered.is_ok() && !may_be_copied;
+        if let (Err(_), Some(link)) = (&answered, &asked) {
+            self.client.give_up(link);
         }
-        answered
+        let Answered { open, sent_at, answer } = answered?;
+        self.open = Some(open);
+        Ok((sent_at, answer))
+    }
+
+    /// Whether the last renewal was sent once and answered. If not, a member may still apply it, even after later ones.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_settled
     }
 
     /// Closes the stream. The next renewal uses another member.
-    pub(crate) async fn leave(&mut self) {
-        self.open = None;
-        if let Some(link) = self.link.take() {
-            self.client.give_up(&link).await;
+    pub(crate) fn leave(&mut self) {
+        if let Some(open) = self.open.take() {
+            self.client.give_up(&open.link);
         }
     }
 
@@ -80,41 +113,93 @@ impl<R: Renewal> RenewalStream<R> {
     pub(crate) fn is_nowhere(&self) -> bool {
         self.cluster.is_nowhere(self.client.endpoints().count())
     }
+}
 
-    async fn ask_once(&mut self, renewal: R) -> Result<(Moment, R::Answer), ClientError> {
-        let link = match &self.link {
-            Some(link) => link.clone(),
-            None => self.link.insert(self.client.link().await?).clone(),
-        };
+/// Uses the open stream, or else the client's connection, which it notes in `asked`.
+async fn ask_first<R: Renewal>(
+    client: &Client,
+    open: Option<Open<R>>,
+    asked: &mut Option<Link>,
+    renewal: R,
+) -> Result<Answered<R>, ClientError> {
+    if let Some(open) = open {
+        return open.ask(renewal).await;
+    }
+    let link = asked.insert(client.link().await?).clone();
+    ask_with_login(client, link, renewal).await
+}
+
+/// Errors do not count here, because the first member may still answer.
+async fn ask_other<R: Renewal>(
+    client: Client,
+    mut cluster: ClusterCheck,
+    link: Link,
+    renewal: R,
+) -> Option<Answered<R>> {
+    let link = client.logged_in(link).await.ok()?;
+    ask_with_login(&client, link, renewal).await.ok()?.checked(&mut cluster).ok()
+}
+
+/// Opens a stream, and logs in again if the token has expired.
+async fn ask_with_login<R: Renewal>(
+    client: &Client,
+    link: Link,
+    renewal: R,
+) -> Result<Answered<R>, ClientError> {
+    match Open::start(link.clone(), renewal.clone()).await {
+        Err(error) if client.logs_in_again(&error) => {
+            // This member answers, and the current one may hang.
+            client.prefer(&link);
+            Open::start(client.logged_in(link).await?, renewal).await
+        }
+        answered => answered,
+    }
+}
+
+fn timed_out(client: &Client, asked: Option<&Link>, patience: Duration) -> ClientError {
+    let after = Duration::from_millis(patience.as_millis() as u64);
+    match asked {
+        Some(link) => {
+            ClientError::Timeout { endpoint: link.endpoint.clone(), after, of: Outcome::NothingChanged }
+        }
+        None => client.nobody_within(after),
+    }
+}
+
+impl<R: Renewal> Open<R> {
+    async fn start(link: Link, renewal: R) -> Result<Answered<R>, ClientError> {
         let sent_at = Moment::now();
-        // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
-        let mut open = match self.open.take() {
-            Some(open) => {
-                if open.requests.send(renewal).await.is_err() {
-                    return Err(ClientError::Protocol { what: "the keep-alive stream was closed" });
-                }
-                open
-            }
-            None => {
-                // The first request waits in the queue before the stream is opened: a server may send the head of its answer only
-                // with the first answer. One place, because there is never more than one renewal on its way.
-                let (requests, queue) = mpsc::channel(1);
-                requests.try_send(renewal).expect("the queue is new and has one place");
-                let mut request = Request::new(ReceiverStream::new(queue));
-                require_leader(&mut request);
-                let opened = R::stream(link.channel.clone(), request).await;
-                let response = opened.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
-                link.answered();
-                Open { requests, answers: response.into_inner() }
-            }
-        };
-        let answer = open.answers.message().await;
-        let answer = answer.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
-        let Some(answer) = answer else {
-            return Err(ClientError::Protocol { what: "the server closed the keep-alive stream" });
-        };
-        self.cluster.check(R::header(&answer), &link.endpoint)?;
-        self.open = Some(open);
-        Ok((sent_at, answer))
+        // The first request waits in the queue before the stream is opened: a server may send the head of its answer only with the
+        // first answer. One place, because there is never more than one renewal on its way.
+        let (requests, queue) = mpsc::channel(1);
+        requests.try_send(renewal).expect("the queue is new and has one place");
+        let mut request = Request::new(ReceiverStream::new(queue));
+        require_leader(&mut request);
+        let opened = R::stream(link.channel.clone(), request).await;
+        let response = opened.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
+        link.answered();
+        Open { link, requests, answers: response.into_inner() }.answer(sent_at).await
+    }
+
+    async fn ask(self, renewal: R) -> Result<Answered<R>, ClientError> {
+        let sent_at = Moment::now();
+        if self.requests.send(renewal).await.is_err() {
+            return Err(ClientError::Protocol { what: "the keep-alive stream was closed" });
+        }
+        self.answer(sent_at).await
+    }
+
+    async fn answer(mut self, sent_at: Moment) -> Result<Answered<R>, ClientError> {
+        match self.answers.message().await {
+            Ok(Some(answer)) => Ok(Answered { open: self, sent_at, answer }),
+            Ok(None) => Err(ClientError::Protocol { what: "the server closed the keep-alive stream" }),
+            Err(status) => Err(self.link.error(&status, Outcome::NothingChanged)),
+        }
+    }
+}
+
+impl<R: Renewal> Answered<R> {
+    fn checked(self, cluster: &mut ClusterCheck) -> Result<Answered<R>, ClientError> {
+        cluster.check(R::header(&self.answer), &self.open.link.endpoint).map(|()| self)
     }
 }

@@ -14,19 +14,16 @@ use std::{
 use tokio::{runtime, time};
 
 use crate::{
-    channel::Client,
+    channel::{Client, Repeat},
     clock::Deadline,
     error::ClientError,
-    keep_alive::{Check, Hold, KeepAlive, Loss},
+    keep_alive::{Check, Hold, KeepAlive, Loss, RISK_PARTS},
     lease::LeaseId,
     leases::{Granted, NewLease, ttl_ms},
     local::LocalQueues,
 };
 
 const TTL: Duration = Duration::from_secs(10);
-
-/// A session is at risk when only `ttl / RISK_PARTS` is left. By then, two renewals have failed.
-const RISK_PARTS: u32 = 3;
 
 /// A lease that is renewed until the last clone of this value is dropped. Then it is revoked, which also releases its locks.
 #[derive(Clone)]
@@ -199,7 +196,7 @@ impl Session {
     /// Ends the session for all clones, and releases their locks.
     pub async fn close(self) -> Result<(), ClientError> {
         self.0.is_detached.store(true, Ordering::Relaxed);
-        match self.0.client.revoke(self.id()).await {
+        match self.0.client.send_revoke(self.id(), Repeat::Idempotent).await {
             Err(ClientError::LeaseNotFound { .. }) | Ok(_) => Ok(()),
             Err(error) => Err(error),
         }
@@ -234,7 +231,7 @@ impl Drop for Inner {
             && let Ok(runtime) = runtime::Handle::try_current()
         {
             let (client, id) = (self.client.clone(), self.alive.id());
-            runtime.spawn(async move { client.revoke(id).await });
+            runtime.spawn(async move { client.send_revoke(id, Repeat::Idempotent).await });
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::{sync::watch, time};
 use tonic::{Code, Status, Streaming};
 
 use crate::{
-    channel::{Client, ClientChannel, Link},
+    channel::{Client, ClientChannel, Link, Probe},
     cluster_check::ClusterCheck,
     error::{ClientError, Outcome, refuses_token},
 };
@@ -58,6 +58,7 @@ pub(crate) struct Subscription<P: Position> {
 #[derive(Debug)]
 struct Stream<P: Position> {
     link: Link,
+    probe: Probe,
     requests: P::Requests,
     answers: Streaming<P::Answer>,
     has_begun: bool,
@@ -132,16 +133,20 @@ impl<P: Position> Subscription<P> {
         };
         let link = stream.link.clone();
         let answer = stream.answers.message();
-        // Nothing comes as long as nothing happens, and then only the connection is probed. A new stream is answered at once.
+        // Nothing comes as long as nothing happens, and then the member is probed. A new stream is answered at once.
         let answer = match stream.has_begun {
-            true => Some(answer.await),
+            true => tokio::select! {
+                biased;
+                answer = answer => Some(answer),
+                () = stream.probe.failed() => None,
+            },
             false => self.client.patiently(&link, answer).await,
         };
         let error = match answer {
             Some(Ok(Some(answer))) => {
                 if let Err(stranger) = self.cluster.check(P::header(&answer), &stream.link.endpoint) {
                     self.stream = None;
-                    self.client.give_up(&link).await;
+                    self.client.give_up(&link);
                     let is_nowhere = self.cluster.is_nowhere(self.client.endpoints().count());
                     return if is_nowhere { Err(stranger) } else { self.failed(stranger).await };
                 }
@@ -169,7 +174,7 @@ impl<P: Position> Subscription<P> {
             None => link.hangs(),
         };
         self.stream = None;
-        self.client.give_up(&link).await;
+        self.client.give_up(&link);
         self.failed(error).await
     }
 
@@ -179,12 +184,13 @@ impl<P: Position> Subscription<P> {
         let error = match self.client.patiently(&link, opened).await {
             Some(Ok((requests, answers))) => {
                 link.answered();
-                return Ok(Stream { link, requests, answers, has_begun: false });
+                let probe = self.client.probe(&link);
+                return Ok(Stream { link, probe, requests, answers, has_begun: false });
             }
             Some(Err(status)) => link.error(&status, Outcome::NothingChanged),
             None => link.hangs(),
         };
-        self.client.give_up(&link).await;
+        self.client.give_up(&link);
         Err(error)
     }
 
@@ -193,7 +199,7 @@ impl<P: Position> Subscription<P> {
         let never_reached = matches!(error, ClientError::Connect { .. }) && !self.began_once;
         // Broken connections, and the codes on which etcd's own clients go on. And what no gRPC server answered in the middle of
         // a watch, something in between did.
-        let passing = error.is_unavailable()
+        let passing = error.is_passing()
             || error.code() == Some(Code::Internal)
             || matches!(error, ClientError::OtherCluster { .. })
             || (error.is_learners() && self.client.endpoints().count() > 1)

@@ -1,0 +1,135 @@
+//! Finds a member that answers while the current one is silent.
+//!
+//! Silence does not show what is wrong: the member may hang, but the cluster or this process may also be slow. So the client does not stop
+//! waiting. It asks the other members too, and changes over only if one of them answers first.
+
+use std::{
+    future,
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+use tokio::{sync::watch, task::JoinSet, time};
+
+use super::{Client, link::Link};
+
+/// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A member is probed as long as such a value exists. All watches on a connection share the probes.
+#[derive(Debug)]
+pub(crate) struct Probe(Arc<watch::Receiver<bool>>);
+
+impl Client {
+    /// Waits for `head_start`, and then asks all members except `silent` again and again. Returns the first answer. Later requests go to the
+    /// member that gave it. With a single endpoint, this never returns.
+    pub(crate) async fn ask_others<T, F>(
+        &self,
+        silent: Option<&Link>,
+        head_start: Duration,
+        ask: impl Fn(Link) -> F + Clone + Send + 'static,
+    ) -> T
+    where
+        T: Send + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        let count = self.shared.endpoints.len();
+        if count == 1 {
+            return future::pending().await;
+        }
+        time::sleep(head_start).await;
+        let mut attempts = JoinSet::new();
+        for index in (0..count).filter(|index| silent.is_none_or(|link| link.connection.index != *index)) {
+            attempts.spawn(self.clone().keep_asking(index, head_start / 2, ask.clone()));
+        }
+        match attempts.join_next().await {
+            Some(Ok((link, answer))) => {
+                tracing::debug!(endpoint = link.endpoint, "another member answered first");
+                self.prefer(&link);
+                answer
+            }
+            // The runtime shuts down.
+            _ => future::pending().await,
+        }
+    }
+
+    async fn keep_asking<T, F>(self, index: usize, pause: Duration, ask: impl Fn(Link) -> F) -> (Link, T)
+    where
+        F: Future<Output = Option<T>>,
+    {
+        loop {
+            // It stays open during the pause.
+            let link = self.spare(index).await;
+            if let Some(link) = &link
+                && let Some(answer) = ask(link.clone()).await
+            {
+                return (link.clone(), answer);
+            }
+            time::sleep(pause).await;
+        }
+    }
+
+    /// A connection to one endpoint, without a login. Tasks share it, because thousands of leases may need it at the same time.
+    async fn spare(&self, index: usize) -> Option<Link> {
+        let mut spare = self.shared.spares[index].lock().await;
+        if let Some(connection) = spare.upgrade().filter(|connection| !connection.is_given_up()) {
+            return Some(Link::on(connection));
+        }
+        let link = self.dial(index).await.ok()?;
+        *spare = Arc::downgrade(&link.connection);
+        Some(link)
+    }
+
+    pub(crate) fn probe(&self, link: &Link) -> Probe {
+        let mut shared = link.connection.has_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(has_failed) = shared.upgrade() {
+            return Probe(has_failed);
+        }
+        let (sender, has_failed) = watch::channel(false);
+        let has_failed = Arc::new(has_failed);
+        *shared = Arc::downgrade(&has_failed);
+        if let Some(silence) = self.silence() {
+            let (client, link) = (self.clone(), link.clone());
+            tokio::spawn(async move {
+                tokio::select! {
+                    () = sender.closed() => (),
+                    () = client.probe_until_failure(&link, silence) => {
+                        sender.send_replace(true);
+                    }
+                }
+            });
+        }
+        Probe(has_failed)
+    }
+
+    async fn probe_until_failure(&self, link: &Link, silence: Duration) {
+        let token = link.channel.token.clone();
+        let ask = move |mut other: Link| {
+            other.channel.token.clone_from(&token);
+            async move { other.serves().await.then_some(()) }
+        };
+        loop {
+            time::sleep(PROBE_INTERVAL).await;
+            let serves = async {
+                while !link.serves().await {
+                    time::sleep(silence / 2).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = serves => (),
+                () = self.ask_others(Some(link), silence, ask.clone()) => return self.give_up(link),
+            }
+        }
+    }
+}
+
+impl Probe {
+    /// Waits until the member hangs or has no leader, while another one works. This method is cancel safe.
+    pub(crate) async fn failed(&self) {
+        if watch::Receiver::clone(&self.0).wait_for(|has_failed| *has_failed).await.is_err() {
+            // There is no other member.
+            future::pending().await
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! A connection to one member, and what the client has learned about it.
+
+use std::sync::{
+    Arc, Mutex, Weak,
+    atomic::{AtomicBool, Ordering},
+};
+
+use tenure_proto::{
+    etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient},
+    health::{HealthCheckRequest, health_client::HealthClient},
+};
+use tokio::sync::watch;
+use tonic::{Status, transport::Channel};
+
+use super::client_channel::ClientChannel;
+use crate::{
+    endpoint::Endpoint,
+    error::{ClientError, Failure, NO_LEADER, Outcome, refuses_token},
+};
+
+/// A connection with the login of one client.
+#[derive(Debug, Clone)]
+pub(crate) struct Link {
+    pub(crate) channel: ClientChannel,
+    pub(crate) endpoint: String,
+    pub(super) connection: Arc<Connection>,
+}
+
+/// What all links on a connection share. The connection is closed with the last of them.
+#[derive(Debug)]
+pub(super) struct Connection {
+    channel: Channel,
+    endpoint: String,
+    /// The place of the endpoint in the client's list.
+    pub(super) index: usize,
+    /// Whether the member has answered a request on it.
+    spoke: AtomicBool,
+    is_given_up: AtomicBool,
+    /// Probes then no longer ask for the status, because the member would log the refusals.
+    refuses_status: AtomicBool,
+    /// The result of the probes, while a watch needs it.
+    pub(super) has_failed: Mutex<Weak<watch::Receiver<bool>>>,
+}
+
+impl Connection {
+    pub(super) fn give_up(&self) {
+        self.is_given_up.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_given_up(&self) -> bool {
+        self.is_given_up.load(Ordering::Relaxed)
+    }
+}
+
+impl Link {
+    pub(super) async fn connect(
+        endpoint: &Endpoint,
+        index: usize,
+        is_one_of_several: bool,
+    ) -> Result<Link, String> {
+        let link = Link::new(endpoint.connect().await?, endpoint, index);
+        // With TLS 1.3, a server refuses the client's certificate only after the handshake.
+        if is_one_of_several || endpoint.uses_tls() {
+            match link.greet().await {
+                Ok(()) => (),
+                Err(ClientError::Broken { why, .. }) => {
+                    return Err(endpoint.objection().await.unwrap_or(why));
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(link)
+    }
+
+    pub(super) fn new(channel: Channel, endpoint: &Endpoint, index: usize) -> Link {
+        Link::on(Arc::new(Connection {
+            channel,
+            endpoint: endpoint.name.clone(),
+            index,
+            spoke: AtomicBool::new(false),
+            is_given_up: AtomicBool::new(false),
+            refuses_status: AtomicBool::new(false),
+            has_failed: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn on(connection: Arc<Connection>) -> Link {
+        let channel = ClientChannel::new(connection.channel.clone());
+        Link { channel, endpoint: connection.endpoint.clone(), connection }
+    }
+
+    pub(super) fn without_login(&self) -> Link {
+        Link::on(Arc::clone(&self.connection))
+    }
+
+    /// Whether the member answers and has a leader. Without a valid login, only the former is known.
+    pub(super) async fn serves(&self) -> bool {
+        let channel = self.channel.clone();
+        let answer = if self.connection.refuses_status.load(Ordering::Relaxed) {
+            HealthClient::new(channel).check(HealthCheckRequest::default()).await.map(|_| true)
+        } else {
+            let status = MaintenanceClient::new(channel).status(StatusRequest {}).await;
+            status.map(|status| !status.get_ref().errors.iter().any(|error| error == NO_LEADER))
+        };
+        answer.unwrap_or_else(|status| {
+            let is_refusal =
+                !ClientError::from_status(&self.endpoint, &status, Outcome::NothingChanged).is_passing();
+            self.connection.refuses_status.fetch_or(is_refusal, Ordering::Relaxed);
+            is_refusal
+        })
+    }
+
+    pub(crate) fn answered(&self) {
+        self.connection.spoke.store(true, Ordering::Relaxed);
+    }
+
+    /// Sends a request that the member answers by itself. Any answer shows that it does not hang.
+    pub(super) async fn greet(&self) -> Result<(), ClientError> {
+        let told = MaintenanceClient::new(self.channel.clone()).status(StatusRequest {}).await;
+        let error = told.err().map(|status| self.error(&status, Outcome::NothingChanged));
+        if let Some(error @ (ClientError::Connect { .. } | ClientError::Broken { .. })) = error {
+            return Err(error);
+        }
+        // A refusal counts, too, and so does an answer that is not gRPC: then the request itself will fail.
+        self.answered();
+        Ok(())
+    }
+
+    /// The error for a member that hangs. For reads only.
+    pub(crate) fn hangs(&self) -> ClientError {
+        let why = "the server has stopped responding".to_owned();
+        ClientError::Broken { endpoint: self.endpoint.clone(), why, of: Outcome::NothingChanged }
+    }
+
+    /// The error for a failed request on this connection.
+    pub(crate) fn error(&self, status: &Status, of: Outcome) -> ClientError {
+        if Failure::of(status) == Failure::Answered {
+            self.answered();
+        }
+        if let Some(token) = &self.channel.token
+            && refuses_token(status.message())
+        {
+            token.refuse();
+        }
+        match ClientError::from_status(&self.endpoint, status, of) {
+            ClientError::Broken { endpoint, why, of }
+                if !self.connection.spoke.load(Ordering::Relaxed) && !why.contains("timed out") =>
+            {
+                let why = format!("{why}; the server never answered, {}", self.suspicion());
+                ClientError::Broken { endpoint, why, of }
+            }
+            error => error,
+        }
+    }
+
+    /// Why a server may close a new connection without an answer. On its peer URL, a member does so if the client does not use the peer
+    /// protocol.
+    fn suspicion(&self) -> &'static str {
+        if self.endpoint.starts_with("https:") {
+            "does it require another client certificate?"
+        } else {
+            "is it a peer URL? If it uses TLS, the endpoint needs https"
+        }
+    }
+}
