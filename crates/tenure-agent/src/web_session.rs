@@ -19,25 +19,25 @@
 //! # Ok(()) }
 //! ```
 
+mod stored;
 mod token;
 mod touches;
 
 #[cfg(feature = "tower-sessions")]
+mod changes;
+#[cfg(feature = "tower-sessions")]
 mod tower_store;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use tenure_client::{
-    Client, ClientError, Compare, Delete, Get, LeaseId, Put, Txn,
-    kv::records,
-    leases::{self, LEASES_PER_REQUEST_MAX, NewLease},
-    mvccpb::KeyValue,
-};
+use tenure_client::{Client, ClientError, Get, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX};
 
-use self::touches::Touches;
+use self::{
+    stored::{entries, parse},
+    touches::Touches,
+};
 
 pub use token::{BadSessionId, BadToken, SessionId, Token};
 #[cfg(feature = "tower-sessions")]
@@ -121,41 +121,19 @@ impl WebSessions {
         lifetime: Option<Duration>,
     ) -> Result<(Token, WebSession), WebSessionError> {
         let token = Token::random();
-        Ok((token, self.create_as(token.id(), content, lifetime).await?))
-    }
-
-    async fn create_as(
-        &self,
-        id: SessionId,
-        content: Content,
-        lifetime: Option<Duration>,
-    ) -> Result<WebSession, WebSessionError> {
+        let id = token.id();
         content.check()?;
-        if let Some(lifetime) = lifetime.filter(|lifetime| *lifetime < IDLE_MIN) {
-            let text = format!("the lifetime of a session must be at least {IDLE_MIN:?}, not {lifetime:?}");
-            return Err(WebSessionError::Invalid(text));
-        }
-        let keys = entries(id, &content)?.into_iter().map(|(key, value)| leases::KeyValue { key, value });
-        let lease = NewLease {
-            ttl_ms: in_ms(content.idle),
-            lifetime_ms: lifetime.map_or(0, in_ms),
-            keys: keys.collect(),
-            forget: true,
-            ..NewLease::default()
-        };
-        let granted = self.client.grant_lease(lease).await?;
-        self.touches.know(granted.id(), granted.deadline);
-        Ok(WebSession { id, content, lease: granted.id(), revision: granted.header.revision })
+        let granted = self.grant(content.idle, lifetime, entries(id, &content, &Value::Null)?).await?;
+        Ok((token, WebSession { id, content, lease: granted.id(), revision: granted.header.revision }))
     }
 
     /// `None` if the session has ended, or never existed.
     pub async fn get(&self, id: SessionId) -> Result<Option<WebSession>, WebSessionError> {
-        let found = self.client.get(Get::key(key(id))).await?.kvs.into_iter().next();
-        found.map(|kv| parse(id, &kv)).transpose()
+        Ok(self.read(id).await?.map(|stored| stored.session))
     }
 
     /// Changes a session. If it has changed since it was read, `change` is called again with the new content, so concurrent requests lose
-    /// nothing. Returns `None` if it has ended.
+    /// nothing. Returns `None` if it has ended. With a shorter idle timeout, the session gets a new lease.
     pub async fn change(
         &self,
         session: WebSession,
@@ -166,10 +144,6 @@ impl WebSessions {
             let mut content = session.content.clone();
             change(&mut content);
             content.check()?;
-            if content.idle != session.content.idle {
-                let idle = content.idle;
-                self.touches.renew(&[session.lease], idle, Some(idle)).await?;
-            }
             if let Some(changed) = self.replace(&session, session.id, content).await? {
                 return Ok(Some(changed));
             }
@@ -199,20 +173,15 @@ impl WebSessions {
         id: SessionId,
         content: Content,
     ) -> Result<Option<WebSession>, WebSessionError> {
-        let (before, after) = (entries(old.id, &old.content)?, entries(id, &content)?);
-        if before == after {
+        if id == old.id && content == old.content {
             return Ok(Some(old.clone()));
         }
-        let mut txn = Txn::new().when(Compare::mod_revision(key(old.id)).equal(old.revision));
-        for gone in before.keys().filter(|key| !after.contains_key(*key)) {
-            txn = txn.then(Delete::key(gone.clone()));
+        match self.read(old.id).await? {
+            Some(stored) if stored.session.revision == old.revision => {
+                self.write(&stored, id, content, &stored.notes).await
+            }
+            _ => Ok(None),
         }
-        for (key, value) in after.into_iter().filter(|(key, value)| before.get(key) != Some(value)) {
-            txn = txn.then(Put::new(key, value).lease(old.lease));
-        }
-        let response = self.client.txn(txn).await?;
-        let revision = response.header.unwrap_or_default().revision;
-        Ok(response.succeeded.then_some(WebSession { id, content, lease: old.lease, revision }))
     }
 
     /// Extends a session, because it is in use. This does not show whether it still exists.
@@ -224,8 +193,12 @@ impl WebSessions {
 
     /// Ends a session. Returns whether it existed.
     pub async fn end(&self, id: SessionId) -> Result<bool, WebSessionError> {
-        let Some(session) = self.get(id).await? else { return Ok(false) };
-        Ok(self.revoke(&[session.lease]).await? == 1)
+        let mut existed = false;
+        // A concurrent change may move it to another lease.
+        while let Some(session) = self.get(id).await? {
+            existed |= self.revoke(&[session.lease]).await? == 1;
+        }
+        Ok(existed)
     }
 
     /// The sessions of a user, in the order of their IDs.
@@ -240,7 +213,9 @@ impl WebSessions {
             let response = self.client.txn(reads).await?;
             for (place, id) in ids.iter().enumerate() {
                 // It may have ended since the index was read.
-                sessions.extend(records(&response, place).first().map(|kv| parse(*id, kv)).transpose()?);
+                if let Some(kv) = records(&response, place).first() {
+                    sessions.push(parse(*id, kv)?.session);
+                }
             }
         }
         Ok(sessions)
@@ -248,9 +223,17 @@ impl WebSessions {
 
     /// Ends all sessions that a user has now, for example after a change of the password. Returns how many there were.
     pub async fn end_all(&self, user: &str) -> Result<usize, WebSessionError> {
-        let index = self.client.get(Get::prefix(index(user))).await?.kvs;
-        let leases: Vec<LeaseId> = index.iter().map(|kv| LeaseId(kv.lease)).collect();
-        self.revoke(&leases).await
+        let all = Get::prefix(index(user));
+        let mut left = self.client.get(all.clone()).await?.kvs;
+        left.retain(|kv| kv.lease != 0);
+        let keys: BTreeSet<_> = left.iter().map(|kv| kv.key.clone()).collect();
+        // Concurrent changes may move some to other leases.
+        while !left.is_empty() {
+            self.revoke(&left.iter().map(|kv| LeaseId(kv.lease)).collect::<Vec<_>>()).await?;
+            left = self.client.get(all.clone()).await?.kvs;
+            left.retain(|kv| kv.lease != 0 && keys.contains(&kv.key));
+        }
+        Ok(keys.len())
     }
 
     async fn revoke(&self, ids: &[LeaseId]) -> Result<usize, WebSessionError> {
@@ -304,29 +287,6 @@ fn key(id: SessionId) -> String {
 /// The prefix of a user's sessions in the index. Slashes are escaped, because otherwise, `a` would have the sessions of `a/b` too.
 fn index(user: &str) -> String {
     format!("{BY_USER}{}/", user.replace('%', "%25").replace('/', "%2F"))
-}
-
-/// The keys of a session with their values.
-fn entries(id: SessionId, content: &Content) -> Result<BTreeMap<Bytes, Bytes>, WebSessionError> {
-    let value = serde_json::to_vec(content).map_err(|error| WebSessionError::Invalid(error.to_string()))?;
-    if value.len() > DATA_BYTES_MAX {
-        let text = format!("the session has {} bytes, and the limit is {DATA_BYTES_MAX}", value.len());
-        return Err(WebSessionError::Invalid(text));
-    }
-    let mut entries = BTreeMap::from([(key(id).into(), value.into())]);
-    if !content.user.is_empty() {
-        entries.insert(format!("{}{id}", index(&content.user)).into(), Bytes::new());
-    }
-    Ok(entries)
-}
-
-fn parse(id: SessionId, kv: &KeyValue) -> Result<WebSession, WebSessionError> {
-    let damaged = |why: String| WebSessionError::Damaged { key: key(id), why };
-    if kv.lease == 0 {
-        return Err(damaged("it has no lease".to_owned()));
-    }
-    let content = serde_json::from_slice(&kv.value).map_err(|error| damaged(error.to_string()))?;
-    Ok(WebSession { id, content, lease: LeaseId(kv.lease), revision: kv.mod_revision })
 }
 
 fn in_ms(duration: Duration) -> u64 {

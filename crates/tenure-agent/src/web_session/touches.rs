@@ -16,7 +16,9 @@ const BATCHES_PER_IDLE: u32 = 10;
 /// A session that has less than this part of its idle timeout left is renewed at once.
 const URGENT_PART: u32 = 5;
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The pause before a retry is this part of the idle timeout, but not longer than the maximum.
+const RETRY_PAUSES_PER_IDLE: u32 = 50;
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Below this size, it is not worth to look for sessions that have ended.
 const KNOWN_MIN: usize = 1000;
@@ -76,7 +78,7 @@ impl Touches {
             if !error.is_passing() {
                 return;
             }
-            time::sleep(RETRY_PAUSE).await;
+            time::sleep((idle / RETRY_PAUSES_PER_IDLE).min(RETRY_PAUSE_MAX)).await;
         }
     }
 
@@ -87,9 +89,16 @@ impl Touches {
         idle: Duration,
         ttl: Option<Duration>,
     ) -> Result<(), ClientError> {
-        let mut renewals = self.client.renewals();
+        let mut renewals = self.client.renewals().needed_within(idle / BATCHES_PER_IDLE);
         for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
-            let renewed = renewals.renew(ids, ttl).await?;
+            let mut retries = self.client.endpoints().count();
+            let renewed = loop {
+                match renewals.renew(ids, ttl).await {
+                    // The next attempt goes to another member.
+                    Err(error) if error.is_unavailable() && retries > 0 => retries -= 1,
+                    renewed => break renewed?,
+                }
+            };
             let mut state = self.state();
             for id in ids {
                 state.know(*id, renewed.deadline(idle));

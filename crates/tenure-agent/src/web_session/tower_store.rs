@@ -1,24 +1,34 @@
 //! A store for `tower-sessions`, the session middleware of axum and other tower services.
 //!
-//! The middleware reads a session when a request needs it, and writes all of it after the request. Concurrent requests would overwrite each
-//! other's changes. So this store hides the revision in the data that it returns, and later finds out what the request has changed since.
+//! The middleware gives each session a date, and does not say whether that date is fixed or moves with each request. In both cases, the
+//! lease of the session ends at this date. A date that moves only needs a renewal. Other dates are also stored, because leases have a
+//! minimum TTL, and last longer if the cluster is down.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
-use serde_json::{Map, Value};
-use tenure_client::Get;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tenure_client::{Compare, Get, LeaseId, Put, Txn, kv::records};
 use time::OffsetDateTime;
 use tower_sessions_core::{
     SessionStore,
     session::{Id, Record},
-    session_store::{Error, Result},
+    session_store::{self, Error},
 };
 
-use super::{Content, IDLE_MIN, SessionId, Token, WebSessionError, WebSessions, key, parse};
+use super::{
+    Content, IDLE_MIN, SessionId, Token, WebSessionError, WebSessions,
+    changes::{Changes, Writers, tracked},
+    key,
+    stored::{Stored, entries},
+};
 
-/// The entry with the revision that was read.
-const REVISION: &str = "tenure.revision";
+/// How much time may pass between the middleware's reading of the clock and ours.
+const TOLERANCE: Duration = Duration::from_millis(50);
+
+/// A hundred years. The middleware allows later dates than a lease can reach.
+const IDLE_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// Stores sessions of `tower-sessions` as [`WebSessions`]. The value of the cookie is the [`Token`].
 ///
@@ -48,98 +58,179 @@ impl TowerStore {
         self
     }
 
-    fn content(&self, data: Map<String, Value>, idle: Duration) -> Content {
+    fn content(&self, data: Map<String, Value>, idle: Duration) -> Result<Content, WebSessionError> {
         let user = match self.user.as_ref().and_then(|entry| data.get(entry)) {
             Some(Value::String(user)) => user.clone(),
             Some(Value::Number(user)) => user.to_string(),
             _ => String::new(),
         };
-        Content { user, idle, data }
+        let content = Content { user, idle, data };
+        content.check().map(|()| content)
     }
 
-    /// The data that a request has read; `None` if that version has been compacted.
-    async fn read_at(&self, id: SessionId, revision: i64) -> Result<Map<String, Value>> {
-        let found = self.sessions.client.get(Get::key(key(id)).revision(revision)).await;
-        let found = found.map_err(|error| backend(error.into()))?.kvs.into_iter().next();
-        let read = found.map(|kv| parse(id, &kv)).transpose().map_err(backend)?;
-        Ok(read.map(|session| session.content.data).unwrap_or_default())
+    /// `None` if the session has ended, even if its lease has not.
+    async fn read(&self, id: SessionId) -> Result<Option<(Stored, Notes)>, WebSessionError> {
+        let Some(stored) = self.sessions.read(id).await? else { return Ok(None) };
+        let notes = Notes::deserialize(&stored.notes).unwrap_or_default();
+        Ok(notes.date().is_none_or(|date| date > OffsetDateTime::now_utc()).then_some((stored, notes)))
+    }
+
+    async fn insert(&self, record: &mut Record) -> Result<(), WebSessionError> {
+        let mut notes = Notes::default();
+        let idle = notes.expire(record.expiry_date, time_left(record), None);
+        let content = self.content(Changes::of(&record.data).data, idle)?;
+        let notes = notes.to_value();
+        // Invalid data must not leave a lease behind.
+        entries(session_id(&record.id), &content, &notes)?;
+        let lease = self.sessions.grant(idle, self.lifetime, BTreeMap::new()).await?.id();
+        while !self.insert_as(session_id(&record.id), &content, &notes, lease).await? {
+            record.id = Id::default();
+        }
+        record.data = tracked(content.data);
+        Ok(())
+    }
+
+    /// Returns false if another session has this ID.
+    async fn insert_as(
+        &self,
+        id: SessionId,
+        content: &Content,
+        notes: &Value,
+        lease: LeaseId,
+    ) -> Result<bool, WebSessionError> {
+        let mut txn =
+            Txn::new().when(Compare::create_revision(key(id)).equal(0)).otherwise(Get::key(key(id)));
+        for (key, value) in entries(id, content, notes)? {
+            txn = txn.then(Put::new(key, value).lease(lease));
+        }
+        let client = &self.sessions.client;
+        let response = match client.txn(txn.clone()).await {
+            // The lease shows whether the first attempt was applied.
+            Err(error) if error.is_unknown() => client.txn(txn).await?,
+            response => response?,
+        };
+        Ok(response.succeeded || records(&response, 0).iter().any(|kv| kv.lease == lease.0))
+    }
+
+    /// Returns false if the session has ended.
+    async fn update(
+        &self,
+        record: &Record,
+        left: Duration,
+        changes: &Changes,
+    ) -> Result<bool, WebSessionError> {
+        let id = session_id(&record.id);
+        while let Some((stored, mut notes)) = self.read(id).await? {
+            let Content { mut data, idle: old_idle, .. } = stored.session.content.clone();
+            changes.apply(&mut data, &mut notes.writers);
+            let is_new_date = notes.date() != Some(record.expiry_date);
+            let idle =
+                if is_new_date { notes.expire(record.expiry_date, left, Some(old_idle)) } else { old_idle };
+            let written =
+                self.sessions.write(&stored, id, self.content(data, idle)?, &notes.to_value()).await?;
+            let Some(session) = written else { continue };
+            // Another idle timeout has restarted the lease already. A touch would be sent later, and end the session late.
+            if is_new_date && idle == old_idle {
+                self.sessions.touches.renew(&[session.lease], idle, None).await?;
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    async fn record(&self, id: Id) -> Result<Option<Record>, WebSessionError> {
+        let Some((Stored { session, .. }, notes)) = self.read(session_id(&id)).await? else {
+            return Ok(None);
+        };
+        let expiry_date = match notes.date() {
+            Some(date) if self.lifetime.is_none() => date,
+            date => {
+                let lease = self.sessions.lease(session.lease).await?;
+                let left = Duration::from_millis(lease.map_or(0, |lease| lease.remaining_ms));
+                let end = OffsetDateTime::now_utc() + left;
+                // The lifetime may end first.
+                date.filter(|date| *date <= end + TOLERANCE).unwrap_or(end)
+            }
+        };
+        Ok(Some(Record { id, data: tracked(session.content.data), expiry_date }))
     }
 }
 
 #[async_trait]
 impl SessionStore for TowerStore {
-    async fn create(&self, record: &mut Record) -> Result<()> {
-        let idle = idle(record);
-        let (data, _) = split(&record.data);
-        let id = token(&record.id).id();
-        let created = self.sessions.create_as(id, self.content(data, idle), self.lifetime).await;
-        record.data.insert(REVISION.to_owned(), created.map_err(backend)?.revision.into());
-        Ok(())
+    async fn create(&self, record: &mut Record) -> session_store::Result<()> {
+        self.insert(record).await.map_err(store_error)
     }
 
-    async fn save(&self, record: &Record) -> Result<()> {
-        let idle = idle(record);
-        let (data, revision) = split(&record.data);
-        let id = token(&record.id).id();
-        let session = self.sessions.get(id).await.map_err(backend)?;
-        let read = match (&session, revision) {
-            (Some(session), Some(revision)) if session.revision == revision => session.content.data.clone(),
-            (_, Some(revision)) => self.read_at(id, revision).await?,
-            // The request has cleared the session.
-            (Some(session), None) => session.content.data.clone(),
-            (None, None) => Map::new(),
-        };
-        let Some(session) = session else {
-            // It must not come back. Without changes, nothing is lost.
-            let lost = || Error::Backend("the session has ended, so its changes are lost".to_owned());
-            return if read == data { Ok(()) } else { Err(lost()) };
-        };
-        let changed = self.sessions.change(session, |content| {
-            let mut merged = content.data.clone();
-            merged.retain(|name, _| data.contains_key(name) || !read.contains_key(name));
-            let own = data.iter().filter(|(name, value)| read.get(*name) != Some(value));
-            merged.extend(own.map(|(name, value)| (name.clone(), value.clone())));
-            *content = self.content(merged, idle);
-        });
-        if let Some(session) = changed.await.map_err(backend)? {
-            self.sessions.touch(&session).await.map_err(backend)?;
+    async fn save(&self, record: &Record) -> session_store::Result<()> {
+        let left = time_left(record);
+        if left.is_zero() {
+            return self.delete(&record.id).await;
         }
-        Ok(())
+        let changes = Changes::of(&record.data);
+        // A session that has ended must not come back.
+        if self.update(record, left, &changes).await.map_err(store_error)? || changes.is_empty() {
+            return Ok(());
+        }
+        Err(Error::Backend("the session has ended, so its changes are lost".to_owned()))
     }
 
-    async fn load(&self, id: &Id) -> Result<Option<Record>> {
-        let session = self.sessions.get(token(id).id()).await.map_err(backend)?;
-        Ok(session.map(|session| {
-            let mut data: HashMap<String, Value> = session.content.data.into_iter().collect();
-            data.insert(REVISION.to_owned(), session.revision.into());
-            Record { id: *id, data, expiry_date: OffsetDateTime::now_utc() + session.content.idle }
-        }))
+    async fn load(&self, id: &Id) -> session_store::Result<Option<Record>> {
+        self.record(*id).await.map_err(store_error)
     }
 
-    async fn delete(&self, id: &Id) -> Result<()> {
-        self.sessions.end(token(id).id()).await.map(drop).map_err(backend)
+    async fn delete(&self, id: &Id) -> session_store::Result<()> {
+        self.sessions.end(session_id(id)).await.map(drop).map_err(store_error)
     }
 }
 
-/// Both are written in the same way.
-fn token(id: &Id) -> Token {
-    Token::from(id.0.to_le_bytes())
+/// What this store keeps next to the content of a session.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Notes {
+    /// A fixed date: seconds since 1970, and nanoseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<(i64, u32)>,
+    #[serde(skip_serializing_if = "Writers::is_empty")]
+    writers: Writers,
 }
 
-/// The data without the hidden revision, and this revision.
-fn split(data: &HashMap<String, Value>) -> (Map<String, Value>, Option<i64>) {
-    let revision = data.get(REVISION).and_then(Value::as_i64);
-    let data = data.iter().filter(|(name, _)| *name != REVISION);
-    (data.map(|(name, value)| (name.clone(), value.clone())).collect(), revision)
+impl Notes {
+    fn date(&self) -> Option<OffsetDateTime> {
+        let (seconds, nanoseconds) = self.expires?;
+        OffsetDateTime::from_unix_timestamp(seconds).ok()?.replace_nanosecond(nanoseconds).ok()
+    }
+
+    /// Notes a new date, and returns the idle timeout for it. A date counts as moving if the time left is the old idle timeout, or a whole
+    /// number of seconds.
+    fn expire(&mut self, date: OffsetDateTime, left: Duration, old_idle: Option<Duration>) -> Duration {
+        let seconds = Duration::from_secs((left + TOLERANCE).as_secs()).max(IDLE_MIN);
+        let moving =
+            old_idle.into_iter().chain([seconds]).find(|idle| (left..=left + TOLERANCE).contains(idle));
+        self.expires = moving.is_none().then(|| (date.unix_timestamp(), date.nanosecond()));
+        moving.unwrap_or(left.max(IDLE_MIN))
+    }
+
+    fn to_value(&self) -> Value {
+        if *self == Notes::default() { Value::Null } else { json!(self) }
+    }
 }
 
-/// The middleware says when a session ends, not after which time. Rounded up to seconds, so that it stays the same from request to request.
-fn idle(record: &Record) -> Duration {
-    let left = record.expiry_date - OffsetDateTime::now_utc();
-    let left = Duration::try_from(left).unwrap_or_default();
-    Duration::from_secs(left.as_secs() + u64::from(left.subsec_nanos() > 0)).max(IDLE_MIN)
+/// The ID of the middleware is the token.
+fn session_id(id: &Id) -> SessionId {
+    Token::from(id.0.to_le_bytes()).id()
 }
 
-fn backend(error: WebSessionError) -> Error {
-    Error::Backend(error.to_string())
+/// Rounded up to milliseconds.
+fn time_left(record: &Record) -> Duration {
+    let left = Duration::try_from(record.expiry_date - OffsetDateTime::now_utc()).unwrap_or_default();
+    Duration::from_millis(left.min(IDLE_MAX).as_nanos().div_ceil(1_000_000) as u64)
+}
+
+fn store_error(error: WebSessionError) -> Error {
+    match error {
+        WebSessionError::Invalid(text) => Error::Encode(text),
+        WebSessionError::Damaged { .. } => Error::Decode(error.to_string()),
+        WebSessionError::Client(error) => Error::Backend(error.to_string()),
+    }
 }

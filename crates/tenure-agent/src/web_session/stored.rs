@@ -1,0 +1,160 @@
+//! Reads and writes the keys of a session, and keeps the TTL of their lease equal to its idle timeout.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tenure_client::{
+    ClientError, Compare, Delete, Get, LeaseId, Put, Txn,
+    leases::{Granted, KeyValue as NewKey, Lease, ListRequest, NewLease},
+    mvccpb::KeyValue,
+};
+
+use super::{
+    Content, DATA_BYTES_MAX, IDLE_MIN, SessionId, WebSession, WebSessionError, WebSessions, in_ms, index, key,
+};
+
+/// The shortest lifetime that the server accepts.
+const LIFETIME_MIN_MS: u64 = 100;
+
+/// A session with what only the store for `tower-sessions` reads. Others keep these notes as they are.
+pub(super) struct Stored {
+    pub(super) session: WebSession,
+    pub(super) notes: Value,
+}
+
+/// The value of a session's key.
+#[derive(Serialize, Deserialize)]
+struct Document {
+    #[serde(flatten)]
+    content: Content,
+    #[serde(default, rename = "tower", skip_serializing_if = "Value::is_null")]
+    notes: Value,
+}
+
+impl WebSessions {
+    pub(super) async fn read(&self, id: SessionId) -> Result<Option<Stored>, WebSessionError> {
+        let found = self.client.get(Get::key(key(id))).await?.kvs.into_iter().next();
+        found.map(|kv| parse(id, &kv)).transpose()
+    }
+
+    /// Grants the lease of a new session.
+    pub(super) async fn grant(
+        &self,
+        idle: Duration,
+        lifetime: Option<Duration>,
+        keys: BTreeMap<Bytes, Bytes>,
+    ) -> Result<Granted, WebSessionError> {
+        if let Some(lifetime) = lifetime.filter(|lifetime| *lifetime < IDLE_MIN) {
+            let text = format!("the lifetime of a session must be at least {IDLE_MIN:?}, not {lifetime:?}");
+            return Err(WebSessionError::Invalid(text));
+        }
+        let keys = keys.into_iter().map(|(key, value)| NewKey { key, value }).collect();
+        let granted =
+            self.client.grant_lease(NewLease { keys, ..new_lease(idle, lifetime.map_or(0, in_ms)) }).await?;
+        self.touches.know(granted.id(), granted.deadline);
+        Ok(granted)
+    }
+
+    /// Returns `None` if the session is not as it was read.
+    pub(super) async fn write(
+        &self,
+        old: &Stored,
+        id: SessionId,
+        content: Content,
+        notes: &Value,
+    ) -> Result<Option<WebSession>, WebSessionError> {
+        let Stored { session: old, notes: old_notes } = old;
+        let (before, after) = (entries(old.id, &old.content, old_notes)?, entries(id, &content, notes)?);
+        if before == after {
+            return Ok(Some(old.clone()));
+        }
+        let lease = self.lease_for(old, content.idle).await?;
+        let moves = lease != old.lease;
+        let mut txn = Txn::new().when(Compare::mod_revision(key(old.id)).equal(old.revision));
+        for gone in before.keys().filter(|key| !after.contains_key(*key)) {
+            txn = txn.then(Delete::key(gone.clone()));
+        }
+        for (key, value) in after.into_iter().filter(|(key, value)| moves || before.get(key) != Some(value)) {
+            txn = txn.then(Put::new(key, value).lease(lease));
+        }
+        let response = self.client.txn(txn).await?;
+        if moves {
+            // It has no keys, so it may as well expire if this fails.
+            let _ = self.client.revoke(if response.succeeded { old.lease } else { lease }).await;
+        }
+        let revision = response.header.unwrap_or_default().revision;
+        Ok(response.succeeded.then_some(WebSession { id, content, lease, revision }))
+    }
+
+    /// The server never shortens the remaining time of a lease, so a shorter idle timeout needs a new one.
+    async fn lease_for(&self, session: &WebSession, idle: Duration) -> Result<LeaseId, ClientError> {
+        if idle > session.content.idle {
+            self.touches.renew(&[session.lease], idle, Some(idle)).await?;
+        }
+        if idle < session.content.idle
+            && let Some(old) = self.lease(session.lease).await?
+        {
+            let lifetime_ms = self.lifetime_left_ms(&old).await?;
+            return Ok(self.client.grant_lease(new_lease(idle, lifetime_ms)).await?.id());
+        }
+        Ok(session.lease)
+    }
+
+    /// 0 if there is no limit.
+    async fn lifetime_left_ms(&self, lease: &Lease) -> Result<u64, ClientError> {
+        if lease.lifetime_ms == 0 {
+            return Ok(0);
+        }
+        // The date of a grant shows the server's clock, which may differ from that of this machine.
+        let now = self.client.grant_lease(new_lease(IDLE_MIN, 0)).await?.lease.granted_at_unix_ms;
+        let age_ms = u64::try_from(now - lease.granted_at_unix_ms).unwrap_or(0);
+        Ok(lease.lifetime_ms.saturating_sub(age_ms).max(LIFETIME_MIN_MS))
+    }
+
+    pub(super) async fn lease(&self, id: LeaseId) -> Result<Option<Lease>, ClientError> {
+        let request = ListRequest { ids: vec![id.0], ..ListRequest::default() };
+        Ok(self.client.list_leases(request).await?.leases.pop())
+    }
+}
+
+fn new_lease(idle: Duration, lifetime_ms: u64) -> NewLease {
+    NewLease { ttl_ms: in_ms(idle), lifetime_ms, forget: true, ..NewLease::default() }
+}
+
+/// The keys of a session with their values.
+pub(super) fn entries(
+    id: SessionId,
+    content: &Content,
+    notes: &Value,
+) -> Result<BTreeMap<Bytes, Bytes>, WebSessionError> {
+    let invalid = |error: serde_json::Error| WebSessionError::Invalid(error.to_string());
+    let bytes = serde_json::to_vec(content).map_err(invalid)?.len();
+    if bytes > DATA_BYTES_MAX {
+        let text = format!("the session has {bytes} bytes, and the limit is {DATA_BYTES_MAX}");
+        return Err(WebSessionError::Invalid(text));
+    }
+    let value =
+        serde_json::to_vec(&Document { content: content.clone(), notes: notes.clone() }).map_err(invalid)?;
+    // Data that is nested too deeply can be written, but not read.
+    serde_json::from_slice::<Document>(&value).map_err(invalid)?;
+    let mut entries = BTreeMap::from([(key(id).into(), value.into())]);
+    if !content.user.is_empty() {
+        entries.insert(format!("{}{id}", index(&content.user)).into(), Bytes::new());
+    }
+    Ok(entries)
+}
+
+pub(super) fn parse(id: SessionId, kv: &KeyValue) -> Result<Stored, WebSessionError> {
+    let damaged = |why: String| WebSessionError::Damaged { key: key(id), why };
+    if kv.lease == 0 {
+        return Err(damaged("it has no lease".to_owned()));
+    }
+    let Document { content, notes } =
+        serde_json::from_slice(&kv.value).map_err(|error| damaged(error.to_string()))?;
+    Ok(Stored {
+        session: WebSession { id, content, lease: LeaseId(kv.lease), revision: kv.mod_revision },
+        notes,
+    })
+}
