@@ -6,7 +6,8 @@ pub mod notes;
 use std::{
     env,
     fmt::Write as _,
-    io::{self, BufWriter, IsTerminal, Stdout, Write},
+    fs::File,
+    io::{self, BufWriter, IsTerminal, Write},
     iter,
     time::{Duration, SystemTime},
 };
@@ -54,13 +55,24 @@ pub struct Out {
     format: Format,
     terminal: bool,
     colour: bool,
-    writer: BufWriter<Stdout>,
+    writer: BufWriter<Box<dyn Write + Send + Sync>>,
 }
 
 impl Out {
     pub fn new(format: Format) -> Out {
         let terminal = io::stdout().is_terminal();
-        Out { format, terminal, colour: terminal && colour_wanted(), writer: BufWriter::new(io::stdout()) }
+        Out {
+            format,
+            terminal,
+            colour: terminal && colour_wanted(),
+            writer: BufWriter::new(Box::new(io::stdout())),
+        }
+    }
+
+    /// The same output for another thread. It does not use the lock of standard output, so the program can exit while this thread is blocked.
+    pub fn for_thread(&self) -> io::Result<Out> {
+        let file = File::from(rustix::io::dup(io::stdout())?);
+        Ok(Out { writer: BufWriter::new(Box::new(file)), ..*self })
     }
 
     pub fn format(&self) -> Format {

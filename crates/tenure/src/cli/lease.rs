@@ -187,7 +187,7 @@ pub struct LeaseWatch {
 /// Renew leases until this command ends or the leases are lost
 ///
 /// Each renewal is printed. A lease is lost if the server no longer knows it, or if no renewal is answered before the TTL is over. When
-/// all leases are lost, the exit code is 75.
+/// all leases are lost, the exit code is 75. If the output is blocked, the renewals continue, but not all are printed.
 ///
 /// The command also ends when the script, shell or program that started it ends for any reason. So a script that was killed does not
 /// hold its locks: the leases expire after their TTL. To keep renewing, start the command with setsid, as a systemd service, or with

@@ -1,6 +1,6 @@
-//! `lease keepalive`.
+//! `lease keepalive`. A separate thread prints, so that a blocked pipe or terminal cannot delay the renewals.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, thread, time::Duration};
 
 use anyhow::Result;
 use tenure_client::{
@@ -8,7 +8,8 @@ use tenure_client::{
     leases::{Granted, LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, oneshot},
+    task::JoinSet,
     time::{sleep, timeout},
 };
 
@@ -22,8 +23,16 @@ use crate::{
     view,
 };
 
-/// Maximum number of renewals that wait to be printed. A slow terminal delays only the output, not the renewals.
-const REPORTS_LEN_MAX: usize = 64;
+/// How many renewals may wait to be printed, in addition to one per lease. Later ones are not printed.
+const BACKLOG_MAX: usize = 1000;
+
+/// How long to wait for the output after the last lease is lost.
+const OUTPUT_PATIENCE: Duration = Duration::from_secs(2);
+
+enum Report {
+    Renewed { id: LeaseId, ttl: Duration },
+    Lost { id: LeaseId, why: String },
+}
 
 /// A renewed lease, with what is needed to go on.
 enum Renewed {
@@ -62,7 +71,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -> Result<()> {
     let ids = distinct(&args.ids);
     if args.once {
-        return begin(client, &ids, out).await.map(drop);
+        let (renewed, missing) = renew(client, &ids).await?;
+        return show_all(&renewed, &missing, out);
     }
     tokio::select! {
         done = while_read(keep(client, &ids, out)) => done,
@@ -73,10 +83,9 @@ pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -
     }
 }
 
-/// Renews once and prints it. A lease that is missing now is reported as not found, not as lost.
-async fn begin(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<Vec<Renewed>> {
-    let (renewed, missing) = renew(client, ids).await?;
-    for lease in &renewed {
+/// Prints the first renewal. A lease that is missing then is reported as not found, not as lost.
+fn show_all(renewed: &[Renewed], missing: &[LeaseId], out: &mut Out) -> Result<()> {
+    for lease in renewed {
         match (lease, out.format()) {
             (Renewed::Precise(granted), Format::Table) if granted.lease.ttl_ms == 0 => {
                 let parent = LeaseId(granted.lease.parent);
@@ -85,10 +94,10 @@ async fn begin(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<Vec<Re
             _ => show_renewal(out, lease.id(), lease.ttl())?,
         }
     }
-    for &id in &missing {
+    for &id in missing {
         show_missing(out, id)?;
     }
-    not_found(&missing).map(|()| renewed)
+    not_found(missing)
 }
 
 /// Renews leases once. Also returns those that do not exist.
@@ -146,53 +155,80 @@ fn show_renewal(out: &mut Out, id: LeaseId, ttl: Duration) -> Result<()> {
 
 /// Renews until every lease is lost.
 async fn keep(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
-    let leases = begin(client, ids, out).await?;
+    let (leases, missing) = renew(client, ids).await?;
+    if !missing.is_empty() {
+        return show_all(&leases, &missing, out);
+    }
     for lease in &leases {
         if let Renewed::Precise(granted) = lease
             && granted.lease.ttl_ms == 0
         {
+            show_all(&leases, &[], out)?;
             let (id, parent) = (granted.id(), LeaseId(granted.lease.parent));
             let text =
                 format!("lease {id} has no TTL and ends with its parent; renew lease {parent} instead");
             return Err(Failure::Usage(text).into());
         }
     }
-    let (reports, mut changes) = mpsc::channel(REPORTS_LEN_MAX);
+    let count = leases.len();
+    let (reports, queue) = mpsc::channel(BACKLOG_MAX + 2 * count);
+    let mut renewing = JoinSet::new();
     for lease in &leases {
-        tokio::spawn(report(lease.keep(client), reports.clone()));
+        renewing.spawn(report(client.clone(), lease.keep(client), reports.clone(), count, out.format()));
     }
     drop(reports);
-    while let Some((id, hold)) = changes.recv().await {
-        let loss = match hold {
-            Hold::Held { ttl, .. } => {
-                show_renewal(out, id, ttl)?;
-                continue;
-            }
-            Hold::Lost(loss) => explained(client, loss).await,
-        };
-        match out.format() {
-            Format::Table | Format::Name => print::warn(&loss),
-            Format::Json | Format::Yaml => {
-                out.event(&view::Renewal { id: id.to_string(), ttl: 0, ttl_ms: 0, lost: Some(loss) })?;
-            }
-        }
+    let (done, printed) = oneshot::channel();
+    let mut out = out.for_thread()?;
+    thread::spawn(move || {
+        done.send(show_all(&leases, &[], &mut out).and_then(|()| show_reports(queue, &mut out)))
+    });
+    let all_lost = async {
+        renewing.join_all().await;
+        sleep(OUTPUT_PATIENCE).await;
+    };
+    tokio::select! {
+        printed = printed => printed??,
+        () = all_lost => (),
     }
-    Err(if leases.len() == 1 {
+    Err(if count == 1 {
         Failure::Silent(exit::LEASE_LOST).into()
     } else {
         Failure::LeaseLost("all leases are lost".into()).into()
     })
 }
 
-async fn report(alive: KeepAlive, reports: mpsc::Sender<(LeaseId, Hold)>) {
-    let mut hold = alive.subscribe();
+/// Reports renewals until the lease is lost. It leaves `reserved` places in the queue, so that each loss has one.
+async fn report(
+    client: Client,
+    alive: KeepAlive,
+    reports: mpsc::Sender<Report>,
+    reserved: usize,
+    format: Format,
+) {
+    let (id, mut hold) = (alive.id(), alive.subscribe());
     while hold.changed().await.is_ok() {
-        let now = hold.borrow_and_update().clone();
-        let over = matches!(now, Hold::Lost(_));
-        if reports.send((alive.id(), now)).await.is_err() || over {
-            return;
+        let Hold::Held { ttl, .. } = *hold.borrow_and_update() else { break };
+        if reports.capacity() > reserved {
+            let _ = reports.try_send(Report::Renewed { id, ttl });
         }
     }
+    let why = explained(&client, alive.lost().await).await;
+    match format {
+        Format::Table | Format::Name => print::warn(&why),
+        Format::Json | Format::Yaml => drop(reports.try_send(Report::Lost { id, why })),
+    }
+}
+
+fn show_reports(mut queue: mpsc::Receiver<Report>, out: &mut Out) -> Result<()> {
+    while let Some(report) = queue.blocking_recv() {
+        match report {
+            Report::Renewed { id, ttl } => show_renewal(out, id, ttl)?,
+            Report::Lost { id, why } => {
+                out.event(&view::Renewal { id: id.to_string(), ttl: 0, ttl_ms: 0, lost: Some(why) })?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// If the lease has ended, the server may know why.

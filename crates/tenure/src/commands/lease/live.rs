@@ -42,8 +42,7 @@ pub async fn watch(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result
         let mut page = match client.list_leases(request).await {
             Ok(page) => page,
             Err(error)
-                if last.is_some()
-                    && (error.is_unavailable() || matches!(error, ClientError::Timeout { .. })) =>
+                if last.is_some() && (error.is_passing() || matches!(error, ClientError::NotGrpc { .. })) =>
             {
                 if !is_lost {
                     print::warn(&format!("the list is out of date: {error}; retrying"));
