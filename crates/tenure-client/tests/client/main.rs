@@ -1,5 +1,6 @@
 //! The guarantees of this client when members fail. The members are fakes that fail on request.
 
+mod failover;
 mod fake;
 mod leases;
 mod login;

@@ -147,7 +147,7 @@ async fn an_endpoint_that_hangs_from_the_start_blocks_no_request() {
     within(patient(&endpoints).get(Get::key("k"))).await.expect("read");
     assert_eq!(member.script().kv_requests, 2);
     within(patient(&endpoints).status()).await.expect("asked");
-    within(patient(&endpoints).watch(Watch::key("k"))).await.expect("watching");
+    drop(within(patient(&endpoints).watch(Watch::key("k"))).await.expect("watching"));
     within(patient(&endpoints).keep_alive_once(LeaseId(7))).await.expect("renewed");
     let client = patient(&endpoints);
     let grant = within(client.grant(Duration::from_secs(60))).await.expect("granted");
@@ -182,7 +182,7 @@ async fn idempotent_requests_switch_members_if_theirs_hangs() {
     assert_eq!(first.script().kv_requests, 4);
     let hang = first.hang();
     within(clients[0].get(Get::key("k"))).await.expect("served by the second");
-    within(clients[1].watch(Watch::key("k"))).await.expect("watching the second");
+    drop(within(clients[1].watch(Watch::key("k"))).await.expect("watching the second"));
     within(clients[2].keep_alive_once(LeaseId(7))).await.expect("renewed by the second");
     within(clients[3].status()).await.expect("told by the second");
     drop(hang);

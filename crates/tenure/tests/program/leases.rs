@@ -3,6 +3,7 @@
 mod ends;
 mod live;
 mod old_servers;
+mod renewals;
 mod table;
 
 use tenure_client::{

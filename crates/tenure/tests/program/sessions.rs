@@ -3,4 +3,5 @@
 mod commands;
 mod library;
 mod memory;
+mod store;
 mod web;

@@ -1,0 +1,116 @@
+//! Renewals and watches continue on another member while their own is silent.
+
+use std::time::Duration;
+
+use tenure_client::{
+    Client, Get, Hold, LeaseId, Login, Notice, Options, Watch, etcdserverpb::WatchResponse, leases::NewLease,
+};
+
+use crate::{
+    client,
+    fake::{Fake, Guard, Script},
+    until, within,
+};
+
+const FOREVER: Duration = Duration::from_secs(3600);
+const IDS: &[LeaseId] = &[LeaseId(1)];
+
+fn members<const COUNT: usize>() -> [Fake; COUNT] {
+    [(); COUNT].map(|()| Fake::start(Script::default()))
+}
+
+/// A client that is connected to the first member, and whose requests do not time out.
+async fn connected(members: &[Fake], login: Option<Login>) -> Client {
+    let options = Options { dial_timeout: FOREVER, request_timeout: FOREVER };
+    let mut client = Client::new(members.iter().map(Fake::endpoint), options).expect("endpoints");
+    if let Some(login) = login {
+        client = client.with_login(login).expect("a login");
+    }
+    let _others: Vec<_> = members[1..].iter().map(Fake::hang).collect();
+    within(client.get(Get::key("k"))).await.expect("read");
+    client
+}
+
+#[tokio::test]
+async fn a_late_renewal_goes_to_all_other_members_and_the_client_stays_with_the_one_that_answers() {
+    let members = members::<3>();
+    let client = connected(&members, None).await;
+    members[0].script().table.renewal_delay = FOREVER;
+    let _hang = members[1].hang();
+    within(client.renewals().renew(IDS, None)).await.expect("renewed");
+    within(client.get(Get::key("k"))).await.expect("read");
+    assert_eq!(members[2].script().kv_requests, 1);
+}
+
+#[tokio::test]
+async fn a_slow_answer_counts_and_a_fast_one_from_another_cluster_does_not() {
+    let members = [1, 2].map(|cluster_id| Fake::start(Script { cluster_id, ..Script::default() }));
+    let mut renewals = connected(&members, None).await.renewals().needed_within(Duration::ZERO);
+    let hang = members[1].hang();
+    within(renewals.renew(IDS, None)).await.expect("renewed");
+    drop(hang);
+    let hang = members[0].hang();
+    let renewed = tokio::spawn(async move { renewals.renew(IDS, None).await });
+    until(|| members[1].script().table.renewals.len() > 1).await;
+    assert!(!renewed.is_finished());
+    drop(hang);
+    within(renewed).await.expect("no panic").expect("renewed");
+}
+
+#[tokio::test]
+async fn an_expired_login_is_repeated_at_the_member_that_answers() {
+    let guard = || Guard { password: Some("secret"), ..Guard::default() };
+    let members = [(); 2].map(|()| Fake::start(Script { guard: guard(), ..Script::default() }));
+    let client = connected(&members, Some(Login::password("ann", "secret"))).await;
+    members[0].script().table.renewal_delay = FOREVER;
+    members[1].script().guard.token += 1;
+    within(client.renewals().renew(IDS, None)).await.expect("renewed");
+    assert_eq!(members[1].script().guard.logins, 1);
+}
+
+#[tokio::test]
+async fn after_an_unanswered_change_of_the_ttl_each_renewal_sets_the_ttl() {
+    let members = members::<2>();
+    let client = connected(&members, None).await;
+    let granted =
+        client.grant_lease(NewLease { ttl_ms: 5000, ..NewLease::default() }).await.expect("granted");
+    let ttl = Duration::from_secs(6);
+    let alive = client.hold(&granted, Some(ttl..=ttl));
+    let mut hold = alive.subscribe();
+    within(hold.changed()).await.expect("renewed");
+    // On a busy machine, the first renewal may have moved the client.
+    within(client.get(Get::key("k"))).await.expect("read");
+    let current = members[1].script().kv_requests;
+    members[current].script().table.renewal_delay = FOREVER;
+    drop(
+        within(hold.wait_for(|hold| matches!(hold, Hold::Held { renewals: 3.., .. })))
+            .await
+            .expect("renewed"),
+    );
+    assert_eq!(members[1 - current].script().table.renewals.last().expect("a renewal").ttl_ms, 6000);
+}
+
+#[tokio::test]
+async fn probes_move_a_watch_off_a_member_that_hangs() {
+    let members = members::<2>();
+    let mut watcher = connected(&members, None).await.watch(Watch::key("k")).await.expect("watching");
+    assert!(matches!(watcher.next().await, Ok(Notice::Created { .. })));
+    members[1].script().watch_answers = vec![WatchResponse::default()];
+    let _hang = members[0].hang();
+    let mut outage = watcher.outage();
+    let next = tokio::spawn(async move { watcher.next().await });
+    let why = within(outage.wait_for(Option::is_some)).await.expect("an outage").clone();
+    assert!(why.as_ref().is_some_and(|why| why.ends_with("the server has stopped responding")), "{why:?}");
+    assert!(matches!(within(next).await, Ok(Ok(Notice::Progress { .. }))));
+}
+
+#[tokio::test]
+async fn a_watch_is_retried_while_the_server_has_too_many_requests() {
+    let [member] = members();
+    member.script().watch_refusal = Some(tonic::Status::resource_exhausted("etcdserver: too many requests"));
+    let client = client(&[&member]);
+    let watching = tokio::spawn(async move { client.watch(Watch::key("k")).await.map(drop) });
+    until(|| member.script().streams > 1).await;
+    member.script().watch_refusal = None;
+    within(watching).await.expect("no panic").expect("watching");
+}

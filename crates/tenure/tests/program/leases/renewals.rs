@@ -1,0 +1,90 @@
+//! Renewals and watches continue through a hanging member, blocked output and compactions.
+
+use std::{
+    io::{self, Write},
+    os::{fd::OwnedFd, unix::net::UnixStream},
+    process::Stdio,
+    time::Duration,
+};
+
+use tenure_client::{LeaseId, Session, leases::ListRequest};
+use tokio::task::JoinSet;
+
+use super::grant;
+use crate::harness::{Cluster, Endpoints, Process, Proxy, Server, block_on, eventually, wait_for};
+
+#[test]
+fn no_session_is_at_risk_while_a_follower_or_the_leader_hangs() {
+    for choose in [Cluster::follower, Cluster::leader] {
+        let cluster = Cluster::start(3, &["--bcrypt-cost=4"]);
+        let hung = choose(&cluster);
+        cluster.add_users(&["locks/"]);
+        let endpoints = [0, 1, 2].map(|step| cluster.members[(hung + step) % 3].endpoint.clone()).join(",");
+        block_on(async {
+            let client = endpoints.user("ann").client();
+            let mut sessions = Vec::new();
+            for _ in 0..20 {
+                sessions.push(
+                    client.session("ann").ttl(Duration::from_secs(15)).open().await.expect("a session"),
+                );
+            }
+            cluster.pause(hung);
+            let before: Vec<_> = sessions.iter().map(Session::deadline).collect();
+            let mut at_risk = JoinSet::new();
+            for session in sessions.clone() {
+                at_risk.spawn(async move { session.at_risk().await });
+            }
+            eventually("all sessions are renewed", async || {
+                assert!(at_risk.try_join_next().is_none(), "{sessions:?}");
+                sessions.iter().zip(&before).all(|(session, before)| session.deadline() > *before)
+            })
+            .await;
+        });
+    }
+}
+
+#[test]
+fn keepalive_renews_and_exits_while_its_output_is_blocked() {
+    let (_unread, mut output) = UnixStream::pair().expect("a socket");
+    output.set_nonblocking(true).expect("a mode");
+    while !output.write(b"full").is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {}
+    output.set_nonblocking(false).expect("a mode");
+    let server = Server::start();
+    let id = grant(&server, &["8s"]);
+    let mut command = server.command(&["lease", "keepalive", &id]);
+    let mut keeper = Process::start_redirected(command.stdout(OwnedFd::from(output)).stderr(Stdio::piped()));
+    let request =
+        ListRequest { ids: vec![id.parse::<LeaseId>().expect("an ID").0], ..ListRequest::default() };
+    let (client, mut before, mut renewals) = (server.client(), u64::MAX, 0);
+    block_on(eventually("the lease is renewed twice", async || {
+        let lease =
+            client.list_leases(request.clone()).await.expect("a list").leases.pop().expect("it lives");
+        renewals += u32::from(lease.remaining_ms > before);
+        before = lease.remaining_ms;
+        renewals == 2
+    }));
+    server.done(&["lease", "revoke", &id]);
+    keeper.stderr.wait_for("lost");
+    assert_eq!(keeper.wait().code(), Some(75));
+}
+
+#[test]
+fn a_watch_without_events_resumes_after_a_compaction() {
+    let server = Server::start();
+    let proxy = Proxy::to(&server.endpoint);
+    server.done(&["put", "quiet", "old"]);
+    let watch = proxy.spawn(&["watch", "quiet", "--rev=1"]);
+    watch.stdout.wait_for("quiet = old");
+    for _ in 0..3 {
+        server.done(&["put", "busy", "v"]);
+    }
+    server.done(&["compact", "5"]);
+    for _ in 0..3 {
+        let before = proxy.passed_bytes();
+        wait_for("the watch asks for its progress", || proxy.passed_bytes() > before);
+    }
+    proxy.cut();
+    watch.stderr.wait_for("reconnected");
+    server.done(&["put", "quiet", "new"]);
+    watch.stdout.wait_for("quiet = new");
+}
