@@ -275,6 +275,13 @@ impl Api {
         Ok(remaining.map(|remaining| Renewed { sent_at, remaining }).ok_or(Loss::Gone { id }))
     }
 
+    fn can_fail_over(&self) -> bool {
+        match self {
+            Api::Etcd(stream) => stream.can_fail_over(),
+            Api::Tenure(precise) => precise.stream.can_fail_over(),
+        }
+    }
+
     fn is_nowhere(&self) -> bool {
         match self {
             Api::Etcd(stream) => stream.is_nowhere(),
@@ -380,7 +387,8 @@ impl Keeper {
 
     async fn keep(&mut self, granted: Duration) -> Loss {
         let mut remaining = granted;
-        let mut pause = first_pause(granted, self.deadline.remaining());
+        let can_fail_over = self.api.can_fail_over();
+        let mut pause = first_pause(granted, self.deadline.remaining(), can_fail_over);
         let mut retry_pause = RETRY_PAUSE_MIN;
         let mut is_last = false;
         loop {
@@ -416,7 +424,7 @@ impl Keeper {
                         self.sleep(Duration::MAX).await;
                         return Loss::Stopped { id: self.id };
                     }
-                    pause = next_pause(&renewed, Moment::now()).max(TICK);
+                    pause = next_pause(&renewed, Moment::now(), can_fail_over).max(TICK);
                     continue;
                 }
                 Ok(Err(loss)) => return loss,
@@ -460,20 +468,20 @@ impl Keeper {
 }
 
 /// If the answer to the grant was slow, the lease is renewed earlier, because the TTL counts from when the request was sent.
-fn first_pause(granted: Duration, left: Duration) -> Duration {
-    left.saturating_sub(granted - jittered(interval(granted)))
+fn first_pause(granted: Duration, left: Duration, can_fail_over: bool) -> Duration {
+    left.saturating_sub(granted - jittered(interval(granted, can_fail_over)))
 }
 
 /// The same applies after a slow answer to a renewal.
-fn next_pause(renewed: &Renewed, now: Moment) -> Duration {
-    jittered(interval(renewed.remaining)).saturating_sub(renewed.sent_at.until(now))
+fn next_pause(renewed: &Renewed, now: Moment, can_fail_over: bool) -> Duration {
+    jittered(interval(renewed.remaining, can_fail_over)).saturating_sub(renewed.sent_at.until(now))
 }
 
 /// The time between renewals. It is shorter than usual if a failover then ends before the lease is at risk.
-fn interval(ttl: Duration) -> Duration {
+fn interval(ttl: Duration, can_fail_over: bool) -> Duration {
     let usual = ttl / RENEWALS_PER_TTL;
     let early = (ttl - ttl / RISK_PARTS).saturating_sub(FAILOVER);
-    if early < EARLY_INTERVAL_MIN { usual } else { early.min(usual) }
+    if can_fail_over && early >= EARLY_INTERVAL_MIN { early.min(usual) } else { usual }
 }
 
 pub(crate) fn renew_after(remaining: Duration) -> Duration {
@@ -501,9 +509,9 @@ mod tests {
     #[test]
     fn from_a_ttl_of_three_seconds_a_failover_ends_before_the_lease_is_at_risk() {
         for ttl in (3000..20_000).step_by(100).map(Duration::from_millis) {
-            assert!(interval(ttl) + FAILOVER + ttl / RISK_PARTS <= ttl, "{ttl:?}");
+            assert!(interval(ttl, true) + FAILOVER + ttl / RISK_PARTS <= ttl, "{ttl:?}");
         }
-        assert_eq!(interval(Duration::from_millis(900)), Duration::from_millis(300));
+        assert_eq!(interval(Duration::from_millis(900), true), Duration::from_millis(300));
     }
 
     #[test]
@@ -513,7 +521,7 @@ mod tests {
         let renewed = Renewed { sent_at: now, remaining: ttl };
         for took in 0..30 {
             let took = second * took;
-            for pause in [first_pause(ttl, ttl - took), next_pause(&renewed, now.plus(took))] {
+            for pause in [first_pause(ttl, ttl - took, true), next_pause(&renewed, now.plus(took), true)] {
                 let whole = pause + took;
                 assert!(
                     pause.is_zero() || whole <= 10 * second && whole >= Duration::from_millis(8500),

@@ -87,7 +87,7 @@ impl<R: Renewal> RenewalStream<R> {
             () = time::sleep(patience) => Err(timed_out(&self.client, asked.as_ref(), patience)),
         };
         let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));
-        let may_be_copied = self.client.endpoints().count() > 1 && began.until(Moment::now()) >= head_start;
+        let may_be_copied = self.can_fail_over() && began.until(Moment::now()) >= head_start;
         self.is_settled = answered.is_ok() && !may_be_copied;
         if let (Err(_), Some(link)) = (&answered, &asked) {
             self.client.give_up(link);
@@ -95,6 +95,10 @@ impl<R: Renewal> RenewalStream<R> {
         let Answered { open, sent_at, answer } = answered?;
         self.open = Some(open);
         Ok((sent_at, answer))
+    }
+
+    pub(crate) fn can_fail_over(&self) -> bool {
+        self.client.endpoints().count() > 1
     }
 
     /// Whether the last renewal was sent once and answered. If not, a member may still apply it, even after later ones.

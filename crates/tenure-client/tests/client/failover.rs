@@ -61,7 +61,7 @@ async fn a_slow_answer_counts_and_a_fast_one_from_another_cluster_does_not() {
 async fn an_expired_login_is_repeated_at_the_member_that_answers() {
     let guard = || Guard { password: Some("secret"), ..Guard::default() };
     let members = [(); 2].map(|()| Fake::start(Script { guard: guard(), ..Script::default() }));
-    let client = connected(&members, Some(Login::password("ann", "secret"))).await;
+    let client = connected(&members, Some(Login::password("alice", "secret"))).await;
     members[0].script().table.renewal_delay = FOREVER;
     members[1].script().guard.token += 1;
     within(client.renewals().renew(IDS, None)).await.expect("renewed");

@@ -74,7 +74,7 @@ pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -
         let (renewed, missing) = renew(client, &ids).await?;
         return show_all(&renewed, &missing, out);
     }
-    print::notes::detach();
+    print::notes::detach()?;
     tokio::select! {
         done = while_read(keep(client, &ids, out)) => done,
         () = abandoned::starter_ended() => {
