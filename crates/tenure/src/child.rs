@@ -9,6 +9,7 @@
 //!
 //! `tenure` and the supervisor both know the command's deadline. Each kills the command if the other one is killed, or cannot run in time.
 
+pub mod args;
 pub mod init;
 mod kill;
 pub mod processes;

@@ -9,7 +9,6 @@ mod lease;
 mod lock;
 mod service;
 mod session;
-mod supervise;
 
 use std::{ffi::OsString, time::Duration};
 
@@ -32,10 +31,10 @@ pub use lease::{Grant, KeepAlive, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatc
 pub use lock::{Elect, Hold, Lock, LockRun};
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
 pub use session::{Session, SessionCreate, SessionEnd, session};
-pub use supervise::Supervise;
 
 use crate::{
     bench::args::Bench,
+    child::args::Supervise,
     duration,
     global::{Global, switch},
 };

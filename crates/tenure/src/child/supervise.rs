@@ -24,13 +24,13 @@ use rustix::{
 };
 
 use super::{
+    args::Supervise,
     kill::Killer,
     processes,
     protocol::{Deadline, Report},
     signals, sys,
 };
 use crate::{
-    cli,
     duration::show,
     exit::{self, Failure},
     print,
@@ -43,7 +43,7 @@ const NOT_EXECUTABLE: u8 = 126;
 /// Timeouts do not count the time in which the machine is suspended, so deadlines are checked at least this often.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 
-pub fn supervise(args: &cli::Supervise) -> Result<()> {
+pub fn supervise(args: &Supervise) -> Result<()> {
     print::notes::detach()?;
     set_child_subreaper(Some(getpid()))?;
     let control = File::from(match args.control {
@@ -71,7 +71,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn start(&mut self, args: &cli::Supervise) -> Result<Pid> {
+    fn start(&mut self, args: &Supervise) -> Result<Pid> {
         let (program, arguments) = args.command.split_first().expect("the command line requires one");
         let mut command = Command::new(program);
         command.args(arguments);
@@ -96,7 +96,7 @@ impl Supervisor {
         Ok(Pid::from_child(&child))
     }
 
-    fn run(&mut self, command: Pid, args: &cli::Supervise) -> ExitStatus {
+    fn run(&mut self, command: Pid, args: &Supervise) -> ExitStatus {
         let patience = args.kill_leftovers_after_ms.map(Duration::from_millis);
         let (mut has_leftovers, mut leftovers_until) = (false, None);
         while self.reap(command) && !(args.keep_leftovers && self.status.is_some()) {
