@@ -198,6 +198,23 @@ impl Child {
         }
     }
 
+    /// Like [`Child::wait`], for callers that run commands repeatedly. Also returns the signal after which they should exit: one that asks
+    /// to stop, or one that has ended the command.
+    pub async fn wait_or_stop(mut self, signals: &mut Signals) -> (ExitStatus, Option<Signal>) {
+        let mut received = Vec::new();
+        loop {
+            match self.next(signals).await {
+                Event::Signal(signal) if !received.contains(&signal) => received.push(signal),
+                Event::Signal(_) | Event::Leftovers => {}
+                Event::Ended(status) => {
+                    let is_final =
+                        |signal: &Signal| is_stop(*signal) || status.signal() == Some(signal.as_raw());
+                    return (status, received.into_iter().find(is_final));
+                }
+            }
+        }
+    }
+
     /// Cancel-safe.
     pub async fn next(&mut self, signals: &mut Signals) -> Event {
         loop {

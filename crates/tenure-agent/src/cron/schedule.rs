@@ -6,10 +6,17 @@ use croner::{
 };
 use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 
+use super::clock::local_ms;
+
+/// No zone is further ahead of UTC.
+const OFFSET_S_MAX: i64 = 26 * 60 * 60;
+
 #[derive(Debug, Clone)]
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
+    /// It names times of day, such as `30 2,14 * * *`, and not an interval, such as `*/5 * * * *`.
+    is_fixed: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +26,7 @@ pub enum ScheduleError {
         "{every:?} is not a schedule: {why}; use minute, hour, day, month and weekday, as in \"0 3 * * *\""
     )]
     Syntax { every: String, why: String },
-    #[error("{0:?} never happens")]
+    #[error("{0:?} never happens in the future; check its day, month and year")]
     Never(String),
     #[error("{0:?} is not a time zone; use a name such as Europe/Berlin or UTC")]
     Zone(String),
@@ -27,19 +34,49 @@ pub enum ScheduleError {
 
 impl Schedule {
     /// `every` has five fields, or six if it begins with seconds. `zone` is a name such as `Europe/Berlin`.
+    /// A schedule without a future time is refused.
     pub fn parse(every: &str, zone: &str) -> Result<Schedule, ScheduleError> {
-        let parser = CronParser::builder().seconds(Seconds::Optional).build();
+        let schedule = Schedule::read(every, zone)?;
+        match schedule.next(local_ms() / 1000) {
+            Some(_) => Ok(schedule),
+            None => Err(ScheduleError::Never(every.to_owned())),
+        }
+    }
+
+    /// Also accepts a schedule whose times have all passed.
+    pub(super) fn read(every: &str, zone: &str) -> Result<Schedule, ScheduleError> {
+        let parser = CronParser::builder().seconds(Seconds::Optional).sloppy_ranges(true).build();
         let syntax = |why: croner::errors::CronError| ScheduleError::Syntax {
             every: every.to_owned(),
             why: why.to_string(),
         };
         let cron = parser.parse(every.trim()).map_err(syntax)?;
         let zone = TimeZone::get(zone).map_err(|_| ScheduleError::Zone(zone.to_owned()))?;
-        let schedule = Schedule { cron, zone };
-        match schedule.next(0) {
-            Some(_) => Ok(schedule),
-            None => Err(ScheduleError::Never(every.to_owned())),
-        }
+        let is_interval = |part: &str| part.contains('*') || (part.contains('/') && !part.contains('-'));
+        let is_fixed = !fields(&cron)[..3].iter().flat_map(|field| field.split(',')).any(is_interval);
+        Ok(Schedule { cron, zone, is_fixed })
+    }
+
+    /// Whether that is this schedule, perhaps in another spelling.
+    pub(super) fn is(&self, every: &str, zone: &str) -> bool {
+        let is_same = |other: Schedule| other.cron == self.cron && other.is_fixed == self.is_fixed;
+        zone == self.zone() && (every == self.cron.as_str() || Schedule::read(every, zone).is_ok_and(is_same))
+    }
+
+    /// A warning for people, if the same text means other days in a crontab. There, a day or weekday that starts with `*` requires that
+    /// both match, even if it has a step.
+    pub fn warning(&self) -> Option<String> {
+        let (pattern, fields) = (&self.cron.pattern, fields(&self.cron));
+        let (day, weekday) = (fields[3], fields[5]);
+        let is_either =
+            !(pattern.is_dom_wildcard() || pattern.is_dow_wildcard() || pattern.matches_dom_and_dow());
+        (is_either && (day.starts_with('*') || weekday.starts_with('*'))).then(|| {
+            format!(
+                "{:?} runs if the day of the month or the weekday matches, but in a crontab only if both match; \
+                 to require both, write the weekday as +{weekday}",
+                self.every()
+            )
+        })
     }
 
     pub fn every(&self) -> String {
@@ -52,19 +89,56 @@ impl Schedule {
 
     /// The last scheduled time until `now`, and at `now` itself. Both are Unix times in seconds.
     pub fn last(&self, now: i64) -> Option<i64> {
-        let found = self.cron.find_previous_occurrence(&self.zoned(now)?, true).ok()?;
-        Some(found.timestamp().as_second())
+        self.search(now, |start| self.cron.find_previous_occurrence(start, true).ok())
     }
 
     /// The first scheduled time after `now`.
     pub fn next(&self, now: i64) -> Option<i64> {
-        let found = self.cron.find_next_occurrence(&self.zoned(now)?, false).ok()?;
-        Some(found.timestamp().as_second())
+        self.search(now, |start| self.cron.find_next_occurrence(start, false).ok())
     }
 
-    fn zoned(&self, time: i64) -> Option<ZonedDateTime> {
-        Some(Timestamp::from_second(time).ok()?.to_zoned_datetime(self.zone.clone()))
+    /// A fixed time is due when the clocks of the zone first show it or a later time. So it is searched on a clock that never changes.
+    /// croner's own rules for fixed times lose a time if the clocks skip from it to the next day.
+    fn search(&self, now: i64, find: impl Fn(&ZonedDateTime) -> Option<ZonedDateTime>) -> Option<i64> {
+        let find = |time, zone| {
+            let start = Timestamp::from_second(time).ok()?.to_zoned_datetime(zone);
+            Some(find(&start)?.timestamp().as_second())
+        };
+        if !self.is_fixed {
+            return find(now, self.zone.clone());
+        }
+        let wanted = find(self.latest_shown(now)?, TimeZone::UTC)?;
+        let mut start = wanted - OFFSET_S_MAX;
+        loop {
+            let time = start.max(wanted - self.offset(start)?);
+            match self.zone.following(Timestamp::from_second(start).ok()?).next() {
+                Some(change) if change.timestamp().as_second() <= time => {
+                    start = change.timestamp().as_second()
+                }
+                _ => return Some(time),
+            }
+        }
     }
+
+    /// The latest time that the clocks of the zone have shown until `now`. They may have been set back since.
+    fn latest_shown(&self, now: i64) -> Option<i64> {
+        let shown = |time| Some(self.offset(time)? + time);
+        let change = self.zone.preceding(Timestamp::from_second(now.checked_add(1)?).ok()?).next();
+        shown(now).max(change.and_then(|change| shown(change.timestamp().as_second() - 1)))
+    }
+
+    fn offset(&self, time: i64) -> Option<i64> {
+        Some(self.zone.to_offset(Timestamp::from_second(time).ok()?).seconds().into())
+    }
+}
+
+/// Second, minute, hour, day of the month, month, weekday, and perhaps the year.
+fn fields(cron: &Cron) -> Vec<&str> {
+    let mut fields: Vec<_> = cron.as_str().split_whitespace().collect();
+    if fields.len() == 5 {
+        fields.insert(0, "0");
+    }
+    fields
 }
 
 #[cfg(test)]
@@ -103,12 +177,63 @@ mod tests {
     }
 
     #[test]
+    fn fixed_times_run_once_when_clocks_change_and_intervals_continue() {
+        for (every, zone, day, times) in [
+            ("30 2,14 * * *", "Europe/Berlin", "2026-03-29", &["01:00", "12:30"][..]),
+            ("30 2,14 * * *", "Europe/Berlin", "2026-10-25", &["00:30", "13:30"]),
+            ("30 2-14/12 * * *", "Europe/Berlin", "2026-10-25", &["00:30", "13:30"]),
+            ("0,30 2-3 * * *", "Europe/Berlin", "2026-10-25", &["00:00", "00:30", "02:00", "02:30"]),
+            ("0,30 2-3 * * *", "Europe/Berlin", "2026-03-29", &["01:00", "01:30"]),
+            ("15 2,3 * * *", "Australia/Lord_Howe", "2026-10-03", &["15:30", "16:15"]),
+            // The clocks skip from Saturday to Sunday.
+            ("30 23 * * 6", "America/Nuuk", "2026-03-29", &["01:00"]),
+            ("*/30 * * * *", "Europe/Berlin", "2026-10-25", &["00:00", "00:30", "01:00", "01:30", "02:00"]),
+            ("0/30 * * * *", "Europe/Berlin", "2026-03-29", &["00:00", "00:30", "01:00", "01:30"]),
+            ("3/5 * * * *", "UTC", "2026-01-01", &["00:03", "00:08"]),
+        ] {
+            let schedule = Schedule::parse(every, zone).expect("it is valid");
+            let mut from = at(&format!("{day}T00:00:00Z")) - 1;
+            for time in times.iter().map(|time| at(&format!("{day}T{time}:00Z"))) {
+                for now in (from..time).step_by(900).chain([time - 1]) {
+                    assert_eq!(schedule.next(now), Some(time), "{every} on {day}, at {now}");
+                    assert_eq!(schedule.last(now), schedule.last(from), "{every} on {day}, at {now}");
+                }
+                assert_eq!(schedule.last(time), Some(time), "{every} on {day}");
+                from = time;
+            }
+        }
+    }
+
+    #[test]
+    fn only_schedules_that_differ_from_a_crontab_have_a_warning() {
+        let warning = |every| Schedule::parse(every, "UTC").expect("it is valid").warning();
+        for every in ["0 0 */2 * 1", "0 0 0 */2 * MON", "0 0 1 * */2", "0 0 */2 * */2"] {
+            assert!(warning(every).is_some_and(|text| text.contains("crontab")), "{every}");
+        }
+        for every in ["0 0 */2 * *", "0 0 * * */2", "0 0 1-31/2 * 1", "0 0 */2 * +1", "0 0 */2 * ?", "@daily"]
+        {
+            assert_eq!(warning(every), None, "{every}");
+        }
+    }
+
+    #[test]
+    fn another_spelling_is_the_same_schedule() {
+        let schedule = Schedule::parse("0 0 * * 0", "UTC").expect("it is valid");
+        for every in ["@weekly", "0  0 * * sun", "0 0 0 * * 7"] {
+            assert!(schedule.is(every, "UTC"), "{every}");
+        }
+        assert!(!schedule.is("0 0 * * 1", "UTC") && !schedule.is("0 0 * * 0", "Europe/Berlin"));
+    }
+
+    #[test]
     fn an_invalid_schedule_is_refused() {
         for (every, zone, why) in [
             ("0 3 * *", "UTC", "is not a schedule"),
             ("61 * * * *", "UTC", "is not a schedule"),
             ("", "UTC", "is not a schedule"),
             ("0 0 30 2 *", "UTC", "never happens"),
+            ("0 0 0 1 1 * 2020", "UTC", "never happens"),
+            ("0/0 * * * *", "UTC", "is not a schedule"),
             ("0 3 * * *", "Berlin", "is not a time zone"),
         ] {
             let error = Schedule::parse(every, zone).expect_err(every).to_string();

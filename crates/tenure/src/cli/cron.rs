@@ -32,6 +32,9 @@ pub enum Missed {
 ///
 /// Start this on several machines. At each scheduled time, one of them runs the command. If it crashes, the run is not repeated.
 ///
+/// A new schedule applies from now on. If machines have different schedules, that of the one that started last applies, and those with
+/// another one stand by.
+///
 /// A run that takes longer than the interval does not keep other machines from starting the next one. To prevent this, use `lock run` in
 /// the command.
 ///
@@ -64,6 +67,8 @@ pub struct CronRun {
 }
 
 /// List all jobs, or the runs of a job in the last 7 days
+///
+/// RUNNERS counts the programs that take part in a job. MISSED counts its scheduled times without a run.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -76,7 +81,7 @@ pub struct CronLs {
 
 /// Remove a job and its history from the list
 ///
-/// First stop the programs that run it.
+/// First stop the programs that run it. Otherwise, they exit with code 3.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -1,22 +1,23 @@
 //! `cron`: scheduled jobs, as in [`tenure_agent::cron`].
 
+mod run;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Error, Result};
-use tenure_agent::cron::{self, CronError, Job, Listed, Listing, Schedule};
+use tenure_agent::cron::{self, CronError, Gap, Listed, Listing, Status};
 use tenure_client::Client;
 
-use super::{lease::rough, user_and_host, watch::Outages};
+use super::lease::rough;
 use crate::{
-    child::{Child, Event, Leftovers, Signals},
     cli::{self, Cron},
-    exit::{self, Failure},
+    exit::Failure,
     print::{self, Format, Out, date, shown},
 };
 
 pub async fn cron(client: &Client, command: Cron, out: &mut Out) -> Result<()> {
     match command {
-        Cron::Run(args) => run(client, args).await,
+        Cron::Run(args) => run::run(client, args).await,
         Cron::Ls(cli::CronLs { name: None }) => ls(client, out).await,
         Cron::Ls(cli::CronLs { name: Some(name) }) => history(client, &name, out).await,
         Cron::Rm(args) => Ok(cron::remove(client, &args.name).await.map_err(failure)?),
@@ -34,77 +35,33 @@ fn failure(error: CronError) -> Error {
     }
 }
 
-async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
-    let cli::CronRun { name, every, tz, missed, host, command } = args;
-    let schedule = Schedule::parse(&every, &tz).map_err(|error| Failure::Usage(error.to_string()))?;
-    let missed = match missed {
-        cli::Missed::Run => cron::Missed::Run,
-        cli::Missed::Skip => cron::Missed::Skip,
-    };
-    let mut signals = Signals::catch()?;
-    let host = host.unwrap_or_else(user_and_host);
-    let next = schedule.next(now_ms() / 1000).unwrap_or_default();
-    let mut job = Job::open(client, &name, schedule, missed, &host).await.map_err(failure)?;
-    print::note(&format!("{} runs next at {}", shown(name.as_bytes()), date(next * 1000)));
-    let mut outages = Outages::new(job.outage(), "reconnected");
-    loop {
-        let run = tokio::select! {
-            biased;
-            () = outages.changed() => continue,
-            _ = signals.next() => return Ok(()),
-            run = job.next() => run.map_err(failure)?,
-        };
-        print::note(&format!(
-            "running {}, scheduled for {}",
-            shown(name.as_bytes()),
-            date(run.scheduled() * 1000)
-        ));
-        let mut child = Child::options(&command, Leftovers::Kill)
-            .env("TENURE_JOB", &name)
-            .env("TENURE_SCHEDULED", run.scheduled().to_string())
-            .start()
-            .await?;
-        let mut is_stopping = false;
-        let code = loop {
-            match child.next(&mut signals).await {
-                Event::Signal(_) => is_stopping = true,
-                Event::Leftovers => {}
-                Event::Ended(status) => break exit::code_of_status(status).into(),
-            }
-        };
-        print::note(&format!("{} ended with exit code {code}", shown(name.as_bytes())));
-        tokio::select! {
-            done = run.end(code) => done.map_err(failure)?,
-            // The server does not answer.
-            _ = signals.next() => is_stopping = true,
-        }
-        if is_stopping {
-            return Ok(());
-        }
-    }
-}
-
 async fn ls(client: &Client, out: &mut Out) -> Result<()> {
-    let jobs = cron::list(client).await.map_err(failure)?;
+    let jobs = cron::statuses(client).await.map_err(failure)?;
     match out.format() {
         Format::Table => {
             let seconds = |time: Option<i64>| time.map_or("-".to_owned(), |time| date(time * 1000));
-            let row = |Listed { job, stored, next, last_run }: &Listed| {
+            let row = |status: &Status| {
+                let Listed { job, stored, next, last_run } = &status.listed;
                 let last = last_run.as_ref();
                 vec![
                     shown(job.as_bytes()),
                     shown(stored.every.as_bytes()),
                     shown(stored.zone.as_bytes()),
                     seconds(*next),
+                    runners(status),
+                    status.missed.iter().map(|gap| gap.count).sum::<usize>().to_string(),
                     seconds(last.map(|last| last.record.scheduled)),
                     last.map_or("-".to_owned(), |last| shown(last.record.host.as_bytes())),
                     last.map_or("-".to_owned(), result),
                 ]
             };
             let rows: Vec<_> = jobs.iter().map(row).collect();
-            out.table(&["JOB", "SCHEDULE", "ZONE", "NEXT", "LAST", "HOST", "RESULT"], &rows)?;
+            out.table(
+                &["JOB", "SCHEDULE", "ZONE", "NEXT", "RUNNERS", "MISSED", "LAST", "HOST", "RESULT"],
+                &rows,
+            )?;
         }
-        Format::Name => jobs.iter().try_for_each(|job| out.line(&shown(job.job.as_bytes())))?,
+        Format::Name => jobs.iter().try_for_each(|job| out.line(&shown(job.listed.job.as_bytes())))?,
         Format::Json | Format::Yaml => out.document(&jobs)?,
     }
     Ok(())
@@ -125,13 +82,44 @@ async fn history(client: &Client, name: &str, out: &mut Out) -> Result<()> {
                     result(run),
                 ]
             };
-            let rows: Vec<_> = runs.iter().map(row).collect();
+            // The runs are shown even if the job's own key is missing, or this user may not read it.
+            let status = cron::status(client, name).await;
+            let gaps =
+                status.iter().flat_map(|status| &status.missed).map(|gap| (gap.first, missed_row(gap)));
+            let mut rows: Vec<_> =
+                runs.iter().map(|run| (run.record.scheduled, row(run))).chain(gaps).collect();
+            rows.sort_by_key(|(time, _)| *time);
+            let rows: Vec<_> = rows.into_iter().map(|(_, row)| row).collect();
+            match status {
+                Ok(status) if status.runners.as_ref().is_some_and(Vec::is_empty) => {
+                    print::warn("nobody runs this job")
+                }
+                Ok(_) => {}
+                Err(error) => print::warn(&format!("cannot show missed times: {error}")),
+            }
             out.table(&["SCHEDULED", "HOST", "STARTED", "TOOK", "RESULT"], &rows)?;
         }
         Format::Name => runs.iter().try_for_each(|run| out.line(&run.record.scheduled.to_string()))?,
         Format::Json | Format::Yaml => out.document(&runs)?,
     }
     Ok(())
+}
+
+fn runners(status: &Status) -> String {
+    match (status.runners.as_ref().map(Vec::len), status.differing_count) {
+        (None, _) => "unknown".to_owned(),
+        (Some(0), _) => "nobody".to_owned(),
+        (Some(count), 0) => count.to_string(),
+        (Some(count), differing) => format!("{count} ({differing} with a different schedule)"),
+    }
+}
+
+fn missed_row(gap: &Gap) -> Vec<String> {
+    let result = match gap.count {
+        1 => "missed".to_owned(),
+        count => format!("missed {count} times, until {}", date(gap.last * 1000)),
+    };
+    vec![date(gap.first * 1000), "-".to_owned(), "-".to_owned(), "-".to_owned(), result]
 }
 
 fn result(run: &Listing) -> String {

@@ -1,5 +1,7 @@
 //! Scheduled jobs: each time has one run, on any machine.
 
+mod repairs;
+
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use serde_json::{Value, json};
@@ -128,4 +130,14 @@ fn a_wrong_schedule_is_refused() {
         let (code, said) = server.fails(&[&["cron", "run"], arguments, &["--", "true"]].concat());
         assert!(code == 2 && said.contains(why), "{said}");
     }
+}
+
+#[test]
+fn a_signal_that_the_command_handles_does_not_end_the_runner() {
+    let server = Server::start();
+    let script = "trap 'exit 0' USR1; echo ready; while :; do sleep 0.1; done";
+    let job = start_job(&server, "a", &["--every", EVERY_SECOND], script);
+    assert_eq!(job.stdout.line(), "ready");
+    job.signal(Signal::USR1);
+    assert_eq!(job.stdout.line(), "ready");
 }

@@ -47,7 +47,7 @@ impl ServerProcess {
         let mut command = program(path, &["--unsafe-no-fsync", "--listen-peer-urls=http://127.0.0.1:0"]);
         command.args(["--listen-client-urls", endpoint, "--advertise-client-urls", endpoint]);
         let server = ServerProcess(Process::start(command.arg("--data-dir").arg(dir)));
-        server.wait_for("serving client traffic");
+        server.wait_for("ready to serve client requests");
         server
     }
 

@@ -1,0 +1,258 @@
+//! A runner of a job. It regularly compares the job's entry with what it should be, repairs it, and claims the time that is due.
+
+mod check;
+
+use std::time::Duration;
+
+use tenure_client::{Client, Compare, Get, Put, Session, Txn};
+use tokio::{
+    sync::{broadcast, watch},
+    time::{Instant, sleep, sleep_until},
+};
+use tonic::Code;
+
+use self::check::Checked;
+use super::{
+    LATE_S_MAX, RETRY_PAUSE,
+    clock::Clock,
+    entry::{Entry, Runner, Stored},
+    error::CronError,
+    keys::{encode, job_key, parse, read, run_key},
+    notice::{JobNotice, Reporter},
+    run::{Record, Run, lease_of},
+    schedule::Schedule,
+};
+use crate::names;
+
+/// The entry and the wall clock can change while a job waits for its time.
+const CHECK_PAUSE_MS: i64 = 5000;
+
+/// A repaired entry applies only to later times. So there is a check this long before each time.
+const CHECK_LEAD_MS: i64 = 1000;
+
+/// What to do about times at which no machine could run the job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Missed {
+    /// Run once, as soon as possible.
+    Run,
+    /// Wait for the next time.
+    Skip,
+}
+
+/// A process that takes part in running a job.
+#[derive(Debug)]
+#[must_use = "a job gets runs only from `next`"]
+pub struct Job {
+    client: Client,
+    name: String,
+    schedule: Schedule,
+    missed: Missed,
+    runner: Runner,
+    /// `None` while the store has been full since the start.
+    session: Option<Session>,
+    clock: Clock,
+    check_at: Instant,
+    /// What the last check found.
+    stored: Option<Stored>,
+    /// This time needs no more attention, even if a restore removes its run.
+    settled: Option<i64>,
+    /// The last run that this process has tried to get. The answer may have been lost.
+    tried: Option<Run>,
+    reporter: Reporter,
+    /// The lasting problems that the last check found. They are not reported again.
+    problems: Vec<JobNotice>,
+    /// Keeps the notices from the start for the first caller of [`Job::notices`].
+    first_notices: Option<broadcast::Receiver<JobNotice>>,
+}
+
+impl Job {
+    /// Creates the job or joins it. `host` is shown in the history.
+    ///
+    /// A new schedule applies from now on. If runners have different schedules, that of the one that started last applies, and those with
+    /// another one get no runs.
+    pub async fn open(
+        client: &Client,
+        name: &str,
+        schedule: Schedule,
+        missed: Missed,
+        host: &str,
+    ) -> Result<Job, CronError> {
+        names::check(name).map_err(|why| CronError::Name { name: name.to_owned(), why })?;
+        let header = client.get(Get::key(job_key(name)).count_only()).await?.header;
+        let runner = Runner {
+            host: host.to_owned(),
+            every: schedule.every(),
+            zone: schedule.zone(),
+            session: String::new(),
+            revision: header.map_or(0, |header| header.revision),
+        };
+        let reporter = Reporter::new();
+        let mut job = Job {
+            client: client.clone(),
+            name: name.to_owned(),
+            schedule,
+            missed,
+            runner,
+            session: None,
+            clock: Clock::default(),
+            check_at: Instant::now(),
+            stored: None,
+            settled: None,
+            tried: None,
+            first_notices: Some(reporter.notices.subscribe()),
+            reporter,
+            problems: Vec::new(),
+        };
+        match job.check().await {
+            // The next check reports it. Other errors, such as a missing permission, are mistakes in the setup.
+            Err(CronError::Client(error))
+                if error.is_passing() || error.code() == Some(Code::ResourceExhausted) =>
+            {
+                Ok(job)
+            }
+            checked => checked.map(|_| job),
+        }
+    }
+
+    /// The reason while the cluster is unreachable; `None` while it works. This is only information for people.
+    pub fn outage(&self) -> watch::Receiver<Option<String>> {
+        self.reporter.outage.subscribe()
+    }
+
+    /// All other problems and repairs, for a log. The first receiver also gets those since [`Job::open`].
+    pub fn notices(&mut self) -> broadcast::Receiver<JobNotice> {
+        self.first_notices.take().unwrap_or_else(|| self.reporter.notices.subscribe())
+    }
+
+    /// The next time of this runner's schedule. Unix time in seconds.
+    pub fn next_time(&self) -> Option<i64> {
+        self.schedule.next(self.clock.now())
+    }
+
+    /// Waits until this process gets a run. Fails only if the job was [removed](super::remove). All other failures are reported and retried.
+    ///
+    /// This method is cancel safe: if the future is dropped, the next call returns the run.
+    pub async fn next(&mut self) -> Result<Run, CronError> {
+        loop {
+            sleep_until(self.check_at).await;
+            let began = self.clock.now();
+            match self.try_for_run().await {
+                Ok(Some(run)) => {
+                    self.settled = Some(run.scheduled());
+                    self.reporter.written();
+                    return Ok(run);
+                }
+                outcome => self.plan_check(began, outcome.map(drop))?,
+            }
+        }
+    }
+
+    /// Keeps this runner listed and the job's key repaired, but takes no run. Use it during a long run. Returns only if the job was removed.
+    ///
+    /// This method is cancel safe.
+    pub async fn maintain(&mut self) -> CronError {
+        loop {
+            // `check_at` stays in the past, so that `next` looks for a run at once.
+            sleep(millis(CHECK_PAUSE_MS)).await;
+            let outcome = self.check().await.map(drop);
+            if let Err(removed) = self.report(outcome) {
+                return removed;
+            }
+        }
+    }
+
+    /// Leaves the job. Without this, a process that exits is listed as a runner for up to 10 s longer.
+    pub async fn close(self) -> Result<(), CronError> {
+        let Some(session) = self.session else { return Ok(()) };
+        Ok(session.close().await?)
+    }
+
+    /// A time may have become due since the last check `began`. Then the next one follows at once.
+    fn plan_check(&mut self, began: i64, outcome: Result<(), CronError>) -> Result<(), CronError> {
+        let next = self.schedule.next(began.min(self.clock.now()));
+        let left_ms = next.map_or(i64::MAX, |next| next * 1000 - self.clock.now_ms());
+        let pause_ms = if left_ms > CHECK_LEAD_MS { left_ms - CHECK_LEAD_MS } else { left_ms };
+        let pause = if outcome.is_ok() { millis(pause_ms.min(CHECK_PAUSE_MS)) } else { RETRY_PAUSE };
+        self.check_at = Instant::now() + pause;
+        self.report(outcome)
+    }
+
+    /// Passes on only the error that ends a runner.
+    fn report(&self, outcome: Result<(), CronError>) -> Result<(), CronError> {
+        match outcome {
+            Ok(()) => self.reporter.answered(),
+            Err(removed @ CronError::NoJob(_)) => return Err(removed),
+            Err(error) => self.reporter.failed(&error),
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if no time is due for this process.
+    async fn try_for_run(&mut self) -> Result<Option<Run>, CronError> {
+        loop {
+            let checked = self.check().await?;
+            if let Some(run) = self.recover_tried().await? {
+                return Ok(Some(run));
+            }
+            let Some(due) = self.due(&checked).await? else { return Ok(None) };
+            if self.claim(due, checked).await? {
+                return Ok(self.tried.take());
+            }
+        }
+    }
+
+    /// Returns the run of an earlier attempt that has succeeded, and whose answer was lost.
+    async fn recover_tried(&mut self) -> Result<Option<Run>, CronError> {
+        let Some(tried) = &self.tried else { return Ok(None) };
+        let Some(kv) = read(&self.client, tried.key.clone()).await? else { return Ok(None) };
+        let is_own = parse::<Record>(&kv).is_ok_and(|record| record.session == tried.record.session);
+        Ok(self.tried.take().filter(|_| is_own))
+    }
+
+    /// The latest scheduled time, if it still needs a run.
+    async fn due(&mut self, checked: &Checked) -> Result<Option<i64>, CronError> {
+        let latest = self.schedule.last(checked.now).filter(|time| self.settled != Some(*time));
+        let Some(time) = latest.filter(|_| checked.entry.has(&self.schedule)) else { return Ok(None) };
+        if time > checked.reached && read(&self.client, run_key(&self.name, time)).await?.is_none() {
+            if self.missed == Missed::Run || checked.now - time <= LATE_S_MAX {
+                return Ok(Some(time));
+            }
+            self.reporter.tell(JobNotice::Missed { time });
+        }
+        self.settled = Some(time);
+        Ok(None)
+    }
+
+    /// Returns false if another process has got the run, or has changed the entry.
+    async fn claim(&mut self, due: i64, checked: Checked) -> Result<bool, CronError> {
+        let Checked { mut entry, mod_revision, .. } = checked;
+        entry.stored.last = due;
+        let lease = self.client.grant_anywhere(lease_of(&self.name, due)).await?;
+        let record = Record {
+            scheduled: due,
+            host: self.runner.host.clone(),
+            session: self.runner.session.clone(),
+            started_at_unix_ms: self.clock.now_ms(),
+            ended_at_unix_ms: None,
+            exit_code: None,
+        };
+        let key = run_key(&self.name, due);
+        let txn = self
+            .replace(&entry, mod_revision)
+            .when(Compare::create_revision(key.clone()).equal(0))
+            .then(Put::new(key.clone(), encode(&record)).lease(lease));
+        self.tried = Some(Run::new(&self.client, &self.reporter, key, record));
+        Ok(self.client.txn(txn).await?.succeeded)
+    }
+
+    fn replace(&self, entry: &Entry, mod_revision: i64) -> Txn {
+        let key = job_key(&self.name);
+        Txn::new()
+            .when(Compare::mod_revision(key.clone()).equal(mod_revision))
+            .then(Put::new(key, encode(entry)))
+    }
+}
+
+fn millis(ms: i64) -> Duration {
+    Duration::from_millis(ms.max(0).unsigned_abs())
+}

@@ -1,0 +1,81 @@
+//! Lists jobs and their runs.
+
+use serde::Serialize;
+use tenure_client::{Client, Get, LeaseId, mvccpb::KeyValue};
+
+use super::{
+    clock::local_ms,
+    entry::{Entry, Stored, has_ended},
+    error::CronError,
+    keys::{JOBS, job_key, parse, read, run_key, runs_prefix},
+    run::Record,
+};
+
+/// A job in the list of all jobs.
+#[derive(Debug, Clone, Serialize)]
+pub struct Listed {
+    pub job: String,
+    #[serde(flatten)]
+    pub stored: Stored,
+    pub next: Option<i64>,
+    /// `None` if it has not run in the last 7 days.
+    pub last_run: Option<Listing>,
+}
+
+/// A run in the history.
+#[derive(Debug, Clone, Serialize)]
+pub struct Listing {
+    #[serde(flatten)]
+    pub record: Record,
+    /// It has not ended, but the process that runs it has lost its lease: most likely, it or its machine has crashed.
+    pub is_lost: bool,
+}
+
+/// All jobs. [`statuses`](super::statuses) also returns their runners and missed times.
+pub async fn list(client: &Client) -> Result<Vec<Listed>, CronError> {
+    let mut jobs = Vec::new();
+    for (job, entry) in entries(client).await? {
+        jobs.push(Listed::read(client, job, &entry).await?);
+    }
+    Ok(jobs)
+}
+
+/// The runs of a job in the last 7 days, the oldest first.
+pub async fn history(client: &Client, job: &str) -> Result<Vec<Listing>, CronError> {
+    let mut runs = Vec::new();
+    for kv in client.get(Get::prefix(runs_prefix(job))).await?.kvs {
+        runs.push(Listing::read(client, &kv).await?);
+    }
+    if runs.is_empty() && read(client, job_key(job)).await?.is_none() {
+        return Err(CronError::NoJob(job.to_owned()));
+    }
+    runs.sort_by_key(|run| run.record.scheduled);
+    Ok(runs)
+}
+
+pub async fn entries(client: &Client) -> Result<Vec<(String, Entry)>, CronError> {
+    let named = |kv: &KeyValue| Ok((String::from_utf8_lossy(&kv.key[JOBS.len()..]).into_owned(), parse(kv)?));
+    client.get(Get::prefix(JOBS)).await?.kvs.iter().map(named).collect()
+}
+
+impl Listed {
+    pub(super) async fn read(client: &Client, job: String, entry: &Entry) -> Result<Listed, CronError> {
+        let last_run = match read(client, run_key(&job, entry.stored.last)).await? {
+            Some(kv) => Some(Listing::read(client, &kv).await?),
+            None => None,
+        };
+        let next = entry.schedule().and_then(|schedule| schedule.next(local_ms() / 1000));
+        Ok(Listed { job, stored: entry.stored.clone(), next, last_run })
+    }
+}
+
+impl Listing {
+    async fn read(client: &Client, kv: &KeyValue) -> Result<Listing, CronError> {
+        let record: Record = parse(kv)?;
+        // Scripts record runs without a session.
+        let is_lost = record.ended_at_unix_ms.is_none()
+            && record.session.parse::<LeaseId>().is_ok()
+            && has_ended(client, &record.session).await?;
+        Ok(Listing { record, is_lost })
+    }
+}
