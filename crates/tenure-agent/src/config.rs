@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `/config/<set>` | the items. `extends` names a set with further items |
 //! | `/config-overrides/<set>/<item>` | a value that replaces an item until the lease of the key ends |
+//! | `/config-overrides/<set>/.new/<item>` | empty, with the same lease: the override also creates the item |
 //! | `/config-history/<set>/<n>` | the last 100 versions, each with its author and note |
 //!
 //! ```no_run
@@ -29,7 +30,10 @@ mod keys;
 mod overrides;
 mod reader;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    collections::HashMap,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -37,12 +41,13 @@ use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, kv::record
 
 pub use complete::{Complete, EXTENDS, Layer, Override};
 pub use error::ConfigError;
+pub use overrides::Expired;
 pub use reader::{Latest, Reader};
 
 use self::{
     complete::parse,
     items::{Items, find, get, put, remove},
-    keys::{history_key, overrides_key, set_key, version_key},
+    keys::{NEW, history_key, overrides_key, set_key, version_key},
 };
 use crate::names;
 
@@ -115,17 +120,17 @@ impl ConfigSet {
             names.map(|name| String::from_utf8_lossy(name).into_owned()).collect()
         };
         let (versions, overrides) = (names(1), names(2));
-        let below = |names: &[String], set: &str| -> Vec<String> {
-            let rest = names.iter().filter_map(|name| name.strip_prefix(set)?.strip_prefix('/'));
-            rest.map(str::to_owned).collect()
-        };
+        let (mut newest, mut counts) = (HashMap::<_, u64>::new(), HashMap::<_, usize>::new());
+        for (set, version) in versions.iter().filter_map(|name| name.split_once('/')) {
+            let newest = newest.entry(set).or_default();
+            *newest = version.parse().unwrap_or(0).max(*newest);
+        }
+        for (set, item) in overrides.iter().filter_map(|name| name.split_once('/')) {
+            *counts.entry(set).or_default() += usize::from(!item.starts_with(NEW));
+        }
         let sets = names(0).into_iter().map(|set| Listed {
-            version: below(&versions, &set)
-                .iter()
-                .filter_map(|version| version.parse().ok())
-                .max()
-                .unwrap_or(0),
-            overrides: below(&overrides, &set).len(),
+            version: newest.get(set.as_str()).copied().unwrap_or(0),
+            overrides: counts.get(set.as_str()).copied().unwrap_or(0),
             set,
         });
         Ok(sets.collect())

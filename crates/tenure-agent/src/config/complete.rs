@@ -1,5 +1,7 @@
 //! Complete sets: the items of a set, those of the sets that it extends, and all overrides, at one revision.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use serde_json::Value;
 use tenure_client::{
@@ -8,8 +10,8 @@ use tenure_client::{
 
 use super::{
     error::ConfigError,
-    items::{Items, find, leaves, merge, put, typed},
-    keys::{overrides_key, set_key},
+    items::{Items, find, get, merge, put, typed},
+    keys::{NEW, overrides_key, set_key},
 };
 
 /// The item with the name of the set that this one extends.
@@ -29,6 +31,7 @@ pub struct Complete {
 #[derive(Debug, Clone)]
 pub struct Layer {
     pub set: String,
+    /// The published items, and those that exist only as long as their overrides.
     pub items: Items,
     pub overrides: Vec<Override>,
     pub mod_revision: i64,
@@ -44,11 +47,27 @@ pub struct Override {
 
 impl Complete {
     /// Reads a set. `names` are the set and those that it extended when it was read the last time. If that is still so, one request is enough.
-    pub async fn read(client: &Client, mut names: Vec<String>) -> Result<Complete, ConfigError> {
+    pub async fn read(client: &Client, names: Vec<String>) -> Result<Complete, ConfigError> {
+        Complete::read_with(client, names, |set| Get::prefix(overrides_key(set, ""))).await
+    }
+
+    /// Reads a set as if there were no overrides.
+    pub(super) async fn read_published(client: &Client, set: &str) -> Result<Complete, ConfigError> {
+        Complete::read_with(client, vec![set.to_owned()], |set| {
+            Get::prefix(overrides_key(set, "")).count_only()
+        })
+        .await
+    }
+
+    async fn read_with(
+        client: &Client,
+        mut names: Vec<String>,
+        overrides: fn(&str) -> Get,
+    ) -> Result<Complete, ConfigError> {
         loop {
-            let read = names.iter().fold(Txn::new(), |txn, name| {
-                txn.then(Get::key(set_key(name))).then(Get::prefix(overrides_key(name, "")))
-            });
+            let read = names
+                .iter()
+                .fold(Txn::new(), |txn, name| txn.then(Get::key(set_key(name))).then(overrides(name)));
             let response = client.txn(read).await?;
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
             let mut layers = Vec::<Layer>::new();
@@ -77,13 +96,27 @@ impl Complete {
         }
     }
 
+    /// Whether the cluster still has this content. It does not send the items again.
+    pub(super) async fn is_current(&self, client: &Client) -> Result<bool, ConfigError> {
+        let read = self.layers.iter().fold(self.unchanged(Txn::new()), |txn, layer| {
+            txn.then(Get::prefix(overrides_key(&layer.set, "")))
+        });
+        let response = client.txn(read).await?;
+        let has_same_overrides = |(place, layer): (usize, &Layer)| {
+            overrides(&layer.set, records(&response, place)).0 == layer.overrides
+        };
+        Ok(response.succeeded && self.layers.iter().enumerate().all(has_same_overrides))
+    }
+
     /// Takes over the new items of a set that extends no other. They are complete, so the set need not be read again. Returns false for other
     /// changes.
     pub fn take_in(&mut self, changed: &KeyValue) -> bool {
         let [layer] = &mut self.layers[..] else { return false };
         // The value of a deleted key is empty, and no JSON.
         let Ok(items) = parse(&layer.set, &changed.value) else { return false };
-        if changed.key != set_key(&layer.set) || items.contains_key(EXTENDS) {
+        // Only a read shows whether the override of an unpublished item creates it.
+        let lacks_item = layer.overrides.iter().any(|found| find(&items, &found.item).is_none());
+        if changed.key != set_key(&layer.set) || items.contains_key(EXTENDS) || lacks_item {
             return false;
         }
         (layer.items, layer.mod_revision) = (items, changed.mod_revision);
@@ -111,7 +144,8 @@ impl Complete {
             |name: &str| item.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
         self.layers.iter().find_map(|layer| {
             let found = layer.overrides.iter().find(|found| is_in(&found.item));
-            let is_own = || leaves(&layer.items).iter().any(|(path, _)| path.join(".") == item);
+            let is_own =
+                || get(&layer.items, item).is_some_and(|value| value.as_object().is_none_or(Items::is_empty));
             (found.is_some() || is_own()).then_some((layer, found))
         })
     }
@@ -148,14 +182,29 @@ fn layer(
         Some(Value::String(parent)) => Some(parent),
         Some(_) => return Err(ConfigError::Extends(name.to_owned())),
     };
-    let prefix = overrides_key(name, "");
-    let overrides = records(response, place + 1).iter().map(|kv| {
-        let item = String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned();
-        let value = typed(&String::from_utf8_lossy(&kv.value), None);
-        Override { item, value, lease: LeaseId(kv.lease) }
-    });
-    let overrides = overrides.collect();
+    let (overrides, new) = overrides(name, records(response, place + 1));
+    for Override { item, value, lease } in &overrides {
+        if new.contains(&(item.clone(), *lease)) && find(&items, item).is_none() {
+            items.insert(item.clone(), value.clone());
+        }
+    }
     Ok((Layer { set: name.to_owned(), items, overrides, mod_revision: stored.mod_revision }, extends))
+}
+
+/// Also returns the items and leases of the overrides that create their items.
+fn overrides(set: &str, kvs: &[KeyValue]) -> (Vec<Override>, HashSet<(String, LeaseId)>) {
+    let prefix = overrides_key(set, "");
+    let (mut overrides, mut new) = (Vec::new(), HashSet::new());
+    for kv in kvs {
+        let (item, lease) =
+            (String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned(), LeaseId(kv.lease));
+        if let Some(item) = item.strip_prefix(NEW).filter(|_| kv.value.is_empty()) {
+            new.insert((item.to_owned(), lease));
+        } else {
+            overrides.push(Override { item, value: typed(&String::from_utf8_lossy(&kv.value), None), lease });
+        }
+    }
+    (overrides, new)
 }
 
 pub fn parse(set: &str, value: &Bytes) -> Result<Items, ConfigError> {

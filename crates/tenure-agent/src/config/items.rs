@@ -1,6 +1,8 @@
 //! The content of a configuration set: a JSON object, which may contain others. `log.level` is the item with this name, or `level` in the
 //! object `log`. So items have the same names in all formats and sets, whether their files are nested or not.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Map, Value};
 
 pub type Items = Map<String, Value>;
@@ -93,16 +95,14 @@ pub struct Change {
 }
 
 pub fn diff(old: &Items, new: &Items) -> Vec<Change> {
-    let (old_leaves, new_leaves) = (leaves(old), leaves(new));
-    let mut names: Vec<_> = old_leaves.iter().chain(&new_leaves).map(|(path, _)| path.join(".")).collect();
-    names.sort();
-    names.dedup();
-    let value = |leaves: &[(Path, &Value)], name: &str| {
-        leaves.iter().find(|(path, _)| path.join(".") == name).map(|(_, value)| (*value).clone())
-    };
+    // In reverse, so that the first of two items with the same name counts.
+    let [old, new] = [old, new].map(|items| -> BTreeMap<_, _> {
+        leaves(items).into_iter().rev().map(|(path, value)| (path.join("."), value)).collect()
+    });
+    let names: BTreeSet<_> = old.keys().chain(new.keys()).collect();
     let changes = names.into_iter().map(|item| {
-        let (old, new) = (value(&old_leaves, &item), value(&new_leaves, &item));
-        Change { item, old, new }
+        let [old, new] = [&old, &new].map(|values| values.get(item).copied().cloned());
+        Change { item: item.clone(), old, new }
     });
     changes.filter(|change| change.old != change.new).collect()
 }

@@ -10,6 +10,15 @@ pub fn overrides_key(set: &str, item: &str) -> String {
     format!("/config-overrides/{set}/{item}")
 }
 
+/// What precedes the name of the item in a [`new_item_key`].
+pub const NEW: &str = ".new/";
+
+/// An empty key with the lease of an override. It says that the override creates its item. Other overrides apply only while their item is
+/// published. It has the prefix of overrides, so that their permissions and watches cover it.
+pub fn new_item_key(set: &str, item: &str) -> String {
+    overrides_key(set, &format!("{NEW}{item}"))
+}
+
 /// The prefix of the versions of a set.
 pub fn history_key(set: &str) -> String {
     format!("/config-history/{set}/")

@@ -1,21 +1,52 @@
-//! Overrides: values that replace items for a limited time. Each has its own lease, which nobody renews. Its holder says who made it, and why.
+//! Overrides: values that replace or create items for a limited time. Each has its own lease, which nobody renews. Its holder says who made it, and why.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
 use tenure_client::{
-    Delete, LeaseId, Put, Txn,
-    etcdserverpb::response_op::Response,
-    leases::{ListRequest, NewLease},
+    Delete, Get, LeaseId, Put, Txn,
+    kv::records,
+    leases::{Lease, ListRequest, NewLease, State},
 };
 
-use super::{Author, ConfigError, ConfigSet, items::get, keys::overrides_key};
+use super::{
+    Author, Complete, ConfigError, ConfigSet, EXTENDS, invalid,
+    items::get,
+    keys::{NEW, new_item_key, overrides_key},
+};
+use crate::names;
 
 const VALUE_BYTES_MAX: usize = 512 * 1024;
+
+/// An override that the cluster has deleted because its time was over.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Expired {
+    pub item: String,
+    /// The author and the note.
+    pub by: String,
+    pub lease: LeaseId,
+    pub set_at_unix_ms: i64,
+    pub expired_at_unix_ms: i64,
+}
 
 impl ConfigSet {
     /// Replaces the value of an existing item until the returned lease ends.
     pub async fn override_item(
+        &self,
+        by: &Author,
+        item: &str,
+        value: &Value,
+        time: Duration,
+    ) -> Result<LeaseId, ConfigError> {
+        if get(&self.read().await?.items(), item).is_none() {
+            return Err(self.no_item(item));
+        }
+        self.put_for(by, item, value, time).await
+    }
+
+    /// Gives an item a value until the returned lease ends. An item that is not published exists only for this time. The set must exist.
+    pub async fn put_for(
         &self,
         by: &Author,
         item: &str,
@@ -27,50 +58,79 @@ impl ConfigSet {
             let what = format!("the value of {item}");
             return Err(ConfigError::TooLarge { what, bytes: encoded.len(), max: VALUE_BYTES_MAX });
         }
-        let mut complete = self.read().await?;
+        let (key, mark) = (overrides_key(&self.name, item), new_item_key(&self.name, item));
         let mut lease = None;
         loop {
-            if get(&complete.items(), item).is_none() {
-                if let Some(id) = lease {
-                    self.client.revoke(id).await?;
-                }
-                return Err(self.no_item(item));
+            let published = Complete::read_published(&self.client, &self.name).await?;
+            let is_new = get(&published.items(), item).is_none();
+            if is_new {
+                check_new_name(item).map_err(|why| invalid("item", item, why))?;
             }
             let id = match lease {
                 Some(id) => id,
                 None => *lease.insert(self.client.grant_anywhere(new_lease(by, time)).await?),
             };
-            let put = Put::new(overrides_key(&self.name, item), encoded.clone()).lease(id).prev_kv();
-            let done = self.client.txn(complete.unchanged(Txn::new()).then(put)).await?;
+            let mut txn = published
+                .unchanged(Txn::new())
+                .then(Get::key(key.clone()))
+                .then(Put::new(key.clone(), encoded.clone()).lease(id));
+            if is_new {
+                txn = txn.then(Put::new(mark.clone(), "").lease(id));
+            }
+            let done = self.client.txn(txn).await?;
             if done.succeeded {
-                if let Some(Response::ResponsePut(put)) =
-                    done.responses.into_iter().find_map(|op| op.response)
-                    && let Some(old) = put.prev_kv
-                {
-                    self.end_if_unused(LeaseId(old.lease), "replaced by another override").await?;
+                if let Some(old) = records(&done, 0).first() {
+                    self.end_if_unused(item, LeaseId(old.lease), "replaced by another override").await?;
                 }
                 return Ok(id);
             }
-            complete = self.read().await?;
         }
     }
 
-    /// Ends an override early. Then the item has its published value again.
+    /// Ends an override early. Then the item has its published value again, or is gone if it has none.
     pub async fn end_override(&self, item: &str) -> Result<(), ConfigError> {
         let deleted = self.client.delete(Delete::key(overrides_key(&self.name, item)).prev_kv()).await?;
         let Some(old) = deleted.prev_kvs.first() else {
             return Err(ConfigError::NoOverride { set: self.name.clone(), item: item.to_owned() });
         };
-        self.end_if_unused(LeaseId(old.lease), "the override was ended").await
+        self.end_if_unused(item, LeaseId(old.lease), "the override was ended").await
+    }
+
+    /// The expired overrides whose leases the cluster still remembers, the oldest first. etcd does not support this.
+    pub async fn expired(&self) -> Result<Vec<Expired>, ConfigError> {
+        let prefix = overrides_key(&self.name, "");
+        let mut request =
+            ListRequest { key_prefix: prefix.clone().into(), ended: true, ..ListRequest::default() };
+        let mut expired = Vec::new();
+        loop {
+            let page = self.client.list_leases(request.clone()).await?;
+            for lease in page.leases.iter().filter(|lease| lease.state() == State::Expired) {
+                let names = lease.keys.iter().filter_map(|key| key.strip_prefix(prefix.as_bytes()));
+                let items: BTreeSet<_> =
+                    names.map(|name| name.strip_prefix(NEW.as_bytes()).unwrap_or(name)).collect();
+                expired.extend(items.into_iter().map(|item| Expired {
+                    item: String::from_utf8_lossy(item).into_owned(),
+                    by: lease.holder.clone(),
+                    lease: LeaseId(lease.id),
+                    set_at_unix_ms: lease.granted_at_unix_ms,
+                    expired_at_unix_ms: lease.end.as_ref().map_or(0, |end| end.at_unix_ms),
+                }));
+            }
+            if page.next_page.is_empty() {
+                expired.reverse();
+                return Ok(expired);
+            }
+            request.page = page.next_page;
+        }
     }
 
     /// Other programs may have attached more keys to the lease.
-    async fn end_if_unused(&self, id: LeaseId, reason: &str) -> Result<(), ConfigError> {
-        let request = ListRequest { ids: vec![id.0], ..ListRequest::default() };
+    async fn end_if_unused(&self, item: &str, id: LeaseId, reason: &str) -> Result<(), ConfigError> {
+        let request = ListRequest { ids: vec![id.0], keys: true, ..ListRequest::default() };
+        let mark = new_item_key(&self.name, item);
+        let is_unused = |lease: &Lease| lease.end.is_none() && lease.keys.iter().all(|key| *key == mark);
         match self.client.list_leases(request).await {
-            Ok(page)
-                if page.leases.first().is_some_and(|lease| lease.key_count == 0 && lease.end.is_none()) =>
-            {
+            Ok(page) if page.leases.first().is_some_and(is_unused) => {
                 self.client.revoke_all(&[id], reason).await?;
             }
             Err(error) if !error.needs_upgrade() => return Err(error.into()),
@@ -78,6 +138,13 @@ impl ConfigSet {
         }
         Ok(())
     }
+}
+
+fn check_new_name(item: &str) -> Result<(), &'static str> {
+    if item == EXTENDS || item.starts_with(NEW) {
+        return Err("is reserved, so it cannot be set for a limited time");
+    }
+    names::check_last(item)
 }
 
 fn new_lease(by: &Author, time: Duration) -> NewLease {

@@ -23,6 +23,9 @@ use super::{
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// A watch is silent if its member is cut off, or if the data was replaced by an older copy. So a set without changes is compared this often.
+const CHECK_PAUSE: Duration = Duration::from_secs(10);
+
 /// Follows a set until it is dropped.
 #[derive(Debug)]
 #[must_use = "dropping it stops the updates"]
@@ -150,9 +153,24 @@ impl Follower {
         }
         loop {
             self.tell(Latest::from(&complete));
-            let changed = self.changed_after(read_revision).await?;
-            if !complete.take_in(&changed) {
-                return Ok(());
+            let client = self.set.client.clone();
+            let check = async {
+                sleep(CHECK_PAUSE).await;
+                complete.is_current(&client).await
+            };
+            tokio::select! {
+                changed = self.changed_after(read_revision) => {
+                    if !complete.take_in(&changed?) {
+                        return Ok(());
+                    }
+                }
+                is_current = check => {
+                    if !is_current? {
+                        self.watches.clear();
+                        return Ok(());
+                    }
+                    self.repair_copy();
+                }
             }
         }
     }
@@ -195,11 +213,18 @@ impl Follower {
     fn is_behind(&self, why: Option<String>) {
         self.latest.send_if_modified(|latest| {
             let is_other = latest.behind.is_some() != why.is_some();
-            if is_other {
-                latest.behind = why.map(|why| (SystemTime::now(), why));
-            }
+            let since = latest.behind.take().map_or_else(SystemTime::now, |(since, _)| since);
+            latest.behind = why.map(|why| (since, why));
             is_other
         });
+    }
+
+    /// The last attempt to save it may have failed, or somebody may have deleted it.
+    fn repair_copy(&self) {
+        let Some(file) = &self.copy else { return };
+        if !load(file).is_ok_and(|(items, _)| items == *self.latest.borrow().items) {
+            self.save();
+        }
     }
 
     fn save(&self) {

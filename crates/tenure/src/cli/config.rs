@@ -82,28 +82,29 @@ pub struct ConfigGet {
     pub which: Which,
 }
 
-/// Change an item, or override it for a limited time
+/// Change an item, or set it for a limited time
 ///
 /// 8, true, null and other JSON are stored as such, and everything else as text. An item that is a text stays one.
 ///
-/// With --for, the item keeps its published value and has this one until the time is over. `tenure lease ls` shows when that is, and
-/// `config rm --override` ends it early.
+/// With --for, the item keeps its published value and has this one until the time is over. An item that is not published exists only for
+/// this time. `tenure lease ls` shows when it is over, and `config rm --override` ends it early.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   tenure config set shop workers 8 -m \"the sale begins\"
   tenure config set shop log.level debug --for 30m
+  tenure config set shop banner sale --for 2h
   tenure config set shop extends common    # adds the items of the set common
   tenure config set shop motd < motd.txt   # reads the value from standard input")]
 pub struct ConfigSet {
-    /// Name of the set. It is created if it does not exist
+    /// Name of the set. Without --for, it is created if it does not exist
     pub set: String,
     /// Name of the item
     pub item: String,
     /// The value. If omitted, it is read from standard input
     #[arg(allow_hyphen_values = true)]
     pub value: Option<String>,
-    /// Override the item for this time. It must exist
+    /// Override or create the item for this time
     #[arg(long = "for", value_name = "TIME", value_parser = duration::parse_ttl)]
     pub time: Option<Duration>,
     #[command(flatten)]
@@ -139,6 +140,7 @@ pub struct ConfigRm {
 Examples:
   tenure config history shop
   tenure config history shop -o json       # with all items
+  tenure config history shop --expired
   tenure config history shop --forget db.password")]
 pub struct ConfigHistory {
     /// Name of the set
@@ -146,6 +148,9 @@ pub struct ConfigHistory {
     /// Remove this item from all versions, because it is a secret. The set itself keeps it
     #[arg(long, value_name = "ITEM")]
     pub forget: Option<String>,
+    /// List the items that were set with --for and whose time is over
+    #[arg(long, conflicts_with = "forget")]
+    pub expired: bool,
 }
 
 /// Show what has changed in a set
@@ -223,7 +228,10 @@ pub struct ConfigExport {
 /// Run a command when a set changes
 ///
 /// The command also runs at the start, because the set may have changed before. With --file, it runs only if the content of the file has
-/// changed. Without a command, the changes are printed.
+/// changed, or if its last run may have failed. Without a command, the changes are printed.
+///
+/// A command that fails is repeated until it succeeds. A file that was edited or deleted is written again. If a version cannot be written in
+/// the format of the file, the last one stays.
 ///
 /// While the cluster is unreachable, nothing changes. If the set changes while the command runs, the command runs once more.
 #[derive(Debug, Args)]

@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 use anyhow::{Context, Error, Result};
 use serde::Serialize;
 use tenure_agent::config::{
-    Author, Complete, ConfigError, ConfigSet, EXTENDS,
+    Author, Complete, ConfigError, ConfigSet, EXTENDS, Expired,
     files::{Format as FileFormat, as_items},
     items::{self, Change, Items, diff, leaves, plain, typed},
 };
@@ -34,6 +34,7 @@ async fn run(client: &Client, command: Config, out: &mut Out) -> Result<()> {
         Config::Get(args) => get(client, args, out).await,
         Config::Set(args) => set(client, args, out).await,
         Config::Rm(args) => rm(client, args, out).await,
+        Config::History(args) if args.expired => expired(&ConfigSet::new(client, args.set)?, out).await,
         Config::History(args) => history(client, args, out).await,
         Config::Diff(args) => show_diff(client, args, out).await,
         Config::Rollback(cli::ConfigRollback { set, version, by }) => {
@@ -222,7 +223,7 @@ async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result<()>
         }
         return Ok(());
     };
-    let lease = set.override_item(&author(by), &item, &value, time).await?;
+    let lease = set.put_for(&author(by), &item, &value, time).await?;
     match out.format() {
         Format::Table => {
             let (item, value) = (shown(item.as_bytes()), shown(plain(&value).as_bytes()));
@@ -252,14 +253,13 @@ async fn rm(client: &Client, args: cli::ConfigRm, out: &mut Out) -> Result<()> {
     let cli::ConfigRm { set, item, only_override, by } = args;
     let set = ConfigSet::new(client, set)?;
     match item {
-        Some(item) if only_override => {
-            set.end_override(&item).await?;
-            if out.format() == Format::Table {
-                out.line(&format!("{item} of {} has its published value again", set.name()))?;
+        Some(item) if only_override => end_override(&set, &item, out).await,
+        Some(item) => match set.remove_item(&author(by), &item).await {
+            Err(ConfigError::NoItem { .. }) if is_temporary(&set, &item).await => {
+                end_override(&set, &item, out).await
             }
-            Ok(())
-        }
-        Some(item) => published(&set, set.remove_item(&author(by), &item).await?, out),
+            version => published(&set, version?, out),
+        },
         None => {
             let version = set.delete(&author(by)).await?;
             match out.format() {
@@ -274,6 +274,51 @@ async fn rm(client: &Client, args: cli::ConfigRm, out: &mut Out) -> Result<()> {
             }
         }
     }
+}
+
+/// Whether the set has this item itself, although it has not published it.
+async fn is_temporary(set: &ConfigSet, unpublished: &str) -> bool {
+    set.read().await.is_ok_and(|complete| complete.layers[0].items.contains_key(unpublished))
+}
+
+async fn end_override(set: &ConfigSet, item: &str, out: &mut Out) -> Result<()> {
+    set.end_override(item).await?;
+    if out.format() == Format::Table {
+        let is_gone = set.read().await.is_ok_and(|complete| items::get(&complete.items(), item).is_none());
+        let result = if is_gone { "no longer exists" } else { "has its published value again" };
+        out.line(&format!("{item} of {} {result}", set.name()))?;
+    }
+    Ok(())
+}
+
+async fn expired(set: &ConfigSet, out: &mut Out) -> Result<()> {
+    let expired = set.expired().await?;
+    match out.format() {
+        Format::Table => {
+            let row = |one: &Expired| {
+                let (item, by) = (shown(one.item.as_bytes()), shown(one.by.as_bytes()));
+                vec![item, date(one.set_at_unix_ms), date(one.expired_at_unix_ms), id(one.lease), by]
+            };
+            out.table(
+                &["ITEM", "SET", "EXPIRED", "LEASE", "BY"],
+                &expired.iter().map(row).collect::<Vec<_>>(),
+            )?;
+        }
+        Format::Name => expired.iter().try_for_each(|one| out.line(&shown(one.item.as_bytes())))?,
+        Format::Json | Format::Yaml => {
+            let document = |one: &Expired| {
+                serde_json::json!({
+                    "item": one.item,
+                    "by": one.by,
+                    "lease": id(one.lease),
+                    "set_at_unix_ms": one.set_at_unix_ms,
+                    "expired_at_unix_ms": one.expired_at_unix_ms,
+                })
+            };
+            out.document(&expired.iter().map(document).collect::<Vec<_>>())?;
+        }
+    }
+    Ok(())
 }
 
 #[derive(Serialize)]

@@ -3,3 +3,4 @@
 mod cron;
 mod readers;
 mod sets;
+mod watch;

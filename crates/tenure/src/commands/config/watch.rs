@@ -1,105 +1,89 @@
-//! `config watch`.
+//! `config watch`: keeps a file and an application up to date with a set, or prints its changes.
 
-use std::{
-    ffi::OsString,
-    fs,
-    io::Write,
-    os::unix::fs::{MetadataExt, fchown},
-    path::Path,
-    sync::Arc,
-};
+mod file;
+mod problem;
+mod reload;
 
-use anyhow::{Context, Result};
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Result;
 use tenure_agent::config::{
-    ConfigSet,
-    files::Format as FileFormat,
+    ConfigError, ConfigSet, Reader,
     items::{Items, diff},
 };
 use tenure_client::Client;
+use tokio::time::{sleep, timeout};
 
+use self::{file::ConfigFile, problem::Problem, reload::Reload};
 use super::{file_format, names, print_changes};
 use crate::{
-    child::{Child, Event, Leftovers, Signals},
     cli,
-    commands::whole::Whole,
-    exit,
     print::{self, Format, Out},
 };
 
+/// How often the file is compared with the set, and failed steps are retried.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+
 pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Result<()> {
     let cli::ConfigWatch { set, file, format, command } = args;
-    let file = match &file {
-        Some(file) => Some((file.as_path(), file_format(format, Some(file))?)),
+    let mut file = match file {
+        Some(path) => Some(ConfigFile::new(file_format(format, Some(&path))?, path)),
         None => None,
     };
-    let mut reader = ConfigSet::new(client, set)?.follow(None).await?;
-    let mut signals = Signals::catch()?;
+    print::notes::detach()?;
+    let mut unreadable = Problem::new("the set can be read again");
+    let mut reader = follow(&ConfigSet::new(client, set)?, &mut unreadable).await?;
+    // Signals are caught only for a command. Otherwise they end this process directly, even while standard output is blocked.
+    let mut reload = if command.is_empty() { None } else { Some(Reload::new(command, file.as_ref())?) };
     let mut seen = None::<Arc<Items>>;
-    let mut was_behind = false;
     loop {
         let latest = reader.latest();
-        if latest.problem().is_some() != was_behind {
-            was_behind = !was_behind;
-            match latest.problem() {
-                Some(why) => print::warn(&format!("continuing with the last version ({why})")),
-                None => print::note("the set can be read again"),
-            }
-        }
+        unreadable.set(latest.problem().map(|why| format!("continuing with the last version ({why})")));
         if seen.as_ref() != Some(&latest.items) {
-            let is_written = match file {
-                Some((file, format)) => write(file, format, &latest.items)?,
-                None => true,
-            };
-            if !command.is_empty() {
-                if is_written {
-                    run(&command, &mut signals).await?;
-                }
-            } else if file.is_none() {
-                show(out, seen.as_deref(), &latest.items)?;
+            match (&mut file, &mut reload) {
+                (Some(file), _) => file.want(&latest.items),
+                (None, Some(reload)) => reload.request(),
+                (None, None) => show(out, seen.as_deref(), &latest.items)?,
             }
-            seen = Some(latest.items);
         }
-        tokio::select! {
-            _ = reader.changed() => {}
-            signal = signals.next() => return Err(exit::by_signal(signal.as_raw())),
+        seen = Some(latest.items);
+
+        if let Some(file) = &mut file
+            && file.is_outdated()
+        {
+            // First, so that a crash after the write cannot lose the reload.
+            reload.iter_mut().for_each(Reload::request);
+            file.write();
+        }
+        let changed = timeout(CHECK_PAUSE, reader.changed());
+        match &mut reload {
+            Some(reload) => {
+                if file.as_ref().is_none_or(ConfigFile::is_usable) {
+                    reload.run_if_due().await?;
+                }
+                tokio::select! {
+                    biased;
+                    stopped = reload.stopped() => return Err(stopped),
+                    _ = changed => {}
+                }
+            }
+            None => _ = changed.await,
         }
     }
 }
 
-/// Returns whether the content of the file has changed. An existing file keeps its owner and mode, and a link stays a link.
-fn write(file: &Path, format: FileFormat, items: &Items) -> Result<bool> {
-    let file = &fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    let text = format.write(items)?;
-    if fs::read(file).is_ok_and(|old| old == text.as_bytes()) {
-        return Ok(false);
-    }
-    let whole = Whole::begin(file, true)?;
-    let mut part = whole.create()?;
-    if let Ok(old) = fs::metadata(file) {
-        let new = part.metadata()?;
-        if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
-            fchown(&part, Some(old.uid()), Some(old.gid()))
-                .with_context(|| format!("cannot keep the owner of {}", file.display()))?;
+/// Waits for a version that can be read. But an unreachable cluster or an unknown set at the very start is most likely a typing error.
+async fn follow(set: &ConfigSet, unreadable: &mut Problem) -> Result<Reader, ConfigError> {
+    loop {
+        match set.follow(None).await {
+            Ok(reader) => return Ok(reader),
+            Err(error @ (ConfigError::Client(_) | ConfigError::NoSet(_))) if !unreadable.exists() => {
+                return Err(error);
+            }
+            Err(error) => unreadable.set(Some(format!("waiting for the next version ({error})"))),
         }
-        part.set_permissions(old.permissions())?;
+        sleep(CHECK_PAUSE).await;
     }
-    part.write_all(text.as_bytes()).with_context(|| whole.cannot_write())?;
-    whole.finish(&part)?;
-    Ok(true)
-}
-
-/// A command that fails may succeed after the next change.
-async fn run(command: &[OsString], signals: &mut Signals) -> Result<()> {
-    let mut child = Child::options(command, Leftovers::Keep).start().await?;
-    let event = child.next(signals).await;
-    let status = child.wait(signals).await;
-    if let Event::Signal(signal) = event {
-        return Err(exit::by_signal(signal.as_raw()));
-    }
-    if !status.success() {
-        print::warn(&format!("{} failed: {status}", command[0].display()));
-    }
-    Ok(())
 }
 
 fn show(out: &mut Out, old: Option<&Items>, new: &Items) -> Result<()> {

@@ -1,17 +1,13 @@
 //! Programs that follow a set: they always have a complete one, also while there is no server.
 
-use std::{
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt,
-    time::Duration,
-};
+use std::{fs, time::Duration};
 
 use serde_json::json;
 use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
 use tenure_client::{Client, Options};
 use tokio::time::timeout;
 
-use crate::harness::{Endpoints, PATIENCE, Server, block_on, wait_for};
+use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually};
 
 async fn wait(reader: &mut Reader, is_it: impl Fn(&Latest) -> bool) -> Latest {
     timeout(PATIENCE, async {
@@ -128,34 +124,23 @@ fn the_last_copy_stays_while_there_is_no_server() {
     assert_eq!(saved, json!({"workers": 9}));
 }
 
+/// The new cluster has the same ID, and revisions that the watch has already passed.
 #[test]
-fn a_command_runs_after_each_change_of_the_file() {
-    let server = Server::start();
-    server.done(&["config", "set", "shop", "workers", "8"]);
-    let (file, log) = (server.file("shop.env"), server.file("log"));
-    let script = format!("cat {} >> {}; exit 1", file.display(), log.display());
-    let watch = || {
-        let arguments =
-            ["config", "watch", "shop", "--file", file.to_str().expect("text"), "--", "sh", "-c", &script];
-        server.spawn(&arguments)
-    };
-    let logged = |text: &str| {
-        wait_for(&format!("the log is {text:?}"), || {
-            let found = fs::read_to_string(&log).unwrap_or_default();
-            if found == text { Ok(()) } else { Err(found) }
-        });
-    };
-    fs::write(&file, "old").expect("a file");
-    fs::set_permissions(&file, Permissions::from_mode(0o640)).expect("it is ours");
-    let mut first = watch();
-    logged("workers=8\n");
-    server.done(&["config", "set", "shop", "workers", "9"]);
-    logged("workers=8\nworkers=9\n");
-    assert_eq!(fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o640);
-    first.kill();
-    // Nothing has changed since then, so the command does not run again at the start.
-    let mut second = watch();
-    server.done(&["config", "set", "shop", "workers", "10"]);
-    logged("workers=8\nworkers=9\nworkers=10\n");
-    second.kill();
+fn a_reader_notices_replaced_data_and_a_deleted_copy() {
+    let mut server = Server::start();
+    for workers in ["6", "7", "8"] {
+        server.done(&["config", "set", "shop", "workers", workers]);
+    }
+    let copy = server.file("copy.json");
+    block_on(async {
+        let set = ConfigSet::new(&server.client(), "shop").expect("a name");
+        let mut reader = set.follow(Some(&copy)).await.expect("it exists");
+        fs::remove_file(&copy).expect("it exists");
+        eventually("the copy is back", async || copy.exists()).await;
+        server.kill();
+        fs::remove_dir_all(server.data_dir()).expect("it exists");
+        server.restart();
+        server.done(&["config", "set", "shop", "workers", "1"]);
+        wait(&mut reader, |latest| latest.items["workers"] == 1).await;
+    });
 }

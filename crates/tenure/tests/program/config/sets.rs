@@ -5,7 +5,7 @@ use std::{fs, thread};
 use serde_json::json;
 use tenure_agent::config::{Author, ConfigSet};
 
-use crate::harness::{Endpoints, Server, block_on};
+use crate::harness::{Endpoints, Server, block_on, wait_for};
 
 #[test]
 fn a_set_is_published_read_and_rolled_back() {
@@ -38,7 +38,10 @@ fn a_set_is_published_read_and_rolled_back() {
     assert_eq!((&history[1]["author"], &history[1]["note"]), (&json!("ann"), &json!("for the sale")));
     let table = config(&["history", "shop"]);
     assert!(
-        table.lines().nth(2).is_some_and(|line| line.ends_with("  ann      for the sale  log.level")),
+        table
+            .lines()
+            .nth(2)
+            .is_some_and(|line| line.contains("  ann  ") && line.ends_with("  for the sale  log.level")),
         "{table}"
     );
     assert_eq!(config(&["rollback", "shop", "2", "-o", "name"]), "4\n");
@@ -89,8 +92,7 @@ fn an_override_lasts_as_long_as_its_lease() {
     assert_eq!(config(&["get", "shop", "log.level"]), "warn\n");
 
     for (arguments, code, why) in [
-        (&["set", "shop", "colour", "red", "--for", "1m"][..], 3, "shop has no item colour"),
-        (&["set", "none", "colour", "red", "--for", "1m"], 3, "there is no configuration set none"),
+        (&["set", "none", "colour", "red", "--for", "1m"][..], 3, "there is no configuration set none"),
         (&["rm", "shop", "log.level", "--override"], 3, "log.level of shop has no override"),
     ] {
         assert_eq!(server.fails(&[&["config"], arguments].concat()), (code, format!("error: {why}\n")));
@@ -264,4 +266,27 @@ fn a_secret_can_be_removed_from_the_history() {
     // The password is unknown there, so the current one stays.
     config(&["rollback", "shop", "2"]);
     assert_eq!(server.json(&["config", "get", "shop"]), json!({"password": "new", "workers": 1}));
+}
+
+#[test]
+fn a_temporary_item_expires_and_its_cleanup_is_recorded() {
+    let server = Server::start();
+    let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
+    config(&["set", "shop", "workers", "8"]);
+    let lease = config(&["set", "shop", "banner", "sale", "--for", "1s", "--author", "ann", "-o", "name"]);
+    wait_for("it is gone", || server.run(&["config", "get", "shop", "banner"]).0 == Some(3));
+    assert_eq!(config(&["history", "shop", "--expired", "-o", "name"]), "banner\n");
+    assert!(config(&["history", "shop", "--expired"]).ends_with(&format!("{}  ann\n", lease.trim())));
+    assert!(wait_for("it is logged", || server.process().find("lease expired")).contains(lease.trim()));
+}
+
+#[test]
+fn an_override_does_not_keep_a_removed_item() {
+    let server = Server::start();
+    let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
+    config(&["set", "shop", "workers", "8"]);
+    config(&["set", "shop", "workers", "9", "--for", "1h"]);
+    config(&["rm", "shop", "workers"]);
+    assert_eq!(server.json(&["config", "get", "shop"]), json!({}));
+    assert_eq!(server.fails(&["config", "set", "shop", "extends", "other", "--for", "1h"]).0, 2);
 }

@@ -1,0 +1,133 @@
+//! The file that `config watch` keeps equal to the last good version of a set.
+
+use std::{
+    fs::{self, Metadata, OpenOptions},
+    io::{self, ErrorKind, Write},
+    iter,
+    os::unix::fs::{MetadataExt, fchown},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+use tenure_agent::config::{files::Format, items::Items};
+
+use super::problem::Problem;
+use crate::{commands::whole::Whole, print};
+
+/// As in Linux. Links can form a cycle.
+const LINK_COUNT_MAX: usize = 40;
+
+pub struct ConfigFile {
+    path: PathBuf,
+    format: Format,
+    /// `None` until a version fits the format.
+    wanted: Option<String>,
+    /// It had the wanted content at the last check.
+    was_current: bool,
+    /// Its last known owner and mode, which it also gets if it is deleted.
+    metadata: Option<Metadata>,
+    bad_version: Problem,
+    unwritable: Problem,
+}
+
+impl ConfigFile {
+    pub fn new(format: Format, path: PathBuf) -> ConfigFile {
+        let bad_version = Problem::new("the set fits the format of the file again");
+        let unwritable = Problem::new("the file is up to date again");
+        ConfigFile { path, format, wanted: None, was_current: false, metadata: None, bad_version, unwritable }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Sets what the file should contain, unless the items do not fit its format.
+    pub fn want(&mut self, items: &Items) {
+        let text = self.format.write(items);
+        let warning = |error| format!("this version is not written to {}: {error}", self.path.display());
+        self.bad_version.set(text.as_ref().err().map(warning));
+        if let Ok(text) = text {
+            (self.wanted, self.was_current) = (Some(text), false);
+        }
+    }
+
+    /// Compares the file with what it should contain.
+    pub fn is_outdated(&mut self) -> bool {
+        let Some(wanted) = &self.wanted else { return false };
+        // Reading a pipe would block.
+        let metadata = fs::metadata(&self.path).ok().filter(Metadata::is_file);
+        let is_current = metadata.as_ref().is_some_and(|found| {
+            // A file that only others may read must not cause a reload at each check.
+            found.len() == wanted.len() as u64
+                && fs::read(&self.path).map_or(self.was_current, |content| content == wanted.as_bytes())
+        });
+        if is_current {
+            self.unwritable.set(None);
+        } else if self.was_current {
+            print::warn(&format!("{} was changed or deleted; writing it again", self.path.display()));
+        }
+        (self.was_current, self.metadata) = (is_current, metadata.or(self.metadata.take()));
+        !is_current
+    }
+
+    pub fn write(&mut self) {
+        let Some(wanted) = &self.wanted else { return };
+        let written = write(&target(&self.path), wanted, self.metadata.as_ref());
+        self.was_current = written.is_ok();
+        self.unwritable.set(written.err().map(|error| format!("{error:#}; retrying")));
+    }
+
+    /// Whether an application may load it now.
+    pub fn is_usable(&self) -> bool {
+        !self.unwritable.exists() && self.path.exists()
+    }
+}
+
+/// The file that links lead to, even if it does not exist. So a link stays a link.
+fn target(path: &Path) -> PathBuf {
+    let follow = |link: &PathBuf| Some(link.parent()?.join(fs::read_link(link).ok()?));
+    iter::successors(Some(path.to_owned()), follow)
+        .take(LINK_COUNT_MAX)
+        .last()
+        .expect("the path itself is first")
+}
+
+/// Replaces the file atomically where possible. That is not so if it is a mount point, if its directory is read-only, or if it belongs to
+/// another user.
+fn write(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
+    ensure!(path.is_file() || !path.exists(), "cannot write {}: it is not a regular file", path.display());
+    let Err(error) = replace(path, text, like) else { return Ok(()) };
+    match error.downcast_ref().map(io::Error::kind) {
+        // Only root can give a deleted file of another user back.
+        Some(ErrorKind::PermissionDenied) if !path.exists() => replace(path, text, None),
+        Some(ErrorKind::ResourceBusy | ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied)
+            if path.exists() =>
+        {
+            overwrite(path, text).with_context(|| format!("cannot write {}", path.display()))
+        }
+        _ => Err(error),
+    }
+}
+
+fn replace(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
+    let whole = Whole::begin(path, true)?;
+    let mut part = whole.create()?;
+    if let Some(old) = like {
+        let new = part.metadata()?;
+        if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
+            fchown(&part, Some(old.uid()), Some(old.gid()))
+                .with_context(|| format!("cannot keep the owner of {}", path.display()))?;
+        }
+        part.set_permissions(old.permissions())?;
+    }
+    part.write_all(text.as_bytes()).with_context(|| whole.cannot_write())?;
+    whole.finish(&part)
+}
+
+/// Truncates last, so that readers never find the file empty.
+fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.set_len(text.len() as u64)?;
+    file.sync_all()
+}
