@@ -59,7 +59,7 @@ async fn a_server_without_the_service_is_named() {
 async fn a_lease_of_less_than_a_second_is_held_and_its_loss_runs_the_callback() {
     let member = with(Table::default());
     let client = client(&[&member]);
-    let granted = client.grant_lease(lasting(600)).await.expect("granted");
+    let granted = client.grant_lease(lasting(990)).await.expect("granted");
     let alive = client.hold(&granted, None);
     let (tell, told) = oneshot::channel();
     alive.on_lost(|loss| tell.send(loss).expect("the test waits"));
@@ -79,10 +79,10 @@ async fn a_lease_of_less_than_a_second_is_held_and_its_loss_runs_the_callback() 
 async fn a_lease_whose_claim_was_deleted_is_lost() {
     let member = with(Table::default());
     let client = client(&[&member]);
-    let granted = client.grant_lease(lasting(600)).await.expect("granted");
+    let granted = client.grant_lease(lasting(3000)).await.expect("granted");
     let id = granted.id();
     let exception = |state: State| {
-        vec![Lease { id: id.0, state: state.into(), ttl_ms: 600, remaining_ms: 600, ..Lease::default() }]
+        vec![Lease { id: id.0, state: state.into(), ttl_ms: 3000, remaining_ms: 3000, ..Lease::default() }]
     };
     // Only the remaining time is an exception.
     member.script().table.exceptions = exception(State::Active);

@@ -127,10 +127,10 @@ async fn watches_continue_with_a_new_login() {
 async fn a_short_lease_outlives_the_login_that_renewed_it() {
     let member = guarded();
     let client = alice(&[&member], RIGHT);
-    let lease = NewLease { ttl_ms: 900, ..NewLease::default() };
+    let lease = NewLease { ttl_ms: 4500, ..NewLease::default() };
     let granted = client.grant_lease(lease).await.expect("granted");
     // A renewal waits at most a third of the TTL.
-    member.script().guard.delay = Duration::from_millis(350);
+    member.script().guard.delay = Duration::from_millis(1600);
     expire_tokens(&member);
     let alive = client.hold(&granted, None);
     let mut hold = alive.subscribe();

@@ -489,7 +489,7 @@ async fn connections_that_reset_too_many_calls_are_closed() {
     let running = start(&[URL]);
     let (client, connection) = connect(&running.urls[0]).await;
     let flood = async {
-        for _ in 0..100_000 {
+        for number in 0..1_000_000 {
             let mut ready = client.clone().ready().await?;
             let request = Request::builder()
                 .method("POST")
@@ -499,12 +499,15 @@ async fn connections_that_reset_too_many_calls_are_closed() {
                 .expect("a request");
             let (_, mut stream) = ready.send_request(request, false)?;
             stream.send_reset(h2::Reason::CANCEL);
-            tokio::task::yield_now().await;
+            // One by one, a busy machine would send the resets too slowly for a flood.
+            if number % 500 == 0 {
+                tokio::task::yield_now().await;
+            }
         }
         Ok::<(), h2::Error>(())
     };
     assert!(flood.await.is_err(), "it may go on for ever");
-    let _ = connection.await;
+    let _ = within(connection).await;
     let (other, _connection) = connect(&running.urls[0]).await;
     assert_eq!(call(other, "Range").await.expect("others are served"), "0");
 }

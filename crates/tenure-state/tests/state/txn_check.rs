@@ -1,7 +1,10 @@
 //! Compares the check for duplicate keys in transactions with a simple implementation.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use proptest::prelude::*;
+use rustix::time::{ClockId, clock_gettime};
 use tenure_state::command::{DeleteRange, Op, Put, PutLease, Txn};
 use tenure_state::ids::LeaseId;
 use tenure_state::key::KeyRange;
@@ -80,4 +83,21 @@ proptest! {
         let expected = if refused { Err(TxnError::DuplicateKey) } else { Ok(()) };
         prop_assert_eq!(check(&then(ops), OPS_MAX), expected);
     }
+}
+
+/// Comparing each of these 37,044 puts with each delete would need over a billion comparisons.
+#[test]
+fn the_check_of_a_large_transaction_is_not_quadratic() {
+    let mut keys = (0u32..).map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
+    let mut key = || keys.next().expect("there are plenty");
+    let mut leaf = || {
+        nest(then((0..21).flat_map(|_| [put(key()), delete(KeyRange::new(key(), Bytes::new()))]).collect()))
+    };
+    let txn = then((0..42).map(|_| nest(then((0..42).map(|_| leaf()).collect()))).collect());
+    // Unlike elapsed time, CPU time does not grow if the machine is busy.
+    let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it is not negative");
+    let start = cpu_time();
+    assert_eq!(check(&txn, OPS_MAX), Ok(()));
+    let used = cpu_time() - start;
+    assert!(used < Duration::from_secs(3), "{used:?}");
 }

@@ -86,7 +86,7 @@ impl User {
     async fn renew(&self, ids: &[i64]) -> Result<Vec<i64>, Status> {
         let requests: Vec<_> = ids.iter().map(|id| pb::LeaseKeepAliveRequest { id: *id }).collect();
         let stream = self.lease().lease_keep_alive(tokio_stream::iter(requests)).await?.into_inner();
-        stream.map(|renewed| renewed.map(|renewed| renewed.ttl)).collect().await
+        within(stream.map(|renewed| renewed.map(|renewed| renewed.ttl)).collect()).await
     }
 
     async fn time_to_live(&self, id: i64, keys: bool) -> Result<pb::LeaseTimeToLiveResponse, Status> {

@@ -53,10 +53,9 @@ async fn deeply_nested_transactions_exceed_the_operation_limit() {
     }
 }
 
-/// 74,088 operations are within etcd's limit for nested ones, and take half of the maximum size of a request. Comparing each put with each
-/// deletion took 90 s in a build without optimization.
+/// 74,088 operations are within etcd's limit for nested ones, and take half of the maximum size of a request.
 #[tokio::test]
-async fn the_largest_transaction_is_validated_without_a_timeout() {
+async fn the_largest_transaction_is_validated() {
     let served = Served::start().await;
     let mut names = (0u32..).map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
     let mut next = || names.next().expect("there are plenty");
@@ -68,9 +67,8 @@ async fn the_largest_transaction_is_validated_without_a_timeout() {
     let mut ops: Vec<_> = (0..42).map(|_| nest(then((0..42).map(|_| leaf()).collect()))).collect();
     // This error is found last, and no operation is applied.
     ops.extend([op_put(first.clone(), ""), op_put(first, "")]);
-    let refused = tokio::time::timeout(Duration::from_secs(30), served.kv().txn(then(ops))).await;
     let text = "etcdserver: duplicate key given in txn request";
-    check(refused.expect("it is soon checked"), Code::InvalidArgument, text);
+    check(served.kv().txn(then(ops)).await, Code::InvalidArgument, text);
 }
 
 #[tokio::test]
@@ -152,7 +150,7 @@ async fn a_thousand_half_closed_streams_end_without_errors() {
         streams.push(served.lease().lease_keep_alive(requests).await.expect("a stream").into_inner());
     }
     for stream in streams {
-        let answers: Vec<_> = stream.collect::<Result<_, _>>().await.expect("it ends well");
+        let answers: Vec<_> = within(stream.collect::<Result<_, _>>()).await.expect("it ends well");
         assert_eq!(answers.len(), 1);
     }
 }

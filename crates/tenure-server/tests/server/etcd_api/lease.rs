@@ -27,7 +27,7 @@ async fn revoke(served: &Served, id: i64) -> Result<i64, tonic::Status> {
 async fn keep_alive(served: &Served, ids: Vec<i64>) -> Vec<pb::LeaseKeepAliveResponse> {
     let requests = tokio_stream::iter(ids.into_iter().map(|id| pb::LeaseKeepAliveRequest { id }));
     let answers = served.lease().lease_keep_alive(requests).await.expect("a stream").into_inner();
-    answers.collect::<Result<_, _>>().await.expect("it ends well")
+    within(answers.collect::<Result<_, _>>()).await.expect("it ends well")
 }
 
 #[tokio::test]

@@ -150,7 +150,8 @@ async fn the_one_member_is_listed() {
 /// Reads a whole snapshot and checks it like etcd's client. Returns it without its hash.
 async fn snapshot(served: &Served) -> Vec<u8> {
     let stream = served.maintenance().snapshot(pb::SnapshotRequest {}).await.expect("a stream").into_inner();
-    let messages: Vec<pb::SnapshotResponse> = stream.collect::<Result<_, _>>().await.expect("no error");
+    let messages: Vec<pb::SnapshotResponse> =
+        within(stream.collect::<Result<_, _>>()).await.expect("no error");
     let (last, blobs) = messages.split_last().expect("a hash at least");
     assert_eq!((last.blob.len(), last.remaining_bytes), (32, 0));
     let mut bytes = Vec::new();

@@ -8,7 +8,7 @@ use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::served::Served;
+use crate::served::{Served, within};
 
 /// Long enough for any expected event, even on a slow machine.
 const SOON: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ pub(super) async fn grant_one(served: &Served, lease: pb::NewLease) -> pb::Lease
 pub(super) async fn renew(served: &Served, ids: &[i64], ttl_ms: u64) -> Vec<pb::Lease> {
     let requests = tokio_stream::once(pb::KeepAliveRequest { ids: ids.to_vec(), ttl_ms });
     let responses = leases(served).keep_alive(requests).await.expect("a stream").into_inner();
-    let mut responses: Vec<_> = responses.collect::<Result<_, _>>().await.expect("it ends well");
+    let mut responses: Vec<_> = within(responses.collect::<Result<_, _>>()).await.expect("it ends well");
     assert_eq!(responses.len(), 1);
     responses.remove(0).exceptions
 }

@@ -110,7 +110,7 @@ async fn a_renewal_lasts_for_at_least_a_second() {
         })
     });
     let requests = tokio_stream::iter((1..=4).map(ask));
-    let answers: Vec<_> = stream(&fake, requests).collect::<Result<_, _>>().await.expect("no error");
+    let answers: Vec<_> = within(stream(&fake, requests).collect::<Result<_, _>>()).await.expect("no error");
     let told: Vec<_> = answers.iter().map(|answer| (answer.id, answer.ttl)).collect();
     assert_eq!(told, [(1, 5), (2, 1), (3, 5), (4, 1)]);
 }

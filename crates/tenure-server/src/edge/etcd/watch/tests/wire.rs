@@ -1,7 +1,6 @@
 //! Tests with a generated client, a socket, the mounted service, and a hub on a real state.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use tenure_proto::etcdserverpb::watch_client::WatchClient;
 use tenure_replica::effect::{Answer, Header};
