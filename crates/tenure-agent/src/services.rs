@@ -25,6 +25,7 @@
 //! ```
 
 mod address;
+mod audit;
 mod check;
 mod health;
 mod instance;
@@ -32,19 +33,23 @@ mod late;
 mod lease;
 mod listing;
 mod probe;
+mod reconcile;
 mod registration;
+mod succession;
+mod value;
 
-use std::{collections::BTreeMap, ffi::OsString, time::Duration};
+use std::{collections::BTreeMap, ffi::OsString, sync::Arc, time::Duration};
 
-use tenure_client::{Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Txn};
-use tokio::sync::watch;
+use tenure_client::{Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Tls, Txn};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use self::{
+    audit::Audit,
     health::Checks,
     instance::Place,
     lease::{DEREGISTERED, revoke},
     probe::Probe,
-    registration::Registrar,
+    reconcile::{Memory, Registrar},
 };
 
 pub use address::local_address;
@@ -53,12 +58,18 @@ pub use instance::{Health, Instance, NameError, Record, State, check_name, endpo
 pub use listing::Follower;
 pub use registration::{Registration, Status};
 
+/// How many instances read and repair their keys at once. The requests of thousands would time out together, and delay renewals.
+const ROUNDS_MAX: usize = 128;
+
 /// The services of a cluster. Use one value per process, so that all its instances share messages for renewals.
 #[derive(Clone)]
 pub struct Services {
     client: Client,
     group: LeaseGroup,
+    audit: Audit,
+    rounds: Arc<Semaphore>,
     supervisor: Vec<OsString>,
+    tls: Tls,
 }
 
 /// An instance to register.
@@ -122,13 +133,21 @@ impl Service {
 impl Services {
     pub fn new(client: Client) -> Services {
         let group = client.lease_group();
-        Services { client, group, supervisor: Vec::new() }
+        let audit = Audit::new(client.clone());
+        let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
+        Services { client, group, audit, rounds, supervisor: Vec::new(), tls: Tls::default() }
     }
 
     /// Runs the commands of checks under a supervisor: this command line is put in front of `sh -c COMMAND`. It is empty by default.
     #[must_use]
     pub fn supervise_checks(self, supervisor: Vec<OsString>) -> Self {
         Services { supervisor, ..self }
+    }
+
+    /// The settings for checks with `https://`. By default, they trust the CAs of this machine. Use clones for different settings.
+    #[must_use]
+    pub fn check_tls(self, tls: Tls) -> Self {
+        Services { tls, ..self }
     }
 
     /// Registers an instance in the background, even if the cluster is unreachable now. An error means that the arguments are invalid.
@@ -138,17 +157,30 @@ impl Services {
         let mut probes = Vec::new();
         for check in checks {
             check.validate()?;
-            let probe = Probe::new(&check.kind, &address, port, &self.supervisor)?;
+            let probe = Probe::new(&check.kind, &address, port, &self.supervisor, &self.tls)?;
             probes.push((check, probe));
         }
         if probes.iter().filter(|(_, probe)| probe.is_none()).count() > 1 {
             return Err(CheckError::TwoReports.into());
         }
-        let reports = watch::Sender::new(None);
-        let checks = Checks::start(probes, &reports.subscribe());
-        let record = Record { address, port, tags, meta, health: Health::Critical, output: String::new() };
-        let (client, group) = (self.client.clone(), self.group.clone());
-        Ok(Registrar { client, group, place, record, ttl, grace, checks }.start(reports))
+        let (reports, is_stopping) = (watch::Sender::new(None), watch::Sender::new(false));
+        let (sender, status) = watch::channel(Status::Registering { error: None });
+        let registrar = Registrar {
+            client: self.client.clone(),
+            group: self.group.clone(),
+            audit: self.audit.clone(),
+            rounds: Arc::clone(&self.rounds),
+            place: place.clone(),
+            record: Record { address, port, tags, meta, health: Health::Critical, output: String::new() },
+            ttl,
+            grace,
+            checks: Checks::start(probes, &reports.subscribe(), is_stopping.subscribe()),
+            status: sender,
+            memory: Memory::default(),
+        };
+        let (stop, stopped) = oneshot::channel();
+        let task = tokio::spawn(registrar.run(stopped));
+        Ok(Registration { place, reports, is_stopping, status, stop, task })
     }
 
     /// The instances of a service, or of all, sorted by service and ID.
@@ -184,18 +216,16 @@ impl Services {
     pub async fn deregister(&self, service: &str, id: &str) -> Result<(), ServiceError> {
         let place = Place::new(service, id)?;
         let key = place.instance_key();
-        let Some(instance) = self.client.get(Get::key(key.clone())).await?.kvs.pop() else {
+        let found = self.client.get(Get::key(key.clone())).await?.kvs.pop();
+        let of_key = found.as_ref().map(|found| LeaseId(found.lease)).filter(|lease| lease.0 != 0);
+        let leases = lease::of_instance(&self.client, &place, of_key).await?;
+        if found.is_none() && leases.is_empty() {
             return Err(not_found(place));
-        };
-        // Other programs may attach several keys to a lease.
-        let lease = LeaseId(instance.lease);
-        let is_own = lease.0 != 0
-            && self.client.time_to_live(lease, true).await.is_ok_and(|lease| lease.keys == [key.as_bytes()]);
-        if is_own {
-            revoke(&self.client, lease, DEREGISTERED).await?;
-        } else {
-            self.client.delete(Delete::key(key)).await?;
         }
+        for lease in leases {
+            revoke(&self.client, lease, DEREGISTERED).await?;
+        }
+        self.client.delete(Delete::key(key)).await?;
         self.client.delete(Delete::key(place.maintenance_key())).await?;
         Ok(())
     }

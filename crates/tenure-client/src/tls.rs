@@ -68,14 +68,13 @@ impl Tls {
             .expect("ring supports them")
             .dangerous()
             .with_custom_certificate_verifier(self.verifier(&provider)?);
-        let mut config = match &self.identity {
+        let config = match &self.identity {
             Some((certificate, key)) => {
                 let identity = identity(certificate, key, &provider)?;
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
             None => builder.with_no_client_auth(),
         };
-        config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(config)
     }
 

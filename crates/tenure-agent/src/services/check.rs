@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
+
 use super::instance::endpoint;
+
+const HTTPS: &str = "https://";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
@@ -37,9 +41,10 @@ pub enum Kind {
 /// Where to check. What is missing is taken from the service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Target {
+    /// As in a URL, `https://` and `user:password@` may precede the host, which may then be empty.
     pub host: Option<String>,
     pub port: Option<u16>,
-    /// Without the first slash.
+    /// Without the first slash, and with the query.
     pub path: String,
 }
 
@@ -67,13 +72,23 @@ impl Check {
         }
     }
 
-    /// `/path`, `:port/path`, `host:port/path` or a URL.
+    /// `/path`, `:port/path`, `host:port/path` or a URL. For `https://`, see [`Services::check_tls`](super::Services::check_tls). A user and
+    /// a password in the URL are sent with basic authentication.
     pub fn http(target: &str) -> Result<Check, CheckError> {
         let parsed = Target::parse(target, "http")?;
         if !target.is_empty() && !target.contains('/') && parsed.port.is_none() {
             return Err(invalid(target, "write a path with a slash, such as /health"));
         }
         Ok(Check::new(Kind::Http(parsed)))
+    }
+
+    /// The same with TLS, unless the target starts with `http://`.
+    pub fn https(target: &str) -> Result<Check, CheckError> {
+        let mut check = Check::http(target)?;
+        if let (Kind::Http(Target { host, .. }), None) = (&mut check.kind, split_scheme(target)) {
+            host.get_or_insert_default().insert_str(0, HTTPS);
+        }
+        Ok(check)
     }
 
     /// Nothing for the port of the service, `:port` or `host:port`.
@@ -85,7 +100,8 @@ impl Check {
         Ok(Check::new(Kind::Tcp(parsed)))
     }
 
-    /// Nothing for the whole server, or the name of a gRPC service: `orders.v1.Orders`, `:port/orders.v1.Orders`.
+    /// Nothing for the whole server, or the name of a gRPC service: `orders.v1.Orders`, `:port/orders.v1.Orders`. With TLS:
+    /// `https://host:port/orders.v1.Orders`.
     pub fn grpc(target: &str) -> Result<Check, CheckError> {
         let is_name = !target.contains(['/', ':']);
         let target = if is_name {
@@ -113,16 +129,22 @@ impl Check {
 
 impl Target {
     fn parse(text: &str, scheme: &str) -> Result<Target, CheckError> {
-        let rest = match text.split_once("://") {
-            Some((found, rest)) if found.eq_ignore_ascii_case(scheme) => rest,
-            Some((found, _)) if found.eq_ignore_ascii_case("https") => {
-                return Err(invalid(text, "TLS is not supported; use a command, such as curl -f"));
+        let (secure, default_port, rest) = match split_scheme(text) {
+            Some((found, rest)) if found.eq_ignore_ascii_case(scheme) => {
+                ("", (scheme == "http").then_some(80), rest)
+            }
+            Some((found, rest)) if found.eq_ignore_ascii_case("https") && scheme != "tcp" => {
+                (HTTPS, Some(443), rest)
             }
             Some(_) => return Err(invalid(text, "the scheme does not belong to this check")),
-            None => text,
+            None => ("", None, text),
         };
-        let has_scheme = rest.len() < text.len();
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let rest = rest.split_once('#').map_or(rest, |(rest, _fragment)| rest);
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let (login, authority) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        if !login.is_empty() && scheme != "http" {
+            return Err(invalid(text, "only HTTP checks can have a user and a password"));
+        }
         let is_number = !authority.is_empty() && authority.bytes().all(|byte| byte.is_ascii_digit());
         // A colon inside of brackets belongs to an IPv6 address.
         let (host, port) = match authority.rsplit_once(':') {
@@ -131,25 +153,58 @@ impl Target {
             _ => (authority, None),
         };
         let port = match port {
+            None | Some("") if default_port.is_some() && !host.is_empty() => default_port,
             Some(port) => {
                 let port = port.parse().ok().filter(|port| *port != 0);
                 Some(port.ok_or_else(|| invalid(text, "the port must be a number from 1 to 65535"))?)
             }
-            None if has_scheme && scheme == "http" && !host.is_empty() => Some(80),
             None => None,
         };
         if text.contains(|one: char| one.is_whitespace() || one.is_control()) {
             return Err(invalid(text, "it must not contain spaces"));
         }
-        let host = (!host.is_empty()).then(|| host.to_owned());
-        Ok(Target { host, port, path: path.to_owned() })
+        let host = Some(format!("{secure}{login}{host}")).filter(|host| !host.is_empty());
+        Ok(Target { host, port, path: path.strip_prefix('/').unwrap_or(path).to_owned() })
     }
 
-    /// `host:port`
-    pub(super) fn endpoint(&self, address: &str, port: Option<u16>) -> Result<String, CheckError> {
-        let port = self.port.or(port).ok_or(CheckError::NoPort)?;
-        Ok(endpoint(self.host.as_deref().unwrap_or(address), port))
+    /// Completes the target with the address and port of the service.
+    pub(super) fn server(&self, address: &str, port: Option<u16>) -> Result<Server, CheckError> {
+        let text = self.host.as_deref().unwrap_or_default();
+        let rest = text.strip_prefix(HTTPS).unwrap_or(text);
+        let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
+        let host =
+            if host.is_empty() { address.into() } else { percent_decode_str(host).decode_utf8_lossy() };
+        let colon = (!login.contains(':')).then_some(b':');
+        Ok(Server {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: self.port.or(port).ok_or(CheckError::NoPort)?,
+            uses_tls: text.starts_with(HTTPS),
+            login: (!login.is_empty()).then(|| percent_decode_str(login).chain(colon).collect()),
+        })
     }
+}
+
+/// What a check connects to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Server {
+    /// Without brackets.
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) uses_tls: bool,
+    /// `user:password`
+    pub(super) login: Option<Vec<u8>>,
+}
+
+impl Server {
+    /// `host:port`
+    pub(super) fn endpoint(&self) -> String {
+        endpoint(&self.host, self.port)
+    }
+}
+
+/// A path or a query can also contain `://`.
+fn split_scheme(text: &str) -> Option<(&str, &str)> {
+    text.split_once("://").filter(|(scheme, _)| !scheme.contains(['/', '?', '#']))
 }
 
 fn invalid(target: &str, why: &'static str) -> CheckError {
@@ -169,10 +224,15 @@ mod tests {
             ("http://localhost:9000/a/b", "localhost:9000", "a/b"),
             ("HTTP://example.com", "example.com:80", ""),
             ("[::1]:9000/", "[::1]:9000", ""),
+            ("https://example.com?a=1,2#top", "example.com:443", "?a=1,2"),
+            ("http://me:a:b@[::1]:/a@b", "[::1]:80", "a@b"),
+            ("http://[fe80::1%25eth0]", "[fe80::1%eth0]:80", ""),
+            ("/probe?of=http://db/", "10.0.0.7:8080", "probe?of=http://db/"),
+            ("https://:8443/", "10.0.0.7:8443", ""),
             ("", "10.0.0.7:8080", ""),
         ] {
             let Kind::Http(target) = Check::http(text).expect(text).kind else { panic!("not HTTP") };
-            let found = target.endpoint("10.0.0.7", Some(8080));
+            let found = target.server("10.0.0.7", Some(8080)).map(|server| server.endpoint());
             assert_eq!((found.as_deref(), target.path.as_str()), (Ok(endpoint), path), "{text}");
         }
         let grpc = |text: &str| match Check::grpc(text).expect(text).kind {
@@ -187,11 +247,11 @@ mod tests {
     fn wrong_targets_are_explained() {
         let said = |check: Result<Check, CheckError>| check.expect_err("invalid").to_string();
         assert!(said(Check::http("health")).contains("such as /health"));
-        assert!(said(Check::http("https://localhost/")).contains("TLS is not supported"));
+        assert!(said(Check::grpc("me@localhost:1")).contains("only HTTP checks"));
         assert!(said(Check::http("/a b")).contains("spaces"));
         assert!(said(Check::tcp("localhost:http")).contains("from 1 to 65535"));
         assert!(said(Check::tcp("http://localhost:80")).contains("does not belong"));
         assert!(said(Check::tcp(":80/a")).contains("without a path"));
-        assert_eq!(Target::default().endpoint("10.0.0.7", None), Err(CheckError::NoPort));
+        assert_eq!(Target::default().server("10.0.0.7", None), Err(CheckError::NoPort));
     }
 }

@@ -40,65 +40,94 @@ pub(super) struct Verdict {
     pub(super) output: String,
 }
 
+const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::new() };
+
 /// The running checks of an instance. They end when this is dropped.
 pub(super) struct Checks {
     verdicts: watch::Receiver<Vec<Verdict>>,
+    is_stopping: watch::Receiver<bool>,
     _tasks: JoinSet<()>,
 }
 
 impl Checks {
-    /// A check without a probe waits for reports.
+    /// A check without a probe waits for reports. Checks pause while the service is stopping, and then start anew.
     pub(super) fn start(
         checks: Vec<(Check, Option<Probe>)>,
         reports: &watch::Receiver<Option<Outcome>>,
+        is_stopping: watch::Receiver<bool>,
     ) -> Checks {
-        let unchecked = Verdict { phase: Phase::Unchecked, output: String::new() };
-        let (sender, verdicts) = watch::channel(vec![unchecked; checks.len()]);
+        let (sender, verdicts) = watch::channel(vec![UNCHECKED; checks.len()]);
         let mut tasks = JoinSet::new();
         for (index, (check, probe)) in checks.into_iter().enumerate() {
-            let (sender, mut reports) = (sender.clone(), reports.clone());
-            tasks.spawn(async move {
-                let mut judge = Judge::new(&check, Instant::now());
-                let mut pause = check.every.mul_f64(rand::random());
-                loop {
-                    let outcome = match &probe {
-                        Some(probe) => time::timeout(check.timeout, probe.run()).await,
-                        None => time::timeout(check.timeout, next(&mut reports)).await,
-                    };
-                    let outcome =
-                        outcome.unwrap_or_else(|_| Err(format!("no result within {:?}", check.timeout)));
-                    let phase = judge.judge(outcome.is_ok(), Instant::now());
-                    sender.send_if_modified(|verdicts| {
-                        let is_new = verdicts[index].phase != phase;
-                        if is_new {
-                            let output = cut(&outcome.unwrap_or_else(|output| output));
-                            verdicts[index] = Verdict { phase, output };
-                        }
-                        is_new
-                    });
-                    if probe.is_some() {
-                        time::sleep(pause).await;
-                        pause = check.every;
-                    }
-                }
-            });
+            let checker = Checker { check, probe, reports: reports.clone(), verdicts: sender.clone(), index };
+            tasks.spawn(checker.run(is_stopping.clone()));
         }
-        Checks { verdicts, _tasks: tasks }
+        Checks { verdicts, is_stopping, _tasks: tasks }
     }
 
     /// The verdict about the instance: the worst of all.
     pub(super) fn verdict(&mut self) -> Verdict {
         let verdicts = self.verdicts.borrow_and_update();
+        if *self.is_stopping.borrow_and_update() {
+            return Verdict { phase: Phase::Critical, output: "stopping".to_owned() };
+        }
         // The first of several.
         let worst = verdicts.iter().rev().max_by_key(|verdict| verdict.phase);
         worst.cloned().unwrap_or(Verdict { phase: Phase::Healthy, output: String::new() })
     }
 
-    /// Waits until a check has changed its mind since the last verdict.
+    /// Waits until the last verdict may be out of date.
     pub(super) async fn changed(&mut self) {
-        if self.verdicts.changed().await.is_err() {
-            // There are no checks.
-            pending().await
+        tokio::select! {
+            Ok(()) = self.verdicts.changed() => {}
+            Ok(()) = self.is_stopping.changed() => {}
+            else => pending().await,
+        }
+    }
+}
+
+/// The task of one check.
+struct Checker {
+    check: Check,
+    probe: Option<Probe>,
+    reports: watch::Receiver<Option<Outcome>>,
+    verdicts: watch::Sender<Vec<Verdict>>,
+    /// Its place in `verdicts`.
+    index: usize,
+}
+
+impl Checker {
+    async fn run(mut self, mut is_stopping: watch::Receiver<bool>) {
+        while is_stopping.wait_for(|is_stopping| !is_stopping).await.is_ok() {
+            tokio::select! {
+                () = self.repeat() => {}
+                Ok(()) = is_stopping.changed() => self.publish(UNCHECKED),
+            }
+        }
+    }
+
+    async fn repeat(&mut self) {
+        let Check { every, timeout, .. } = self.check;
+        let mut judge = Judge::new(&self.check, Instant::now());
+        let mut pause = every.mul_f64(rand::random());
+        loop {
+            let outcome = match &self.probe {
+                Some(probe) => time::timeout(timeout, probe.run()).await,
+                None => time::timeout(timeout, next(&mut self.reports)).await,
+            };
+            let outcome = outcome.unwrap_or_else(|_| Err(format!("no result within {timeout:?}")));
+            let phase = judge.judge(outcome.is_ok(), Instant::now());
+            self.publish(Verdict { phase, output: cut(&outcome.unwrap_or_else(|output| output)) });
+            if self.probe.is_some() {
+                time::sleep(pause).await;
+                pause = every;
+            }
+        }
+    }
+
+    fn publish(&self, verdict: Verdict) {
+        if self.verdicts.borrow()[self.index].phase != verdict.phase {
+            self.verdicts.send_modify(|verdicts| verdicts[self.index] = verdict);
         }
     }
 }

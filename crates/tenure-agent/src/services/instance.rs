@@ -30,7 +30,7 @@ pub struct Instance {
 #[serde(rename_all = "lowercase")]
 pub enum State {
     Healthy,
-    /// A check fails, or none has passed yet.
+    /// A check fails, none has passed yet, or the service is stopping.
     Critical,
     /// Its lease is not renewed. It is removed after the grace period.
     Late,

@@ -8,25 +8,21 @@ use tenure_client::{
 };
 use tokio::{sync::watch, time::sleep};
 
+use super::lease::rows;
+
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) type Late = BTreeSet<i64>;
 
 /// The late leases that have a key with this prefix.
 pub(super) async fn list(client: &Client, prefix: &str) -> Result<Late, ClientError> {
-    let mut request = ListRequest { key_prefix: prefix.to_owned().into(), ..ListRequest::default() };
-    let mut late = Late::new();
-    loop {
-        let page = match client.list_leases(request.clone()).await {
-            Err(error) if error.needs_upgrade() => return Ok(late),
-            page => page?,
-        };
-        late.extend(page.leases.iter().filter(|lease| is_late(lease)).map(|lease| lease.id));
-        if page.next_page.is_empty() {
-            return Ok(late);
-        }
-        request.page = page.next_page;
-    }
+    let request = ListRequest { key_prefix: prefix.to_owned().into(), ..ListRequest::default() };
+    Ok(rows(client, request).await?.into_iter().filter(is_late).map(|lease| lease.id).collect())
+}
+
+/// Whether this lease is late.
+pub(super) async fn includes(client: &Client, id: i64) -> Result<bool, ClientError> {
+    Ok(rows(client, ListRequest { ids: vec![id], ..ListRequest::default() }).await?.iter().any(is_late))
 }
 
 /// Keeps such a list up to date.

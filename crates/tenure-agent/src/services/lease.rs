@@ -1,49 +1,78 @@
 //! The lease of an instance, and why it has ended.
 
-use std::{future::Future, time::Duration};
+use std::time::Duration;
 
 use tenure_client::{
-    Client, ClientError, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
+    Client, ClientError, Deadline, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
     leases::{Cause, Lease as Row, ListRequest, NewLease},
 };
-use tokio::time;
 
-/// The reasons for which an owner does not register an instance again.
+use super::instance::Place;
+
+/// The reasons for a revoke that the owner of the lease acts on.
 pub(super) const DEREGISTERED: &str = "deregistered";
-pub(super) const REPLACED: &str = "replaced by a new registration";
-
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const REPLACED: &str = "replaced by a new registration";
 
 pub(super) enum Lease {
-    Grouped(GroupLease),
-    /// etcd has no messages that renew several leases.
-    Single(KeepAlive),
+    Grouped {
+        lease: GroupLease,
+        is_lost: bool,
+    },
+    /// etcd has no messages that renew several leases, and does not say why a lease has ended.
+    Single {
+        lease: KeepAlive,
+        until: Deadline,
+        end: Option<End>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
-    Expired,
-    /// The reason is not known on etcd.
-    Revoked {
-        reason: Option<String>,
-    },
+    Deregistered,
+    Replaced,
+    /// Any other end, with a text for the user.
+    Lost(String),
+}
+
+impl End {
+    fn expired() -> End {
+        End::Lost("its lease has expired".to_owned())
+    }
+
+    /// On etcd, a lease that is gone before it could expire counts as deregistered.
+    fn of_gone(until: Deadline) -> End {
+        if until.has_passed() { End::expired() } else { End::Deregistered }
+    }
+
+    /// A lease that the cluster does not remember counts as expired.
+    fn of_row(row: Option<Row>) -> End {
+        let revoke = row.and_then(|row| row.end).filter(|end| end.cause() == Cause::RevokedByClient);
+        match revoke.as_ref().map(|end| end.reason.as_str()) {
+            None => End::expired(),
+            Some(DEREGISTERED) => End::Deregistered,
+            Some(REPLACED) => End::Replaced,
+            Some("") => End::Lost("its lease was revoked".to_owned()),
+            Some(reason) => End::Lost(format!("its lease was revoked ({reason})")),
+        }
+    }
 }
 
 impl Lease {
     pub(super) async fn grant(
         client: &Client,
         group: &LeaseGroup,
-        holder: String,
+        place: &Place,
         ttl: Duration,
         grace: Duration,
     ) -> Result<Lease, ClientError> {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let holder = place.to_string();
         let lease = NewLease { ttl_ms: ms(ttl), grace_ms: ms(grace), holder, ..NewLease::default() };
         match client.grant_lease(lease).await {
-            Ok(granted) => Ok(Lease::Grouped(group.keep(&granted))),
+            Ok(granted) => Ok(Lease::Grouped { lease: group.keep(&granted), is_lost: false }),
             Err(error) if error.needs_upgrade() => {
                 let grant = client.grant(ttl).await?;
-                Ok(Lease::Single(client.keep_alive(&grant)))
+                Ok(Lease::Single { lease: client.keep_alive(&grant), until: grant.deadline, end: None })
             }
             Err(error) => Err(error),
         }
@@ -51,70 +80,117 @@ impl Lease {
 
     pub(super) fn id(&self) -> LeaseId {
         match self {
-            Lease::Grouped(lease) => lease.id(),
-            Lease::Single(lease) => lease.id(),
+            Lease::Grouped { lease, .. } => lease.id(),
+            Lease::Single { lease, .. } => lease.id(),
         }
     }
 
-    /// Waits until the lease has ended. If the future is dropped, nothing is lost.
-    pub(super) async fn end(&self, client: &Client) -> End {
+    /// Waits until the lease is no longer renewed. It is cancel-safe.
+    pub(super) async fn lost(&mut self) {
         match self {
-            Lease::Grouped(lease) => {
+            Lease::Grouped { lease, is_lost } => {
                 lease.gone().await;
-                found(client, lease.id()).await
+                *is_lost = true;
             }
-            Lease::Single(lease) => {
+            Lease::Single { lease, until, end } => {
                 let mut hold = lease.subscribe();
-                let mut until = lease.deadline();
-                loop {
+                *end = Some(loop {
                     match &*hold.borrow_and_update() {
-                        Hold::Held { deadline, .. } => until = *deadline,
-                        // It cannot have expired.
-                        Hold::Lost(Loss::Gone { .. }) if !until.has_passed() => {
-                            return End::Revoked { reason: None };
-                        }
-                        Hold::Lost(_) => return End::Expired,
+                        Hold::Held { deadline, .. } => *until = *deadline,
+                        Hold::Lost(Loss::Gone { .. }) => break End::of_gone(*until),
+                        Hold::Lost(_) => break End::expired(),
                     }
                     if hold.changed().await.is_err() {
-                        return End::Expired;
+                        break End::expired();
                     }
+                });
+            }
+        }
+    }
+
+    /// Whether [`Lease::lost`] has returned.
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self, Lease::Grouped { is_lost: true, .. } | Lease::Single { end: Some(_), .. })
+    }
+
+    /// Asks the cluster whether the lease has ended, without waiting for the next renewal.
+    pub(super) async fn end(&self, client: &Client) -> Result<Option<End>, ClientError> {
+        let live = ListRequest { ids: vec![self.id().0], ..ListRequest::default() };
+        match self {
+            Lease::Grouped { is_lost, .. } => {
+                if !is_lost && !rows(client, live.clone()).await?.is_empty() {
+                    return Ok(None);
                 }
+                Ok(Some(End::of_row(rows(client, ListRequest { ended: true, ..live }).await?.pop())))
             }
+            Lease::Single { end: Some(end), .. } => Ok(Some(end.clone())),
+            Lease::Single { until, .. } => match client.time_to_live(self.id(), false).await {
+                Err(error) if error.is_lease_not_found() => Ok(Some(End::of_gone(*until))),
+                answer => answer.map(|_| None),
+            },
         }
     }
 }
 
-/// Looks up why a lease has ended. A lease that the cluster does not remember counts as expired.
-async fn found(client: &Client, id: LeaseId) -> End {
-    let request = ListRequest { ids: vec![id.0], ended: true, ..ListRequest::default() };
-    let row = again(|| client.list_leases(request.clone()))
-        .await
-        .ok()
-        .and_then(|page| page.leases.into_iter().next());
-    match row {
-        Some(Row { end: Some(end), .. }) if end.cause() == Cause::RevokedByClient => {
-            End::Revoked { reason: Some(end.reason) }
-        }
-        _ => End::Expired,
-    }
-}
-
-/// Repeats a read until the cluster answers.
-async fn again<T, F: Future<Output = Result<T, ClientError>>>(
-    read: impl Fn() -> F,
-) -> Result<T, ClientError> {
+/// All matching rows of the lease table. etcd has none.
+pub(super) async fn rows(client: &Client, mut request: ListRequest) -> Result<Vec<Row>, ClientError> {
+    let mut rows = Vec::new();
     loop {
-        match read().await {
-            Err(error) if error.is_passing() => {
-                time::sleep(RETRY_PAUSE).await;
-            }
-            done => return done,
+        let page = match client.list_leases(request.clone()).await {
+            Err(error) if error.needs_upgrade() => return Ok(rows),
+            page => page?,
+        };
+        rows.extend(page.leases);
+        if page.next_page.is_empty() {
+            return Ok(rows);
         }
+        request.page = page.next_page;
     }
 }
 
-/// Revokes the lease of an instance. If other keys depend on it, only the key is deleted.
+/// The leases of all processes that register an instance. That of the key comes last, so that no other process takes its place.
+pub(super) async fn of_instance(
+    client: &Client,
+    place: &Place,
+    of_key: Option<LeaseId>,
+) -> Result<Vec<LeaseId>, ClientError> {
+    let named = rows(client, ListRequest { holder: place.to_string(), ..ListRequest::default() }).await?;
+    let mut ids: Vec<_> = named.iter().filter(|row| row.key_count == 0).map(|row| LeaseId(row.id)).collect();
+    if let Some(id) = of_key
+        && (named.iter().any(|row| row.id == id.0) || key_count(client, id).await? == Some(1))
+    {
+        ids.push(id);
+    }
+    Ok(ids)
+}
+
+/// Ends the lease of an earlier registration, unless it has other keys. If this fails, it expires after its process has ended.
+pub(super) async fn replace(client: &Client, earlier: LeaseId) {
+    if matches!(key_count(client, earlier).await, Ok(Some(0))) {
+        // There is no fallback for etcd, where the owner would take a revoke for a deregistration.
+        let _ = client.revoke_all(&[earlier], REPLACED).await;
+    }
+}
+
+/// Other programs may attach several keys to a lease. `None` if it has ended, or if the user may not see it.
+async fn key_count(client: &Client, id: LeaseId) -> Result<Option<usize>, ClientError> {
+    match client.time_to_live(id, true).await {
+        Err(error) if error.is_passing() => Err(error),
+        answer => Ok(answer.ok().map(|lease| lease.keys.len())),
+    }
+}
+
+/// Revokes a lease, if it still exists. A second attempt covers a change of the leader.
 pub(super) async fn revoke(client: &Client, id: LeaseId, reason: &str) -> Result<(), ClientError> {
+    match try_revoke(client, id, reason).await {
+        Err(error) if error.is_unknown() => try_revoke(client, id, reason).await,
+        revoked => revoked,
+    }
+}
+
+async fn try_revoke(client: &Client, id: LeaseId, reason: &str) -> Result<(), ClientError> {
+    // A write would wait for a member that hangs. This read moves the client to one that answers.
+    key_count(client, id).await?;
     let revoked = match client.revoke_all(&[id], reason).await {
         Err(error) if error.needs_upgrade() => client.revoke(id).await.map(drop),
         revoked => revoked.map(drop),

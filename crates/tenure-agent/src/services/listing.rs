@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tenure_client::{Answer, Cache, Client, ClientError, Get, Txn, kv::records, mvccpb::KeyValue};
+use tenure_client::{Answer, Cache, Client, ClientError, Get, mvccpb::KeyValue};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
-    instance::{Health, INSTANCES, Instance, MAINTENANCE, Place, Record, State},
+    instance::{Health, INSTANCES, Instance, MAINTENANCE, Place, State},
     late::{self, Late},
+    value::Value,
 };
 
 /// The keys of one service, or of all.
@@ -27,9 +28,10 @@ impl Prefixes {
 pub(super) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Instance>, ClientError> {
     let Prefixes { instances, maintenance } = Prefixes::of(service);
     let late = late::list(client, &instances).await?;
-    let both = Txn::new().then(Get::prefix(instances)).then(Get::prefix(maintenance));
-    let found = client.txn(both).await?;
-    Ok(combine(records(&found, 0), records(&found, 1), &late))
+    // A full etcd 3.4 would refuse a transaction. Maintenance is read first, because a deregistration deletes it last.
+    let maintenance = client.get(Get::prefix(maintenance)).await?.kvs;
+    let instances = client.get(Get::prefix(instances)).await?.kvs;
+    Ok(combine(&instances, &maintenance, &late))
 }
 
 /// A list of instances that is kept up to date; see [`Services::follow`](super::Services::follow).
@@ -111,7 +113,7 @@ fn combine(instances: &[KeyValue], maintenance: &[KeyValue], late: &Late) -> Vec
     let mut reasons: BTreeMap<Place, String> = reasons.collect();
     let instance = |kv: &KeyValue| {
         let place = Place::of_key(&kv.key, INSTANCES)?;
-        let record = serde_json::from_slice(&kv.value).unwrap_or_else(|error| invalid(&error));
+        let record = Value::decode(&kv.value, &place.id).record;
         let maintenance = reasons.remove(&place);
         let state = match record.health {
             _ if late.contains(&kv.lease) => State::Late,
@@ -123,16 +125,4 @@ fn combine(instances: &[KeyValue], maintenance: &[KeyValue], late: &Late) -> Vec
         Some(Instance { service, id, state, maintenance, record })
     };
     instances.iter().filter_map(instance).collect()
-}
-
-/// Stands for a value that another program has written, so that its author sees the mistake.
-fn invalid(error: &serde_json::Error) -> Record {
-    Record {
-        address: String::new(),
-        port: None,
-        tags: Vec::new(),
-        meta: BTreeMap::new(),
-        health: Health::Critical,
-        output: format!("invalid value: {error}"),
-    }
 }

@@ -16,6 +16,7 @@ use tonic::{
 use tower::{ServiceExt, service_fn};
 
 use super::{Tls, explain};
+use crate::error::ClientError;
 
 /// How long to wait for an objection of the server. It normally follows the handshake at once.
 const OBJECTION_TIMEOUT: Duration = Duration::from_millis(500);
@@ -23,8 +24,23 @@ const OBJECTION_TIMEOUT: Duration = Duration::from_millis(500);
 type Failure = Box<dyn Error + Send + Sync>;
 
 impl Tls {
-    /// Connects to the host and port of the endpoint, whose scheme must be `http`: tonic refuses others if its own TLS is not set up.
-    pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, transport::Error> {
+    /// Reads the files, and says what is wrong with them.
+    pub fn validate(&self) -> Result<(), ClientError> {
+        self.config().map(drop).map_err(|why| ClientError::Tls { why })
+    }
+
+    /// Starts TLS on a connection to any server of HTTP/1.1.
+    pub async fn connect_http1(
+        &self,
+        stream: TcpStream,
+        host: &str,
+    ) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, ClientError> {
+        let stream = self.handshake(stream, host, b"http/1.1").await;
+        stream.map_err(|why| ClientError::Tls { why: why.to_string() })
+    }
+
+    /// Connects to any gRPC server. The scheme of the endpoint must be `http`: tonic refuses others if its own TLS is not set up.
+    pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, transport::Error> {
         let tls = Arc::new(self.clone());
         let connector = service_fn(move |uri| {
             let tls = tls.clone();
@@ -66,16 +82,24 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let name = self.server_name.as_deref().unwrap_or(host);
-        let name = ServerName::try_from(name.trim_matches(['[', ']']).to_owned())
-            .map_err(|_| format!("{name:?} is not a host name"))?;
-        let tls = self.clone();
-        let config = task::spawn_blocking(move || tls.config()).await??;
-        let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
-        let stream = connecting.await.map_err(|error| explain::handshake(&error))?;
+        let stream = self.handshake(stream, host, b"h2").await?;
         if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err("the server does not offer HTTP/2 on this port, so it is not for gRPC".into());
         }
         Ok(stream)
+    }
+
+    async fn handshake<S>(&self, stream: S, host: &str, protocol: &[u8]) -> Result<TlsStream<S>, Failure>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let name = self.server_name.as_deref().unwrap_or(host);
+        let name = ServerName::try_from(name.trim_matches(['[', ']']).to_owned())
+            .map_err(|_| format!("{name:?} is not a host name"))?;
+        let tls = self.clone();
+        let mut config = task::spawn_blocking(move || tls.config()).await??;
+        config.alpn_protocols = vec![protocol.to_vec()];
+        let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
+        Ok(connecting.await.map_err(|error| explain::handshake(&error))?)
     }
 }

@@ -2,10 +2,11 @@
 
 mod check;
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueHint};
 use tenure_agent::services::{self, Check};
+use tenure_client::{ClientError, Pem, Tls};
 
 use crate::duration;
 
@@ -31,22 +32,25 @@ pub enum Service {
 /// Run a service, check it, and keep it registered while it runs
 ///
 /// The service gets all signals, and its exit code is that of this command. When it ends, it leaves the list at once. If this process is
-/// killed, the service is killed too.
+/// killed, the service is killed too. After SIGTERM, SIGINT or SIGQUIT, it is listed as critical while it finishes its requests.
 ///
-/// Losing the lease never stops the service: it is registered again when the cluster is back. After `service deregister`, it keeps running
-/// but is not registered again.
+/// A lost lease, a deleted key or a full store never stops the service: it is registered again as soon as possible. After
+/// `service deregister`, it keeps running but is not registered again.
 ///
-/// Without COMMAND, this registers a service that runs elsewhere, until it is interrupted. The exit code is 75 if someone deregisters it.
+/// Without COMMAND, this registers a service that runs elsewhere, until it is interrupted. The exit code is 75 if someone deregisters or
+/// replaces it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   tenure service register web --port 8080 --check http=/health,every=5s -- ./web
   tenure service register db --address 10.0.0.9 --port 5432 --check tcp
   tenure service register orders --port 9000 --check grpc=orders.v1.Orders --tag blue -- ./orders
+  tenure service register api --check 'https://localhost:8443/health?parts=db,cache' --check-cacert ca.pem
   tenure service register mailer --check 'command=./queue-is-short.sh,every=1m,timeout=20s' -- ./mailer
 
 Checks:
   http=/PATH      a GET request returns a status from 200 to 299. Also http=:PORT/PATH and URLs
+  https=/PATH     the same with TLS. If the end of a URL looks like an option, add # to it
   tcp             the port accepts connections. Also tcp=HOST:PORT
   grpc            grpc.health.v1 reports SERVING. Also grpc=SERVICE and grpc=HOST:PORT/SERVICE
   command=TEXT    a shell command exits with code 0
@@ -67,12 +71,14 @@ pub struct ServiceRegister {
     /// Host name or IP address on which clients connect [default: the address with which this machine connects to the cluster]
     #[arg(long, value_name = "HOST", value_parser = host)]
     pub address: Option<String>,
-    /// ID of the instance. An instance with the same ID is replaced [default: HOST-PORT]
+    /// ID of the instance. A healthy instance with the same ID is replaced once this one is healthy [default: HOST-PORT]
     #[arg(long, value_parser = name)]
     pub id: Option<String>,
     /// A check. Can be repeated; then all must pass
     #[arg(long, short, value_name = "CHECK", value_parser = check::parse)]
     pub check: Vec<Check>,
+    #[command(flatten)]
+    pub check_tls: CheckTls,
     /// A tag. Can be repeated
     #[arg(long, value_name = "TEXT")]
     pub tag: Vec<String>,
@@ -85,9 +91,40 @@ pub struct ServiceRegister {
     /// How long it is listed as late after that
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "30s")]
     pub grace: Duration,
+    /// How long the service counts as stopping after SIGTERM, SIGINT or SIGQUIT. If it still runs then, its checks decide again
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "90s")]
+    pub stopping_for: Duration,
     /// The service with its arguments
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
+}
+
+#[derive(Debug, Args)]
+pub struct CheckTls {
+    /// PEM file with the CAs that checks with https trust [default: those that this machine trusts]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    check_cacert: Option<PathBuf>,
+    /// Name that checks with https expect in the certificate [default: the host of the check]
+    #[arg(long, value_name = "HOST", value_parser = host)]
+    check_server_name: Option<String>,
+    /// Let checks with https accept any certificate
+    #[arg(long, conflicts_with = "check_cacert")]
+    check_insecure_skip_tls_verify: bool,
+}
+
+impl CheckTls {
+    /// Fails if the file of the CAs cannot be used.
+    pub fn settings(self) -> Result<Tls, ClientError> {
+        let mut tls = Tls::default();
+        if let Some(file) = self.check_cacert {
+            tls = tls.ca(Pem::file(file));
+            tls.validate()?;
+        }
+        if let Some(name) = self.check_server_name {
+            tls = tls.server_name(name);
+        }
+        Ok(if self.check_insecure_skip_tls_verify { tls.without_verification() } else { tls })
+    }
 }
 
 /// List the services, with the number of their instances in each state
@@ -99,7 +136,7 @@ Examples:
 
 States:
   healthy         all checks pass
-  critical        a check fails, or none has passed yet
+  critical        a check fails, none has passed yet, or the service is stopping
   late            its lease is not renewed; it is removed after the grace period
   maintenance     taken out of service with `service maintenance`")]
 pub struct ServiceLs {}

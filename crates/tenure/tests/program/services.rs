@@ -1,11 +1,13 @@
 //! Services, with real servers and processes: the Rust API of `tenure-agent`, and the `service` commands.
 //!
-//! If `TENURE_TEST_ETCD` is the path of etcd's server, `lists` runs against it.
+//! If `TENURE_TEST_ETCD` is the path of etcd's server, `lists` and parts of `repairs` run against it.
 
 mod checks;
 mod lists;
 mod outages;
+mod repairs;
 mod run;
+mod urls;
 
 use tenure_agent::services::{Instance, Services, State};
 

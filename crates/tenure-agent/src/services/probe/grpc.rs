@@ -6,13 +6,17 @@ use std::{
 };
 
 use hyper::rt::Executor;
-use tenure_client::health::{
-    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+use tenure_client::{
+    Tls,
+    health::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient},
 };
 use tokio::task::JoinSet;
 use tonic::{Code, transport::Endpoint};
 
-pub(super) async fn check(endpoint: &str, service: &str) -> Result<String, String> {
+use super::Server;
+
+pub(super) async fn check(server: &Server, tls: &Tls, service: &str) -> Result<String, String> {
+    let endpoint = server.endpoint();
     let tasks = Tasks::default();
     let _end = Guard(tasks.clone());
     let connecting = Endpoint::try_from(format!("http://{endpoint}"))
@@ -22,7 +26,8 @@ pub(super) async fn check(endpoint: &str, service: &str) -> Result<String, Strin
         let why = error.source().map_or(error.to_string(), ToString::to_string);
         format!("cannot connect to {endpoint}: {why}")
     };
-    let channel = connecting.connect().await.map_err(|error| failed(&error))?;
+    let channel = if server.uses_tls { tls.connect(&connecting).await } else { connecting.connect().await };
+    let channel = channel.map_err(|error| failed(&error))?;
     let request = HealthCheckRequest { service: service.to_owned() };
     match HealthClient::new(channel).check(request).await {
         Ok(response) => match response.into_inner().status() {

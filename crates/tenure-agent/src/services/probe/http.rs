@@ -1,22 +1,47 @@
 //! HTTP checks.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::{Request, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use tenure_client::Tls;
+use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{READ_BYTES_MAX, connect};
+use super::{READ_BYTES_MAX, Server, connect};
 
-pub(super) async fn get(endpoint: &str, path: &str) -> Result<String, String> {
-    let stream = TokioIo::new(connect(endpoint).await?);
-    let (mut sender, connection) = http1::handshake(stream).await.map_err(failed)?;
+/// Browsers accept these characters in URLs, and encode them, like all that are not ASCII.
+const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>').add(b'`');
+
+pub(super) async fn get(server: &Server, tls: &Tls, path: &str) -> Result<String, String> {
+    let request = request(server, path).map_err(|error| format!("invalid path {path}: {error}"))?;
+    let stream = connect(server).await?;
+    if server.uses_tls {
+        let stream = tls.connect_http1(stream, &server.host).await.map_err(|error| error.to_string())?;
+        send(stream, request).await
+    } else {
+        send(stream, request).await
+    }
+}
+
+fn request(server: &Server, path: &str) -> hyper::http::Result<Request<Empty<Bytes>>> {
+    let mut request = Request::get(utf8_percent_encode(path, ENCODED).to_string())
+        .header(header::HOST, server.endpoint())
+        .header(header::USER_AGENT, "tenure")
+        .header(header::CONNECTION, "close");
+    if let Some(login) = &server.login {
+        request = request.header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)));
+    }
+    request.body(Empty::new())
+}
+
+async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Empty<Bytes>>,
+) -> Result<String, String> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     let exchange = async {
-        let request = Request::get(path)
-            .header(header::HOST, endpoint)
-            .header(header::USER_AGENT, "tenure")
-            .header(header::CONNECTION, "close")
-            .body(Empty::<Bytes>::new())
-            .map_err(|error| format!("invalid path {path}: {error}"))?;
         let response = sender.send_request(request).await.map_err(failed)?;
         let status = response.status();
         if status.is_success() {

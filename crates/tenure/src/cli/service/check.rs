@@ -8,6 +8,7 @@ use crate::duration;
 
 const KINDS: &str = "use http=/PATH, tcp, grpc or command=TEXT";
 const OPTIONS: &str = "the options are every, timeout, fail, pass and drop_after";
+const NAMES: [&str; 8] = ["every", "interval", "timeout", "fail", "fall", "pass", "rise", "drop_after"];
 
 pub fn parse(text: &str) -> Result<Check, String> {
     let text = text.trim();
@@ -18,7 +19,12 @@ pub fn parse(text: &str) -> Result<Check, String> {
     let target = if is_url { text } else { rest.strip_prefix(['=', ':', ' ']).unwrap_or(rest) };
     let kind = kind.to_ascii_lowercase();
     let is_command = ["command", "cmd", "exec", "script"].contains(&kind.as_str());
-    let (target, options) = if is_command { after_command(target) } else { after_target(target) };
+    let is_http = ["http", "https"].contains(&kind.as_str());
+    let (target, options) = match target {
+        _ if is_command => after_command(target),
+        _ if is_http && target.contains('/') => split(target, end_of_url(target)),
+        _ => split(target, target.find(',')),
+    };
     let invalid = |error: CheckError| match error {
         CheckError::Target { why, .. } => why.to_owned(),
         other => other.to_string(),
@@ -26,7 +32,8 @@ pub fn parse(text: &str) -> Result<Check, String> {
     let mut check = match kind.as_str() {
         _ if is_command && target.is_empty() => return Err("the command is missing: command=TEXT".into()),
         _ if is_command => Check::command(target),
-        "http" | "https" => Check::http(target).map_err(invalid)?,
+        "https" => Check::https(target).map_err(invalid)?,
+        "http" => Check::http(target).map_err(invalid)?,
         "tcp" => Check::tcp(target).map_err(invalid)?,
         "grpc" => Check::grpc(target).map_err(invalid)?,
         "report" | "reports" | "ttl" => {
@@ -34,16 +41,30 @@ pub fn parse(text: &str) -> Result<Check, String> {
         }
         _ => return Err(format!("unknown check; {KINDS}")),
     };
-    options.iter().try_for_each(|(name, value)| set(&mut check, name, value))?;
+    let hint = if is_http { "; if this is a part of the URL, end the URL with #" } else { "" };
+    options.iter().try_for_each(|(name, value)| set(&mut check, name, value)).map_err(|why| why + hint)?;
     Ok(check)
 }
 
-/// Options follow the first comma.
-fn after_target(text: &str) -> (&str, Vec<(&str, &str)>) {
-    let mut parts = text.split(',').map(str::trim);
-    let first = parts.next().unwrap_or_default();
-    // `tcp,every=5s`
-    (first, parts.map(|part| part.split_once('=').unwrap_or((part, ""))).collect())
+/// The target before this comma, and the options after it.
+fn split(text: &str, comma: Option<usize>) -> (&str, Vec<(&str, &str)>) {
+    let (target, options) = text.split_at(comma.unwrap_or(text.len()));
+    let options = options.split(',').skip(1).map(str::trim);
+    (target.trim(), options.map(|part| part.split_once('=').unwrap_or((part, ""))).collect())
+}
+
+/// A URL may contain commas, so it ends before the first option. A name with one typo counts too, unless it is in the query.
+fn end_of_url(text: &str) -> Option<usize> {
+    // No option contains these characters.
+    let start = text.rfind(['/', '?', '&', '@', '#']).unwrap_or(0);
+    let typos_max = usize::from(!text.contains('?') || text.contains('#'));
+    let is_option = |name| NAMES.iter().any(|known| strsim::osa_distance(known, &normal(name)) <= typos_max);
+    let mut commas = text[start..].match_indices(',').map(|(at, _)| start + at);
+    commas.find(|comma| text[comma + 1..].split_once('=').is_some_and(|(name, _)| is_option(name)))
+}
+
+fn normal(name: &str) -> String {
+    name.trim().to_ascii_lowercase().replace('-', "_")
 }
 
 /// A command may contain commas, so its options are those at the end that look like options.
@@ -68,7 +89,7 @@ fn set(check: &mut Check, name: &str, value: &str) -> Result<(), String> {
         Ok(count @ 1..) => Ok(count),
         _ => Err(format!("{name}={value}: must be a whole number above 0")),
     };
-    match name.to_ascii_lowercase().replace('-', "_").as_str() {
+    match normal(name).as_str() {
         "every" | "interval" => check.every = time()?,
         "timeout" => check.timeout = time()?,
         "fail" | "fall" => check.fail = count()?,
@@ -110,6 +131,18 @@ mod tests {
     }
 
     #[test]
+    fn a_url_may_contain_commas() {
+        for url in
+            ["/a,b", "/a,b=1", "/?a=1,all=2,", "https://me:a,pass=1@[::1]/", "/?a,timeout=5#", "/?a,fail=1&b"]
+        {
+            let check = Check::http(url).expect(url);
+            assert_eq!(parse(&format!("http={url}")).as_ref(), Ok(&check));
+            assert_eq!(parse(&format!("http={url},fail=7")), Ok(Check { fail: 7, ..check }));
+        }
+        assert_eq!(parse("https=:8443/a"), parse("https://:8443/a"));
+    }
+
+    #[test]
     fn a_command_may_contain_commas() {
         for (text, command, every) in [
             ("command=./a --only=b,c,every=3s", "./a --only=b,c", 3),
@@ -129,7 +162,8 @@ mod tests {
             ("/health", "unknown check; use http=/PATH"),
             ("ttl=10s", "only Rust programs can report their own health"),
             ("http=health", "write a path with a slash, such as /health"),
-            ("https://localhost/", "TLS is not supported"),
+            ("http=/a,evry=5s", "unknown option \"evry\""),
+            ("http=/a?b,every=5s,c=1", "end the URL with #"),
             ("tcp=:http", "the port must be a number"),
             ("command=", "the command is missing"),
             ("tcp,evry=5s", "unknown option \"evry\"; the options are every,"),

@@ -1,25 +1,45 @@
 //! `service register`.
 
-use std::time::Duration;
+use std::{convert::Infallible, future::pending, pin::pin, time::Duration};
 
 use anyhow::Result;
 use tenure_agent::services::{self, Registration, Services, Status};
 use tenure_client::Client;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::failure;
 use crate::{
-    child::{Child, Leftovers, Signals},
+    child::{Child, Event, Leftovers, Signals, is_stop},
     cli,
     exit::{self, Failure},
     print::{self, shown},
 };
 
-/// How long to wait for the server when the service has ended.
-const CLOSING_MAX: Duration = Duration::from_secs(2);
+/// How long to wait for the server when the service has ended. Leaving a member that hangs takes up to 2 s.
+const CLOSING_MAX: Duration = Duration::from_secs(3);
+
+/// How many different errors are printed until the instance is registered again. Their texts can vary without end.
+const WARNINGS_MAX: usize = 8;
 
 pub async fn register(client: &Client, services: &Services, args: cli::ServiceRegister) -> Result<()> {
-    let cli::ServiceRegister { name, port, address, id, check, tag, meta, ttl, grace, command } = args;
+    let cli::ServiceRegister {
+        name,
+        port,
+        address,
+        id,
+        check,
+        check_tls,
+        tag,
+        meta,
+        ttl,
+        grace,
+        stopping_for,
+        command,
+    } = args;
+    let tls = check_tls.settings().map_err(|error| Failure::Usage(format!("--check-cacert: {error}")))?;
     let mut signals = Signals::catch()?;
     let address = match address {
         Some(address) => address,
@@ -35,12 +55,12 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         grace,
         ..services::Service::new(name, address.clone())
     };
-    let registration = services.register(service).map_err(failure)?;
+    let registration = services.clone().check_tls(tls).register(service).map_err(failure)?;
     let mut teller = Teller {
         name: shown(format!("{}/{}", registration.service(), registration.id()).as_bytes()),
         endpoint: port.map_or(address.clone(), |port| services::endpoint(&address, port)),
         status: registration.status(),
-        is_warned: false,
+        warned: Vec::new(),
     };
     let ended = if command.is_empty() {
         tokio::select! {
@@ -48,23 +68,47 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
             why = teller.tell() => Err(Failure::LeaseLost(why).into()),
         }
     } else {
-        let child = Child::options(&command, Leftovers::Kill).start().await?;
-        while_running(child, teller, &mut signals).await
+        match Child::options(&command, Leftovers::Kill).start().await {
+            Ok(child) => tokio::select! {
+                ended = while_running(child, &registration, stopping_for, &mut signals) => ended,
+                never = teller.keep_telling() => match never {},
+            },
+            Err(error) => Err(error),
+        }
     };
     close(registration).await;
     ended
 }
 
-async fn while_running(mut child: Child, mut teller: Teller, signals: &mut Signals) -> Result<()> {
-    let telling = async {
-        let why = teller.tell().await;
-        print::warn(&format!("{why}; the service keeps running"));
-        std::future::pending().await
-    };
-    tokio::select! {
-        status = child.wait(signals) => exit::like(status),
-        never = telling => never,
+/// Waits for the end of the service, and marks the instance while it is stopping.
+async fn while_running(
+    mut child: Child,
+    registration: &Registration,
+    stopping_for: Duration,
+    signals: &mut Signals,
+) -> Result<()> {
+    let mut survived = pin!(sleep(stopping_for));
+    let mut is_stopping = false;
+    loop {
+        tokio::select! {
+            event = child.next(signals) => match event {
+                Event::Signal(signal) if is_stop(signal) => {
+                    is_stopping = true;
+                    survived.set(sleep(stopping_for));
+                }
+                Event::Signal(_) => {}
+                Event::Leftovers => break,
+                Event::Ended(status) => return exit::like(status),
+            },
+            () = &mut survived, if is_stopping => {
+                is_stopping = false;
+                print::warn("the service has not stopped after the signal; it counts as healthy if its checks pass");
+            }
+        }
+        registration.set_stopping(is_stopping);
     }
+    registration.set_stopping(true);
+    exit::like(child.wait(signals).await)
 }
 
 async fn close(registration: Registration) {
@@ -78,24 +122,33 @@ struct Teller {
     name: String,
     endpoint: String,
     status: watch::Receiver<Status>,
-    /// The user knows that it is not registered now.
-    is_warned: bool,
+    /// The errors that were printed since it was last registered.
+    warned: Vec<String>,
 }
 
 impl Teller {
-    /// Returns why the instance will not be registered again.
+    async fn keep_telling(&mut self) -> Infallible {
+        loop {
+            let why = self.tell().await;
+            print::warn(&format!("{why}; the service keeps running"));
+        }
+    }
+
+    /// Returns a message when the instance is deregistered or replaced.
     async fn tell(&mut self) -> String {
         let name = self.name.clone();
-        loop {
+        while self.status.changed().await.is_ok() {
             let status = self.status.borrow_and_update().clone();
             match status {
-                Status::Registering { error: Some(error) } if !self.is_warned => {
-                    self.is_warned = true;
+                Status::Registering { error: Some(error) }
+                    if self.warned.len() < WARNINGS_MAX && !self.warned.contains(&error) =>
+                {
                     print::warn(&format!("{name} is not registered now: {error}; retrying"));
+                    self.warned.push(error);
                 }
                 Status::Registering { .. } => {}
                 Status::Registered { .. } => {
-                    self.is_warned = false;
+                    self.warned.clear();
                     print::note(&format!("registered {name} at {}", shown(self.endpoint.as_bytes())));
                 }
                 Status::Dropped => {
@@ -110,9 +163,7 @@ impl Teller {
                     );
                 }
             }
-            if self.status.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
         }
+        pending().await
     }
 }

@@ -174,8 +174,10 @@ fn an_instance_leaves_the_list_after_drop_after_and_returns_when_its_checks_pass
         let services = Services::new(server.client());
         let check = quick(Check::command(format!("test -e {}", file.display())));
         let check = Check { drop_after: Some(Duration::from_millis(500)), ..check };
+        fs::write(&file, "").expect("written");
         let _web = register(&services, vec![check], 1);
-        listed(&services, "web", &[State::Critical]).await;
+        listed(&services, "web", &[State::Healthy]).await;
+        fs::remove_file(&file).expect("removed");
         listed(&services, "web", &[]).await;
         fs::write(&file, "").expect("written");
         listed(&services, "web", &[State::Healthy]).await;

@@ -19,9 +19,9 @@ fn names_in_any_script_and_values_of_other_clients_are_listed() {
         for (key, value) in [
             ("/services/db/a", r#"{"address":"10.0.0.9","port":5432}"#),
             ("/services/db/b", r#"{"address":"10.0.0.9","health":"critical"}"#),
-            ("/services/db/bad", "no JSON"),
+            ("/services/db/bad", r#"{"address" 1}"#),
             ("/services/db", "no instance"),
-            ("/services/dba/a", r#"{"address":"10.0.0.9"}"#),
+            ("/services/dba/a", "10.0.0.9:5432"),
         ] {
             client.put(Put::new(key, value)).await.expect("written");
         }
@@ -121,6 +121,7 @@ fn bad_input_is_named() {
         (&["register", "web", "--check", "ping"], 2, "unknown check"),
         (&["register", "web", "--check", "tcp,evry=1s"], 2, "unknown option"),
         (&["register", "web", "--check", "http=/health"], 2, "the check needs a port"),
+        (&["register", "web", "--check-cacert", "missing.pem"], 2, "missing.pem"),
         (&["get", "web"], 3, "web has no instances"),
         (&["deregister", "web", "a"], 3, "web has no instance a"),
         (&["maintenance", "web", "a"], 3, "web has no instance a"),

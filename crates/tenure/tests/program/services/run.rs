@@ -103,3 +103,32 @@ fn an_external_service_is_registered_until_the_command_is_interrupted() {
     server.run(&["service", "deregister", "web", "a"]);
     assert_eq!(web.wait().code(), Some(75));
 }
+
+#[test]
+fn a_stopping_service_is_critical_but_a_reloading_one_is_healthy() {
+    let server = Server::start();
+    let script = "trap 'echo signal' HUP USR1 USR2 TERM; echo ready; while :; do sleep 0.05; done";
+    let web = register(&server, &["--ttl", "1m", "--stopping-for", "1h"], script);
+    assert_eq!(web.stdout.line(), "ready");
+    for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
+        web.signal(signal);
+        assert_eq!(web.stdout.line(), "signal");
+    }
+    // The repair shows what it is after all these signals.
+    server.done(&["del", "/services/web/a"]);
+    web.stderr.wait_for("its key was deleted");
+    lists(&server, &[State::Healthy]);
+    web.signal(Signal::TERM);
+    assert_eq!(lists(&server, &[State::Critical])[0].record.output, "stopping");
+}
+
+#[test]
+fn a_service_that_survives_a_stop_signal_is_healthy_again() {
+    let server = Server::start();
+    let flags = ["--stopping-for", "500ms", "--check", "command=true"];
+    let web = register(&server, &flags, "trap '' INT; echo ready; exec sleep 1000");
+    assert_eq!(web.stdout.line(), "ready");
+    web.signal(Signal::INT);
+    web.stderr.wait_for("has not stopped");
+    lists(&server, &[State::Healthy]);
+}

@@ -1,0 +1,76 @@
+//! Finds out when the keys of registered instances change. One request covers many instances of a process.
+//!
+//! It asks regularly instead of watching: a watch reports no change when a cluster continues with older data.
+
+use std::{
+    mem,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use tenure_client::{Client, Compare, Txn};
+use tokio::{sync::oneshot, time};
+
+const AUDIT_EVERY: Duration = Duration::from_secs(2);
+
+/// The default of `--max-txn-ops`.
+const TXN_KEYS_MAX: usize = 128;
+
+#[derive(Clone)]
+pub(super) struct Audit {
+    client: Client,
+    /// `None` while no task runs. Each pass removes the keys for which nobody waits.
+    expected: Arc<Mutex<Option<Vec<Expected>>>>,
+}
+
+struct Expected {
+    key: String,
+    mod_revision: i64,
+    /// Dropping it wakes the waiter.
+    waiter: oneshot::Sender<()>,
+}
+
+impl Audit {
+    pub(super) fn new(client: Client) -> Audit {
+        Audit { client, expected: Arc::default() }
+    }
+
+    /// Waits until the cluster does not confirm that the key has this revision, which is 0 for a missing key. It may return without a change.
+    pub(super) async fn doubts(&self, key: String, mod_revision: i64) {
+        let (waiter, woken) = oneshot::channel();
+        let start = || {
+            tokio::spawn(self.clone().run());
+            Vec::new()
+        };
+        self.lock().get_or_insert_with(start).push(Expected { key, mod_revision, waiter });
+        let _ = woken.await;
+    }
+
+    async fn run(self) {
+        loop {
+            time::sleep(AUDIT_EVERY).await;
+            let Some(mut rest) = self.take() else { return };
+            while !rest.is_empty() {
+                let batch = rest.split_off(rest.len().saturating_sub(TXN_KEYS_MAX));
+                let all_match = batch.iter().fold(Txn::new(), |txn, expected| {
+                    txn.when(Compare::mod_revision(expected.key.clone()).equal(expected.mod_revision))
+                });
+                if self.client.txn(all_match).await.is_ok_and(|response| response.succeeded) {
+                    self.lock().get_or_insert_default().extend(batch);
+                }
+            }
+        }
+    }
+
+    /// The keys for the next pass. `None` means that there are none, and that the next one needs a new task.
+    fn take(&self) -> Option<Vec<Expected>> {
+        let mut expected = self.lock();
+        expected.as_mut()?.retain(|expected| !expected.waiter.is_closed());
+        expected.take_if(|expected| expected.is_empty());
+        expected.as_mut().map(mem::take)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<Expected>>> {
+        self.expected.lock().expect("nothing panics while it is locked")
+    }
+}
