@@ -86,6 +86,35 @@ func TestLockService(t *testing.T) {
 	own := must(lock(ctx, 0))(t)
 	lease := must(client.Get(ctx, own))(t).Kvs[0].Lease
 	equal(t, "TTL", must(client.TimeToLive(ctx, clientv3.LeaseID(lease)))(t).GrantedTTL, 60)
+	unlock(own)
+	ended := must(client.TimeToLive(ctx, clientv3.LeaseID(lease)))(t).TTL == -1
+	equal(t, "the lease ends with Unlock", ended, harness.Pick(t, "lease-of-call-ends", false, true))
+}
+
+// TestServicesDoNotRenewWaiters lets the lease of a waiter expire in the queue.
+func TestServicesDoNotRenewWaiters(t *testing.T) {
+	client, ctx, name := shared(t)
+	locks, elections := services.NewLockClient(client.ActiveConnection()), services.NewElectionClient(client.ActiveConnection())
+	held := must(locks.Lock(ctx, &services.LockRequest{Name: []byte(name), Lease: int64(granted(t, client, ctx, 1)[0])}))(t)
+	waiter, candidate := must(client.Grant(ctx, 3))(t).ID, must(client.Grant(ctx, 3))(t).ID
+	locked, elected := make(chan error, 1), make(chan error, 1)
+	go func() {
+		_, err := locks.Lock(ctx, &services.LockRequest{Name: []byte(name), Lease: int64(waiter)})
+		locked <- err
+	}()
+	go func() {
+		_, err := elections.Campaign(ctx, &services.CampaignRequest{Name: []byte(name), Lease: int64(candidate)})
+		elected <- err
+	}()
+	queued(t, client, ctx, name, 3)
+	queued(t, client, ctx, name, 1)
+	atOnce := harness.Pick(t, "expired-waiter-fails-at-once", false, true)
+	if !atOnce {
+		equal(t, "calls that have returned", len(locked)+len(elected), 0)
+		must(locks.Unlock(ctx, &services.UnlockRequest{Key: held.Key}))(t)
+	}
+	refused(t, "an expired waiter", receive(t, "Lock", locked), codes.Unknown, "mutex: session is expired")
+	equal(t, "an expired candidate fails", receive(t, "Campaign", elected) != nil, atOnce)
 }
 
 func TestElectionService(t *testing.T) {

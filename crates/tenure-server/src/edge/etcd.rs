@@ -1,6 +1,7 @@
 //! etcd's v3 API: one file for each gRPC service. [`from_proto`] checks and converts requests, [`to_proto`] builds responses.
 
 pub(super) mod auth;
+mod call_lease;
 pub(super) mod cluster;
 pub(super) mod election;
 mod from_proto;

@@ -7,6 +7,7 @@ use tenure_state::ids::LeaseId;
 use tenure_state::key::KeyRange;
 use tonic::{Request, Response, Status};
 
+use super::call_lease;
 use super::queue::{Place, failed, uncoded};
 use crate::edge::Context;
 use crate::edge::errors::Invalid;
@@ -36,8 +37,9 @@ impl lock_server::Lock for Lock {
         if key.is_empty() {
             return Err(uncoded(Invalid::EmptyKey.into()));
         }
-        let delete = DeleteRange { range: KeyRange::One(key), prev: false };
+        let delete = DeleteRange { range: KeyRange::One(key.clone()), prev: false };
         let (header, _) = self.ctx.handle.delete_range(delete).await.map_err(failed)?;
+        call_lease::end(&self.ctx.handle, &key).await;
         Ok(Response::new(UnlockResponse { header: Some(self.ctx.header(header)) }))
     }
 }

@@ -12,18 +12,16 @@ use tenure_replica::input::{Consistency, WatchCreate, WatchInput};
 use tenure_state::applied::{OpReply, TxnReply};
 use tenure_state::claim::{claim_key, queue_of};
 use tenure_state::command::{
-    Compare, CompareResult, CompareTarget, DeleteRange, LeaseTerms, Op, Put, PutLease, Range, Txn,
+    Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Txn,
 };
-use tenure_state::ids::{LeaseId, Nanos, Revision};
+use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
-use tokio::time::{Sleep, sleep};
+use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use crate::edge::{Context, draw_lease_id, errors};
+use super::call_lease;
+use crate::edge::{Context, errors};
 use crate::handle::Handle;
-
-/// The TTL of the lease that clients without one get, as on etcd.
-const TTL: Nanos = Nanos::from_secs(60);
 
 /// Pause before a request is repeated that failed because there was no leader.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -56,7 +54,7 @@ impl Place {
 
     async fn enter(ctx: Context, resource: Bytes, lease: LeaseId, value: Bytes) -> Result<Place, Status> {
         let is_own = lease.is_none();
-        let lease = if is_own { grant(&ctx).await? } else { lease };
+        let lease = if is_own { call_lease::grant(&ctx.handle).await.map_err(failed)? } else { lease };
         let (key, queue) = (claim_key(&resource, lease), queue_of(&resource));
         // Two keys show whether this one is alone.
         let first_two = Op::Range(Range { limit: 2, keys_only: true, ..Range::plain(queue.clone()) });
@@ -65,7 +63,11 @@ impl Place {
             success: vec![put(&key, lease, value.clone()), first_two.clone()],
             failure: vec![Op::Range(Range::plain(KeyRange::One(key.clone()))), first_two],
         };
-        let (header, reply) = ctx.handle.txn(txn).await.map_err(failed)?;
+        let entered = ctx.handle.txn(txn).await;
+        if is_own && entered.is_err() {
+            tokio::spawn(Undo::Lease(lease).run(ctx.handle.clone()));
+        }
+        let (header, reply) = entered.map_err(failed)?;
         let is_new = reply.succeeded;
         let (token, known) = if is_new { (reply.revision, None) } else { existing(&reply) };
         let undo = match (is_own, is_new) {
@@ -82,12 +84,19 @@ impl Place {
     }
 
     /// Returns once nobody is ahead. Fails as soon as the lease has ended.
-    ///
-    /// As on etcd, the lease is renewed meanwhile, because clients may not do it before they have the lock.
     pub(super) async fn wait(mut self) -> Result<(Place, Header), Status> {
+        let header = match self.undo {
+            _ if self.is_alone => self.header,
+            Some(Undo::Lease(own)) => call_lease::renew_during(&self.ctx.handle, own, self.first()).await?,
+            _ => self.first().await?,
+        };
+        self.undo = None;
+        Ok((self, header))
+    }
+
+    async fn first(&self) -> Result<Header, Status> {
         let mut stopped = self.ctx.stopped();
-        let mut renewal = Box::pin(sleep(Duration::ZERO));
-        while !self.is_alone {
+        loop {
             let (header, ahead) = match self.ahead().await {
                 Ok(ahead) => ahead,
                 Err(failure) if is_passing(failure) => {
@@ -97,17 +106,11 @@ impl Place {
                 Err(failure) => return Err(failed(failure)),
             };
             match ahead {
-                Ahead::Nobody => {
-                    self.header = header;
-                    break;
-                }
-                Ahead::Key(key) => self.changed(header.revision, key, &mut renewal, &mut stopped).await?,
+                Ahead::Nobody => return Ok(header),
+                Ahead::Key(key) => self.changed(header.revision, key, &mut stopped).await?,
                 Ahead::SelfGone => return Err(expired()),
             }
         }
-        self.undo = None;
-        let header = self.header;
-        Ok((self, header))
     }
 
     /// Who is ahead. This read is linearizable, and those end leases that are due. So a lease that has ended never gets the lock.
@@ -140,7 +143,6 @@ impl Place {
         &self,
         revision: Revision,
         ahead: Bytes,
-        renewal: &mut Pin<Box<Sleep>>,
         stopped: &mut Pin<Box<dyn Future<Output = ()> + Send + Sync>>,
     ) -> Result<(), Status> {
         let (stream, mut outputs) = self.ctx.handle.watch();
@@ -163,21 +165,8 @@ impl Place {
                     Some(_) => return Ok(()),
                     None => return Err(errors::stopped()),
                 },
-                () = &mut *renewal => *renewal = Box::pin(sleep(self.renew().await?)),
                 () = &mut *stopped => return Err(errors::stopped()),
             }
-        }
-    }
-
-    /// Returns the time until the next renewal.
-    async fn renew(&self) -> Result<Duration, Status> {
-        match self.ctx.handle.renew(vec![self.lease], false).await {
-            Ok((_, renewed)) => {
-                let left = renewed.first().and_then(|renewed| renewed.remaining).ok_or_else(expired)?;
-                Ok(Duration::from_nanos(left.0) / 3)
-            }
-            Err(failure) if is_passing(failure) => Ok(PAUSE),
-            Err(failure) => Err(failed(failure)),
         }
     }
 }
@@ -240,13 +229,6 @@ pub(super) fn failed(failure: Failure) -> Status {
     uncoded(errors::failure(failure))
 }
 
-async fn grant(ctx: &Context) -> Result<LeaseId, Status> {
-    let terms = LeaseTerms::new(draw_lease_id(), TTL);
-    let id = terms.id;
-    ctx.handle.grant(terms).await.map_err(failed)?;
-    Ok(id)
-}
-
 fn put(key: &Bytes, lease: LeaseId, value: Bytes) -> Op {
     Op::Put(Put { key: key.clone(), value: Some(value), lease: PutLease::Set(lease), prev: false })
 }
@@ -277,6 +259,7 @@ fn delete_if(key: &Bytes, token: Revision) -> Txn {
 /// Deletes a key, but only if it still has this token.
 pub(super) async fn leave(ctx: &Context, key: &Bytes, token: Revision) -> Result<Header, Status> {
     let (header, _) = ctx.handle.txn(delete_if(key, token)).await.map_err(failed)?;
+    call_lease::end(&ctx.handle, key).await;
     Ok(header)
 }
 

@@ -108,14 +108,69 @@ async fn a_cancelled_waiter_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn the_lease_of_a_waiter_is_renewed() {
+async fn a_waiter_that_does_not_renew_fails_and_loses_its_other_locks() {
     let served = Served::start().await;
-    let [a, b] = [served.grant(60).await, served.grant(3).await];
-    lock(served.channel(), a).await.expect("it was free");
-    let waiting = waiter(&served, &[a], b).await;
-    tokio::time::sleep(Duration::from_secs(4)).await;
-    unlock(&served, &key_of(a)).await;
-    assert_eq!(waiting.await.expect("no panic").expect("it lives"), key_of(b));
+    let holder = served.grant(600).await;
+    lock(served.channel(), holder).await.expect("it was free");
+    let [b, c] = [served.grant(3).await, served.grant(3).await];
+    LockClient::new(served.channel())
+        .lock(LockRequest { name: "other".into(), lease: b })
+        .await
+        .expect("it was free");
+    let mut election = ElectionClient::new(served.channel());
+    let campaign = election.campaign(CampaignRequest { name: "a".into(), lease: c, value: "c".into() });
+    let both = async { tokio::join!(lock(served.channel(), b), campaign) };
+    let (locked, elected) =
+        tokio::time::timeout(Duration::from_secs(60), both).await.expect("the leases expire");
+    check(locked, Code::Unknown, "mutex: session is expired");
+    check(elected, Code::Unknown, "mutex: session is expired");
+    assert_eq!(served.keys().await, [key_of(holder)]);
+}
+
+async fn leases(served: &Served) -> Vec<i64> {
+    let list = served.lease().lease_leases(pb::LeaseLeasesRequest {}).await.expect("a list").into_inner();
+    list.leases.iter().map(|lease| lease.id).collect()
+}
+
+#[tokio::test]
+async fn the_lease_of_a_call_is_renewed_while_it_waits_and_ends_with_unlock() {
+    let served = Served::start().await;
+    let holder = served.grant(600).await;
+    lock(served.channel(), holder).await.expect("it was free");
+    let waiting = tokio::spawn(lock(served.channel(), 0));
+    let renewed = async {
+        let mut lowest = i64::MAX;
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let Some(id) = leases(&served).await.into_iter().find(|id| *id != holder) else { continue };
+            let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+            let left = served.lease().lease_time_to_live(request).await.expect("a TTL").into_inner().ttl;
+            if left > lowest {
+                return;
+            }
+            lowest = left;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), renewed).await.expect("it is renewed");
+    unlock(&served, &key_of(holder)).await;
+    unlock(&served, &waiting.await.expect("no panic").expect("it was next")).await;
+    assert_eq!(leases(&served).await, [holder], "only the client's lease is left");
+}
+
+#[tokio::test]
+async fn the_lease_of_a_call_ends_with_resign_unless_it_has_another_claim() {
+    let served = Served::start().await;
+    let mut election = ElectionClient::new(served.channel());
+    let campaign =
+        |name: &'static str, lease| CampaignRequest { name: name.into(), lease, value: "v".into() };
+    let first =
+        election.campaign(campaign("a", 0)).await.expect("won").into_inner().leader.expect("a leader");
+    let second = election.campaign(campaign("b", first.lease)).await.expect("won").into_inner().leader;
+    let stale = LeaderKey { rev: first.rev - 1, ..first.clone() };
+    for (leader, lease_count) in [(second, 1), (Some(stale), 1), (Some(first), 0)] {
+        election.resign(v3electionpb::ResignRequest { leader }).await.expect("resigned");
+        assert_eq!(leases(&served).await.len(), lease_count);
+    }
 }
 
 #[tokio::test]
