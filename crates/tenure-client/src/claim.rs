@@ -1,14 +1,11 @@
 //! Places in queues for locks. Each is a key on the lease of a session, ordered by create revision. etcd's clients use the same keys, so
-//! all clients share one queue. A waiter watches only its own key and the one that it waits for.
+//! all clients share one queue. A waiter reads the queue again only when its own key changes, or one that it waits for.
 
-use std::{mem, str::FromStr, time::Duration};
+use std::{collections::HashSet, mem, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::{
-    etcdserverpb::{
-        TxnResponse,
-        range_request::{SortOrder, SortTarget},
-    },
+    etcdserverpb::{TxnResponse, range_request::SortOrder},
     mvccpb::KeyValue,
 };
 use tokio::{runtime, task::JoinSet, time};
@@ -18,72 +15,37 @@ use crate::{
     error::ClientError,
     keep_alive::Loss,
     kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
-    lease::LeaseId,
     local::Turn,
+    queue::{
+        Mode, PERMITTED, SHARED, below, by_age, claim_key, is_in_queue, is_of_rw_mutex, key_of_chosen,
+        number, permits,
+    },
     session::Session,
     watch::{Notice, Watch},
 };
 
-/// The key of a lease in the queue for a lock.
-pub fn claim_key(lock: &[u8], id: LeaseId) -> Bytes {
-    Bytes::from([lock, format!("/{:x}", id.0).as_bytes()].concat())
-}
-
-/// Finds the oldest key in the queue for a lock. It is the holder's, or that of a program that does not use it as a lock.
-pub fn oldest_claim(lock: &[u8]) -> Get {
-    Get::prefix(below(lock)).sort(SortTarget::Create, SortOrder::Ascend).limit(1)
-}
-
-impl Client {
-    /// How many sessions hold a lock now: more than one if it is shared or a semaphore.
-    pub async fn holder_count(&self, lock: impl Into<Bytes>) -> Result<usize, ClientError> {
-        let lock = lock.into();
-        let queue = Get::prefix(below(&lock)).sort(SortTarget::Create, SortOrder::Ascend);
-        let response = self.txn(Txn::new().then(queue).then(Get::key(lock))).await?;
-        let queue = records(&response, 0);
-        Ok(match queue.first().map(|oldest| &oldest.value[..]) {
-            Some(SHARED) => queue.iter().take_while(|claim| claim.value == SHARED).count(),
-            Some(PERMITTED) => permits(records(&response, 1).first()).min(queue.len()),
-            Some(_) => 1,
-            None => 0,
-        })
-    }
-}
-
 /// Pause before retrying a request that no member could answer.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// Values of claims that matter to other waiters.
-const SHARED: &[u8] = b"\0shared";
-const PERMITTED: &[u8] = b"\0permitted";
-
-/// Which earlier claims a claim waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// All.
-    Exclusive,
-    /// Those that are not shared.
-    Shared,
-    /// Until fewer remain than there are permits.
-    Permits,
-}
+const SHUT_DOWN: ClientError = ClientError::Protocol { what: "the runtime has shut down" };
 
 /// Places in the queues for one or more names. One transaction creates all of them, so claims have the same order in all queues and never
 /// wait for each other. Dropping this value gives them up.
 pub(crate) struct Claim {
     pub(crate) session: Session,
-    names: Vec<Bytes>,
-    mode: Mode,
-    /// The revision that created the keys.
+    pub(crate) names: Vec<Bytes>,
+    pub(crate) mode: Mode,
+    /// The revision that created the keys. 0 until it is known.
     pub(crate) token: i64,
-    /// Makes the next tasks with this session wait until the keys are deleted. Then empty.
+    /// Makes the next tasks with this session wait until the keys are deleted. Empty if this value need not delete them.
     turns: Vec<Turn>,
 }
 
-/// What a waiter waits for: a change to these keys, or to its own key, after this revision.
+/// What a waiter waits for: a change to one of these keys, or to its own, after this revision.
 struct Obstacle {
+    keys: HashSet<Bytes>,
+    /// Contains the keys.
     range: KeyRange,
-    own_key: Bytes,
     revision: i64,
     /// The holder has chosen a later claim as the next holder.
     is_passed_over: bool,
@@ -101,7 +63,16 @@ impl Claim {
         let claim = Claim { session, names, mode, token: 0, turns };
         // In a task, because the keys must be deleted even if the caller gives up before the answer.
         let entered = tokio::spawn(claim.enter_surely(value)).await;
-        entered.unwrap_or(Err(ClientError::Protocol { what: "the runtime has shut down" }))
+        entered.unwrap_or(Err(SHUT_DOWN))
+    }
+
+    /// Places that another process has taken, and will give up.
+    pub(crate) fn inherited(session: Session, names: Vec<Bytes>, mode: Mode, token: i64) -> Claim {
+        Claim { session, names, mode, token, turns: Vec::new() }
+    }
+
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.turns.is_empty()
     }
 
     async fn enter_surely(mut self, value: Bytes) -> Result<Claim, ClientError> {
@@ -171,9 +142,12 @@ impl Claim {
                 Err(failure) => return Err(failure),
             }
         }
-        if has_waited && self.mode == Mode::Permits {
-            // The next one in the queue watches for this.
-            self.set_value(PERMITTED.into()).await?;
+        // Waiters of older versions watch for this write. The permit does not depend on it, for example if the store is full.
+        if has_waited
+            && self.mode == Mode::Permits
+            && let Err(Failure::Gone) = self.set_value(PERMITTED.into()).await
+        {
+            return Err(Failure::Gone);
         }
         Ok(())
     }
@@ -185,64 +159,80 @@ impl Claim {
 
     /// What this claim waits for, if anything.
     async fn obstacle(&self) -> Result<Option<Obstacle>, Failure> {
-        let mut txn = self.while_there(Txn::new());
-        for name in &self.names {
-            let ahead = Get::prefix(below(name))
-                .created_until(self.token - 1)
-                .sort(SortTarget::Create, SortOrder::Descend);
-            // An exclusive claim waits only for the one before it.
-            let ahead = if self.is_exclusive() { ahead.limit(1).keys_only() } else { ahead };
-            let setting = if self.is_exclusive() { key_of_chosen(name) } else { name.clone() };
-            txn = txn.then(ahead).then(Get::key(setting));
-        }
-        let response = self.session.client().txn(txn).await?;
-        if !response.succeeded {
-            return Err(Failure::Gone);
-        }
+        let response = self.ahead().await?;
         for (at, name) in self.names.iter().enumerate() {
-            let (ahead, setting) = (records(&response, 2 * at), records(&response, 2 * at + 1).first());
+            let ahead: Vec<_> =
+                records(&response, 2 * at).iter().filter(|key| is_in_queue(name, key)).collect();
+            let setting = records(&response, 2 * at + 1).first();
             if let Some(other) = ahead.iter().find(|other| is_of_rw_mutex(name, &other.key)) {
                 return Err(Failure::RwMutex { key: other.key.clone() });
             }
-            if let Some(range) = self.waits_for(name, ahead, setting) {
+            if let Some((keys, range)) = self.waits_for(name, &ahead, setting) {
                 let chosen = setting.filter(|_| self.is_exclusive()).and_then(number::<i64>);
-                return Ok(Some(Obstacle {
-                    range,
-                    own_key: claim_key(name, self.session.id()),
-                    revision: revision(&response),
-                    is_passed_over: chosen > Some(self.token),
-                }));
+                let is_passed_over = chosen > Some(self.token);
+                return Ok(Some(Obstacle { keys, range, revision: revision(&response), is_passed_over }));
             }
         }
         Ok(None)
     }
 
-    /// The keys that must change before this claim can hold the lock. `ahead` are the earlier claims, the latest first.
-    fn waits_for(&self, name: &Bytes, ahead: &[KeyValue], setting: Option<&KeyValue>) -> Option<KeyRange> {
-        let claim = match self.mode {
-            Mode::Exclusive => ahead.first(),
-            Mode::Shared => ahead.iter().find(|claim| claim.value != SHARED),
-            Mode::Permits => {
-                let permits = permits(setting);
-                match ahead.len() {
-                    count if count < permits => None,
-                    // The next one to get a permit waits until any holder leaves or the number changes.
-                    count if count == permits => {
-                        return Some(KeyRange::between(name.clone(), [name, &b"0"[..]].concat()));
-                    }
-                    _ => ahead.first(),
-                }
+    /// Two reads for each name: the earlier keys below it, the latest first, and its setting.
+    async fn ahead(&self) -> Result<TxnResponse, Failure> {
+        // An exclusive claim needs only the key before it, unless that belongs to another lock.
+        if self.is_exclusive() {
+            let response = self.read_ahead(1).await?;
+            let mut names = self.names.iter().enumerate();
+            if names.all(|(at, name)| records(&response, 2 * at).iter().all(|key| is_in_queue(name, key))) {
+                return Ok(response);
             }
-        };
-        claim.map(|claim| KeyRange::one(claim.key.clone()))
+        }
+        self.read_ahead(0).await
+    }
+
+    /// A limit of 0 is none.
+    async fn read_ahead(&self, limit: i64) -> Result<TxnResponse, Failure> {
+        let txn = self.names.iter().fold(Txn::new(), |txn, name| {
+            let ahead = by_age(name, SortOrder::Descend).created_until(self.token - 1).limit(limit);
+            let setting = if self.is_exclusive() { key_of_chosen(name) } else { name.clone() };
+            txn.then(ahead).then(Get::key(setting))
+        });
+        self.if_there(txn).await
+    }
+
+    /// The keys of which one must change before this claim can hold the lock, and their range. `ahead` has the latest claim first.
+    fn waits_for(
+        &self,
+        name: &Bytes,
+        ahead: &[&KeyValue],
+        setting: Option<&KeyValue>,
+    ) -> Option<(HashSet<Bytes>, KeyRange)> {
+        if let Some(other) = ahead.iter().find(|other| self.is_exclusive() || Mode::of(other) != self.mode) {
+            return Some((HashSet::from([other.key.clone()]), KeyRange::one(other.key.clone())));
+        }
+        if self.mode != Mode::Permits {
+            return None;
+        }
+        // These claims would take all permits, until one of them leaves or the number changes.
+        let nearest = ahead.get(..permits(setting))?;
+        let keys = nearest.iter().map(|claim| claim.key.clone()).chain([name.clone()]).collect();
+        Some((keys, KeyRange::between(name.clone(), [name, &b"0"[..]].concat())))
     }
 
     async fn changed(&self, obstacle: Obstacle) -> Result<(), ClientError> {
-        let (client, revision) = (self.session.client(), obstacle.revision);
+        let Obstacle { keys, range, revision, .. } = obstacle;
         tokio::select! {
-            changed = changed(client, obstacle.range, revision) => changed,
-            changed = changed(client, KeyRange::one(obstacle.own_key), revision) => changed,
+            changed = changed(self.session.client(), range, revision, |key| keys.contains(key)) => changed,
+            changed = self.own_key_changed(revision) => changed,
         }
+    }
+
+    async fn own_key_changed(&self, revision: i64) -> Result<(), ClientError> {
+        let mut watches = JoinSet::new();
+        for key in self.keys() {
+            let client = self.session.client().clone();
+            watches.spawn(async move { changed(&client, KeyRange::one(key), revision, |_| true).await });
+        }
+        watches.join_next().await.and_then(Result::ok).unwrap_or(Err(SHUT_DOWN))
     }
 
     /// Adds the condition that this claim exists.
@@ -256,12 +246,13 @@ impl Claim {
 
     pub(crate) async fn set_value(&self, value: Bytes) -> Result<(), Failure> {
         let put = |key| Put::new(key, value.clone()).ignore_lease();
-        self.change(self.keys().fold(Txn::new(), |txn, key| txn.then(put(key)))).await
+        self.if_there(self.keys().fold(Txn::new(), |txn, key| txn.then(put(key)))).await.map(drop)
     }
 
-    async fn change(&self, txn: Txn) -> Result<(), Failure> {
+    /// Executes a transaction if this claim exists.
+    pub(crate) async fn if_there(&self, txn: Txn) -> Result<TxnResponse, Failure> {
         let response = self.session.client().txn(self.while_there(txn)).await?;
-        if response.succeeded { Ok(()) } else { Err(Failure::Gone) }
+        if response.succeeded { Ok(response) } else { Err(Failure::Gone) }
     }
 
     /// Makes the oldest claim with this value the next one. Those before it are told to queue again, so tokens still increase from holder to
@@ -275,26 +266,29 @@ impl Claim {
 
     async fn choose_next_for(&self, name: &Bytes, value: &[u8]) -> Result<(), Failure> {
         let client = self.session.client();
-        let queue = Get::prefix(below(name)).sort(SortTarget::Create, SortOrder::Ascend);
+        let queue = by_age(name, SortOrder::Ascend);
         let mut told = 0;
         loop {
             let response = client.get(queue.clone()).await?;
-            let waiting: Vec<_> =
-                response.kvs.iter().filter(|claim| claim.create_revision > self.token).collect();
+            let waiting: Vec<_> = response
+                .kvs
+                .iter()
+                .filter(|claim| claim.create_revision > self.token && is_in_queue(name, claim))
+                .collect();
             let place = waiting.iter().position(|claim| claim.value == value).ok_or(Failure::NoCandidate)?;
             let chosen = waiting[place].create_revision;
             if place == 0 {
-                return self.change(Txn::new().then(Delete::key(key_of_chosen(name)))).await;
+                return self.if_there(Txn::new().then(Delete::key(key_of_chosen(name)))).await.map(drop);
             }
             if chosen == told {
                 let revision = response.header.map_or(0, |header| header.revision);
-                changed(client, KeyRange::prefix(below(name)), revision).await?;
+                changed(client, KeyRange::prefix(below(name)), revision, |_| true).await?;
                 continue;
             }
             let setting = Put::new(key_of_chosen(name), chosen.to_string()).lease(self.session.id());
             // The next one in the queue watches this key. When it leaves, the one after it reads the setting, and so on.
             let own_key = Put::new(claim_key(name, self.session.id()), "").ignore_value().ignore_lease();
-            self.change(Txn::new().then(setting).then(own_key)).await?;
+            self.if_there(Txn::new().then(setting).then(own_key)).await?;
             told = chosen;
         }
     }
@@ -316,18 +310,10 @@ impl Claim {
     }
 
     async fn gone(&self) {
-        let client = self.session.client();
         loop {
-            let watched = match client.txn(self.while_there(Txn::new())).await {
-                Ok(response) if !response.succeeded => return,
-                Ok(response) => {
-                    let mut watches = JoinSet::new();
-                    for key in self.keys() {
-                        let (client, revision) = (client.clone(), revision(&response));
-                        watches.spawn(async move { changed(&client, KeyRange::one(key), revision).await });
-                    }
-                    matches!(watches.join_next().await, Some(Ok(Ok(()))))
-                }
+            let watched = match self.if_there(Txn::new()).await {
+                Ok(response) => self.own_key_changed(revision(&response)).await.is_ok(),
+                Err(Failure::Gone) => return,
                 Err(_) => false,
             };
             if !watched {
@@ -339,14 +325,18 @@ impl Claim {
     /// Deletes those keys that still exist.
     fn deletion(&self) -> Txn {
         self.keys().fold(Txn::new(), |txn, key| {
-            let is_there = Compare::create_revision(key.clone()).equal(self.token);
+            let created = Compare::create_revision(key.clone());
+            // Without a token, a request that got no answer may have created the key.
+            let is_there = if self.token == 0 { created.greater(0) } else { created.equal(self.token) };
             txn.then(Txn::new().when(is_there).then(Delete::key(key)))
         })
     }
 
     pub(crate) async fn release(mut self) -> Result<(), ClientError> {
-        self.session.client().txn(self.deletion()).await?;
-        self.turns.clear();
+        if !self.is_inherited() {
+            self.session.client().txn(self.deletion()).await?;
+            self.turns.clear();
+        }
         Ok(())
     }
 }
@@ -393,63 +383,28 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// The number of permits of a semaphore.
-fn permits(setting: Option<&KeyValue>) -> usize {
-    setting.and_then(number).unwrap_or(1).max(1)
-}
-
-/// The number in the value of a key.
-pub(crate) fn number<N: FromStr>(kv: &KeyValue) -> Option<N> {
-    std::str::from_utf8(&kv.value).ok()?.parse().ok()
-}
-
-/// The key with the token of the claim that was chosen as the next holder. It is not below the name, where all clients would wait for it.
-fn key_of_chosen(name: &[u8]) -> Bytes {
-    [name, b"\0next"].concat().into()
-}
-
-/// Whether a key belongs to `RWMutex` of etcd's Go client: `NAME/read/TIME` or `NAME/write/TIME`, in nanoseconds since 1970. Its readers wait
-/// only for its own writers.
-fn is_of_rw_mutex(name: &[u8], key: &[u8]) -> bool {
-    let rest = key.strip_prefix(&below(name)[..]).unwrap_or_default();
-    let time = rest.strip_prefix(b"read/").or_else(|| rest.strip_prefix(b"write/")).unwrap_or_default();
-    // Lease IDs are shorter: a lock can have the name `NAME/read`.
-    time.len() == 19 && time.iter().all(u8::is_ascii_digit)
-}
-
-/// The prefix of all claims.
-fn below(lock: &[u8]) -> Vec<u8> {
-    [lock, b"/"].concat()
-}
-
 fn revision(response: &TxnResponse) -> i64 {
     response.header.as_ref().map_or(0, |header| header.revision)
 }
 
-/// Returns once a key has changed after `revision`, or if that history was compacted.
-async fn changed(client: &Client, range: KeyRange, revision: i64) -> Result<(), ClientError> {
+/// Returns once a key that matters has changed after `revision`, or if that history was compacted.
+async fn changed(
+    client: &Client,
+    range: KeyRange,
+    revision: i64,
+    matters: impl Fn(&Bytes) -> bool,
+) -> Result<(), ClientError> {
     let mut watcher = client.watch(Watch::new(range).start_revision(revision + 1)).await?;
     loop {
         match watcher.next().await {
-            Ok(Notice::Events { .. }) | Err(ClientError::Compacted { .. }) => return Ok(()),
+            Ok(Notice::Events { events, .. })
+                if events.iter().filter_map(|event| event.kv.as_ref()).any(|kv| matters(&kv.key)) =>
+            {
+                return Ok(());
+            }
+            Err(ClientError::Compacted { .. }) => return Ok(()),
             Ok(_) => {}
             Err(error) => return Err(error),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_keys_of_rw_mutex_are_taken_for_them() {
-        for key in ["a/read/1766505600000000000", "a/write/1766505600000000000"] {
-            assert!(is_of_rw_mutex(b"a", key.as_bytes()), "{key}");
-        }
-        for key in ["a/694d81b2a1c3f05e", "a/read/694d81b2a1c3f05e", "a/readme", "b/read/1766505600000000000"]
-        {
-            assert!(!is_of_rw_mutex(b"a", key.as_bytes()), "{key}");
         }
     }
 }

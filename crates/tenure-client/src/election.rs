@@ -10,13 +10,15 @@
 
 use bytes::Bytes;
 use tenure_proto::mvccpb::KeyValue;
+use tokio::time;
 
 use crate::{
     channel::Client,
-    claim::oldest_claim,
+    claim::PAUSE,
     error::ClientError,
     keep_alive::Loss,
     lock::{Lock, LockError, LockRequest},
+    queue::{below, first_holder, is_in_queue},
     watch::{Notice, Watch, Watcher},
 };
 
@@ -65,13 +67,22 @@ pub struct Observer {
 impl Observer {
     /// Waits until the holder or its value has changed. Returns the holder's key and value, or `None` if the lock is
     /// free. If it changes often, only the latest state is reported.
+    ///
+    /// The first call fails if the cluster is unavailable. Later calls wait until it is back.
     pub async fn next(&mut self) -> Result<Option<KeyValue>, ClientError> {
         loop {
-            let response = self.client.get(oldest_claim(&self.lock)).await?;
-            let holder = response.kvs.into_iter().next();
+            match self.try_next().await {
+                Err(error) if error.is_passing() && self.last.is_some() => time::sleep(PAUSE).await,
+                next => return next,
+            }
+        }
+    }
+
+    async fn try_next(&mut self) -> Result<Option<KeyValue>, ClientError> {
+        loop {
+            let (holder, revision) = first_holder(&self.client, &self.lock).await?;
             if self.watcher.is_none() {
-                let revision = response.header.map_or(0, |header| header.revision);
-                let watch = Watch::prefix([&self.lock[..], b"/"].concat()).start_revision(revision + 1);
+                let watch = Watch::prefix(below(&self.lock)).start_revision(revision + 1);
                 self.watcher = Some(self.client.watch(watch).await?);
             }
             let seen = Some(holder.as_ref().map(|kv| (kv.create_revision, kv.value.clone())));
@@ -86,7 +97,15 @@ impl Observer {
     async fn changed(&mut self) -> Result<(), ClientError> {
         while let Some(watcher) = &mut self.watcher {
             match watcher.next().await {
-                Ok(Notice::Events { .. }) => return Ok(()),
+                Ok(Notice::Events { events, .. }) => {
+                    if events
+                        .into_iter()
+                        .filter_map(|event| event.kv)
+                        .any(|key| is_in_queue(&self.lock, &key))
+                    {
+                        return Ok(());
+                    }
+                }
                 Ok(_) => {}
                 // The next watcher starts at the current revision.
                 Err(ClientError::Compacted { .. }) => self.watcher = None,

@@ -1,18 +1,22 @@
 //! Exclusive locks, shared locks and semaphores.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::time;
 
 use crate::{
-    claim::{Claim, Failure, Mode, number},
+    claim::{Claim, Failure, PAUSE},
     clock::Deadline,
     error::ClientError,
     keep_alive::Loss,
     kv::{Compare, Get, Put, Txn, records},
-    session::Session,
+    queue::{Mode, claim_key, number},
+    session::{Session, SessionState},
 };
+
+/// Pause before a request that the server has refused is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -35,6 +39,25 @@ pub enum LockError {
     RwMutex { key: Bytes },
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error("the lock cannot be re-entered, because this session does not hold it with this token")]
+    NotHeld,
+    #[error(
+        "the lock is held as {held}, so it cannot be re-entered as {asked}; make the outer lock exclusive"
+    )]
+    OtherMode { held: &'static str, asked: &'static str },
+    #[error("this is not possible while the lock is re-entered")]
+    Reentered,
+}
+
+impl LockError {
+    /// The same request can succeed later: the cluster is unavailable or overloaded, or its store is full.
+    pub fn is_passing(&self) -> bool {
+        let LockError::Client(error) = self else { return false };
+        let lacks_room = |message: &str| {
+            message.ends_with("database space exceeded") || message.ends_with("too many requests")
+        };
+        error.is_passing() || matches!(error, ClientError::Server { message, .. } if lacks_room(message))
+    }
 }
 
 /// A request for a lock; see [`Session::lock`].
@@ -53,7 +76,7 @@ pub struct LockRequest {
 impl Session {
     /// Prepares to acquire a lock. Tasks with the same session take turns, even for shared locks and semaphores.
     ///
-    /// The lock is a [resource](crate::leases) that other Tenure and etcd clients can use too.
+    /// The lock is a [resource](crate::leases) that other Tenure and etcd clients can use too. `a` and `a/b` are different locks.
     pub fn lock(&self, name: impl Into<Bytes>) -> LockRequest {
         LockRequest {
             session: self.clone(),
@@ -83,7 +106,7 @@ impl LockRequest {
     }
 
     /// Makes the lock a semaphore that up to `permits` sessions can hold. The first request sets the number, and others must use the same.
-    /// [`Session::resize`] changes it.
+    /// [`Session::resize`] changes it. The request also waits for earlier exclusive and shared requests.
     ///
     /// # Panics
     ///
@@ -100,13 +123,15 @@ impl LockRequest {
         self
     }
 
-    /// Waits at most this long.
+    /// Waits at most this long, also while the store is full. Without a limit, a full store is an error.
     pub fn wait(mut self, at_most: Duration) -> LockRequest {
         self.wait = Some(at_most);
         self
     }
 
     /// Waits for the lock. Dropping the future gives up the place in the queue.
+    ///
+    /// It waits through outages as long as the session lasts. If its key is deleted, it queues again.
     pub async fn acquire(self) -> Result<Lock, LockError> {
         let Some(wait) = self.wait else { return self.held_or_lost().await };
         time::timeout(wait, self.held_or_lost()).await.unwrap_or(Err(LockError::TimedOut(wait)))
@@ -118,12 +143,74 @@ impl LockRequest {
         let turns = self.session.locks().try_turns(&self.names).ok_or(LockError::Held)?;
         let claim = Claim::enter(self.session.clone(), self.names, self.mode, self.value, turns).await?;
         match claim.is_first().await {
-            Ok(true) => Ok(Lock(claim)),
+            Ok(true) => Ok(Lock(Arc::new(claim))),
             Ok(false) => {
                 claim.release().await?;
                 Err(LockError::Held)
             }
             Err(failure) => Err(failed(failure, &self.session)),
+        }
+    }
+
+    /// Enters a lock again that the caller holds, without waiting. It is released when `outer` and all re-entered locks are.
+    ///
+    /// This asks the cluster whether `outer` is still held. The result has its token, names, value and mode. An exclusive lock allows
+    /// any request. A shared lock or a permit allows only a request of the same kind.
+    ///
+    /// ```no_run
+    /// # async fn demo(session: tenure_client::Session) -> Result<(), tenure_client::LockError> {
+    /// let outer = session.lock("locks/orders").acquire().await?;
+    /// let inner = session.lock("locks/orders").reenter(&outer).await?;
+    /// inner.release().await?; // `outer` is still held
+    /// # Ok(()) }
+    /// ```
+    pub async fn reenter(self, outer: &Lock) -> Result<Lock, LockError> {
+        let claim = &outer.0;
+        if self.session.id() != claim.session.id()
+            || !self.names.iter().all(|name| claim.names.contains(name))
+        {
+            return Err(LockError::NotHeld);
+        }
+        claim.if_there(Txn::new()).await.map_err(|failure| failed(failure, &self.session))?;
+        self.check_reentry(claim.mode).await?;
+        Ok(Lock(Arc::clone(claim)))
+    }
+
+    /// Like [`LockRequest::reenter`], for a lock that another process holds with this token. Only that process releases the lock.
+    ///
+    /// First [resume](crate::SessionOptions::resume) its session, and [detach](Session::detach) a clone, so that this process does not
+    /// revoke the lease.
+    pub async fn inherit(self, token: i64) -> Result<Lock, LockError> {
+        let mut mode = self.mode;
+        for name in &self.names {
+            let (id, key) = (self.session.id(), claim_key(name, self.session.id()));
+            let queue = self.session.client().lock_queue(name.clone()).await?;
+            let own = queue
+                .holders()
+                .iter()
+                .find(|own| (&own.key, own.lease, own.create_revision) == (&key, id.0, token));
+            mode = Mode::of(own.ok_or(LockError::NotHeld)?);
+        }
+        self.check_reentry(mode).await?;
+        Ok(Lock(Arc::new(Claim::inherited(self.session, self.names, mode, token))))
+    }
+
+    /// Fails unless a lock that is held in this mode excludes everyone whom this request must exclude.
+    async fn check_reentry(&self, held: Mode) -> Result<(), LockError> {
+        if held != Mode::Exclusive && held != self.mode {
+            return Err(LockError::OtherMode { held: held.name(), asked: self.mode.name() });
+        }
+        if held == Mode::Permits {
+            for name in &self.names {
+                let permits = self.session.client().permits_of(name.clone()).await?;
+                if permits != self.permits {
+                    return Err(LockError::OtherPermits { permits, asked: self.permits });
+                }
+            }
+        }
+        match self.session.state() {
+            SessionState::Lost(loss) => Err(LockError::Lost(loss)),
+            _ => Ok(()),
         }
     }
 
@@ -136,15 +223,30 @@ impl LockRequest {
     }
 
     async fn held(&self) -> Result<Lock, LockError> {
+        loop {
+            match self.queue().await {
+                Err(LockError::Client(error)) if error.is_lease_not_found() => {
+                    return Err(LockError::Lost(Loss::Gone { id: self.session.id() }));
+                }
+                Err(LockError::Client(error)) if error.is_passing() => time::sleep(PAUSE).await,
+                Err(error) if error.is_passing() && self.wait.is_some() => time::sleep(RETRY_PAUSE).await,
+                held => return held,
+            }
+        }
+    }
+
+    async fn queue(&self) -> Result<Lock, LockError> {
         self.check_permits().await?;
         let LockRequest { session, names, mode, value, .. } = self;
         loop {
             let turns = session.locks().turns(names).await;
             let claim = Claim::enter(session.clone(), names.clone(), *mode, value.clone(), turns).await?;
             match claim.wait().await {
-                Ok(()) => return Ok(Lock(claim)),
+                Ok(()) => return Ok(Lock(Arc::new(claim))),
                 // Queue again, behind the chosen candidate.
                 Err(Failure::PassedOver) => {}
+                // The number of permits may have been deleted with the claim.
+                Err(Failure::Gone) => self.check_permits().await?,
                 Err(failure) => return Err(failed(failure, session)),
             }
         }
@@ -192,7 +294,7 @@ impl Session {
 /// A process can be paused until its session expires, then continue as if it still held the lock. To prevent late writes, use
 /// [`Txn::held`], or send the [token](Lock::token) with each write.
 #[must_use = "dropping it releases the lock"]
-pub struct Lock(Claim);
+pub struct Lock(Arc<Claim>);
 
 impl Lock {
     /// The fencing token. It increases from holder to holder, even after a restore.
@@ -237,16 +339,31 @@ impl Lock {
         self.0.lost().await
     }
 
-    /// Makes an exclusive lock shared without releasing it in between. The reverse is impossible, because two holders could wait for
-    /// each other.
-    pub async fn share(&mut self) -> Result<(), LockError> {
-        let session = self.0.session.clone();
-        self.0.share().await.map_err(|failure| failed(failure, &session))
+    /// The reason that was given when this lock was [broken](crate::Client::break_lock). It is kept for a minute. Stop the work first,
+    /// because this asks the cluster.
+    pub async fn break_reason(&self) -> Result<Option<String>, ClientError> {
+        for name in &self.0.names {
+            if let Some(reason) = self.session().client().break_reason(name, self.token()).await? {
+                return Ok(Some(reason));
+            }
+        }
+        Ok(None)
     }
 
-    /// Releases the lock. First stop the work that it protects.
+    /// Makes an exclusive lock shared without releasing it in between. The reverse is impossible, because two holders could wait for
+    /// each other. It fails while the lock is re-entered, because the other holder relies on it.
+    pub async fn share(&mut self) -> Result<(), LockError> {
+        let session = self.0.session.clone();
+        let claim = Arc::get_mut(&mut self.0).filter(|claim| !claim.is_inherited());
+        claim.ok_or(LockError::Reentered)?.share().await.map_err(|failure| failed(failure, &session))
+    }
+
+    /// Releases the lock, unless it is still [re-entered](LockRequest::reenter). First stop the work that it protects.
     pub async fn release(self) -> Result<(), ClientError> {
-        self.0.release().await
+        match Arc::into_inner(self.0) {
+            Some(claim) => claim.release().await,
+            None => Ok(()),
+        }
     }
 }
 

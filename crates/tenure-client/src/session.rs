@@ -115,11 +115,16 @@ impl SessionOptions {
         }
     }
 
-    /// Continues a session that another process has detached; see [`Session::detach`]. etcd does not support this.
+    /// Continues a session that another process has detached; see [`Session::detach`].
     pub async fn resume(self, id: LeaseId) -> Result<Session, ClientError> {
-        let granted =
-            self.client.renew_leases(&[id]).await?.pop().ok_or(ClientError::LeaseNotFound { id })?;
-        Ok(self.hold(&granted))
+        match self.client.renew_leases(&[id]).await {
+            Err(error) if error.needs_upgrade() => {
+                let grant = self.client.keep_alive_once(id).await?;
+                let alive = self.client.keep_alive_while(&grant, self.check.clone());
+                Ok(self.session(alive))
+            }
+            renewed => Ok(self.hold(&renewed?.pop().ok_or(ClientError::LeaseNotFound { id })?)),
+        }
     }
 
     fn hold(self, granted: &Granted) -> Session {
@@ -150,6 +155,14 @@ impl Session {
                 _ => SessionState::Held { until },
             },
             Hold::Lost(loss) => SessionState::Lost(loss),
+        }
+    }
+
+    /// The TTL that the last renewal got. Zero once the session is lost.
+    pub fn ttl(&self) -> Duration {
+        match self.0.alive.hold() {
+            Hold::Held { ttl, .. } => ttl,
+            Hold::Lost(_) => Duration::ZERO,
         }
     }
 

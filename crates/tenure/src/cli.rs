@@ -28,7 +28,7 @@ pub use config::{
 pub use cron::{Cron, CronLs, CronRun, Missed};
 pub use lease::{Grant, KeepAlive, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Revoke};
 
-pub use lock::{Elect, Hold, Lock, LockRun};
+pub use lock::{Elect, Hold, Lock, LockBreak, LockRun};
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
 pub use session::{Session, SessionCreate, SessionEnd, session};
 

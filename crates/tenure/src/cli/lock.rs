@@ -34,6 +34,9 @@ pub enum Lock {
 /// The command gets the environment variables TENURE_LOCK, TENURE_TOKEN (the fencing token), TENURE_LEASE, and TENURE_KEY: a key whose
 /// create revision is the token as long as the lock is held.
 ///
+/// If the command runs `lock run` with the same name, that runs at once under the same lock, after checking that it is still held. Under
+/// --shared or --permits, it must have the same option, or it exits with 4. TENURE_OUTER_LOCKS lists the locks further out.
+///
 /// If authentication is enabled, the user needs this permission: tenure role grant-permission ROLE readwrite NAME --prefix
 ///
 /// The exit code is that of the command, 75 if the lock was lost, or 124 if --wait timed out.
@@ -64,7 +67,7 @@ pub struct LockRun {
 /// How a lock is acquired and held.
 #[derive(Debug, Args)]
 pub struct Hold {
-    /// Wait at most this long for the lock
+    /// Wait at most this long for the lock, also while the cluster is unavailable or full
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true)]
     pub wait: Option<Duration>,
     /// How long the lock stays held if this machine crashes. At least 1s
@@ -91,6 +94,8 @@ Examples:
 pub struct LockLs {}
 
 /// Show who holds a lock and who waits for it
+///
+/// The holders come first. Waiters have their place in the queue after the name of the lock.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -103,15 +108,34 @@ pub struct LockWho {
 
 /// Take a lock from its holder. The next one in the queue gets it
 ///
-/// The holder notices this, but may keep working for a moment.
+/// The holder notices this, but may keep working for a moment. It keeps its lease and its other locks. A shared lock or a semaphore is taken
+/// from its oldest holder, unless you use --token or --all.
+///
+/// The exit code is 3 if the lock is free, and 4 if the holder has changed meanwhile. A new holder keeps the lock.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure lock break locks/nightly")]
+  tenure lock break locks/nightly --reason 'the report hangs'
+  tenure lock break locks/nightly --token 10482     # only from the holder that `lock ls` showed
+  tenure lock break locks/tapes --all")]
 pub struct LockBreak {
     /// Name of the lock
     #[arg(value_parser = resource())]
     pub name: OsString,
+    /// Tell the holder why. At most 256 bytes. If the store is full, the lock is taken without the reason
+    #[arg(long, value_name = "TEXT", value_parser = reason)]
+    pub reason: Option<String>,
+    /// Take the lock only from the holder with this fencing token
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
+    pub token: Option<i64>,
+    /// Take a shared lock or a semaphore from all its current holders
+    #[arg(long, conflicts_with = "token")]
+    pub all: bool,
+}
+
+/// The limit is that of `lease revoke --reason`.
+fn reason(text: &str) -> Result<String, String> {
+    if text.len() > 256 { Err("must be at most 256 bytes".into()) } else { Ok(text.to_owned()) }
 }
 
 /// Become the leader of a group, or show who leads

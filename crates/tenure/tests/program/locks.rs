@@ -1,10 +1,11 @@
 //! Sessions, locks, elections and caches of the client, and the `lock` commands, against a real server.
 //!
-//! If `TENURE_TEST_ETCD` is the path of etcd's server, `recipes`, `elections` and `caches` run against it. `scripts/compat.sh` does this. The other
-//! tests always need Tenure.
+//! If `TENURE_TEST_ETCD` is the path of etcd's server, `recipes`, `queues`, `elections` and `caches` run against it. `scripts/compat.sh` does
+//! this. The other tests always need Tenure.
 
 mod caches;
 mod elections;
+mod queues;
 mod recipes;
 mod run;
 mod tenure_only;

@@ -1,17 +1,13 @@
 //! Runs a command while a lock is held, and stops it before the lock can pass on.
 
-use std::{
-    ffi::{OsStr, OsString},
-    os::unix::ffi::OsStrExt,
-    pin::pin,
-    time::Duration,
-};
+use std::{ffi::OsString, pin::pin, time::Duration};
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_client::{Lock, Loss, Session, SessionState, claim_key};
-use tokio::time::sleep;
+use tenure_client::{Lock, Loss, Session, SessionState};
+use tokio::time::{sleep, timeout};
 
+use super::nested;
 use crate::{
     child::{Child, Leftovers, Signals},
     exit::{self, Failure},
@@ -26,26 +22,26 @@ const PAUSE_PARTS: u32 = 2;
 
 const LOOK_FOR_RENEWAL_EVERY: Duration = Duration::from_millis(10);
 
+/// How long to wait for the reason of `lock break`. The command has ended by then.
+const REASON_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// Returns when all processes of the command have ended. Without a command, holds the lock until a signal.
-pub async fn hold(
-    name: &Bytes,
-    lock: &Lock,
-    ttl: Duration,
-    command: &[OsString],
-    signals: &mut Signals,
-) -> Result<()> {
-    let mut lost = pin!(async { taken(name, lock.lost().await) });
+pub async fn hold(name: &Bytes, lock: &Lock, command: &[OsString], signals: &mut Signals) -> Result<()> {
+    let mut lost = pin!(lock.lost());
     if command.is_empty() {
         return tokio::select! {
             _ = signals.next() => Ok(()),
-            why = lost => Err(Failure::LeaseLost(why).into()),
+            loss = lost => Err(Failure::LeaseLost(taken(name, lock, loss).await).into()),
         };
     }
     let mut child = tokio::select! {
         biased;
         signal = signals.next() => return Err(exit::by_signal(signal.as_raw())),
-        why = &mut lost => return Err(Failure::LeaseLost(format!("{why}; the command was not started")).into()),
-        child = start(name, lock, ttl, command) => child?,
+        loss = &mut lost => {
+            let why = taken(name, lock, loss).await;
+            return Err(Failure::LeaseLost(format!("{why}; the command was not started")).into());
+        }
+        child = start(name, lock, command) => child?,
     };
     let mut is_stopping = false;
     loop {
@@ -59,10 +55,10 @@ pub async fn hold(
                 }
                 break;
             }
-            why = &mut lost => {
+            loss = &mut lost => {
                 child.kill();
                 child.wait(signals).await;
-                print::warn(&format!("{why}; the command was killed"));
+                print::warn(&format!("{}; the command was killed", taken(name, lock, loss).await));
                 break;
             }
             () = lock.session().at_risk(), if !is_stopping => {
@@ -75,17 +71,18 @@ pub async fn hold(
     Err(Failure::Silent(exit::LEASE_LOST).into())
 }
 
-async fn start(name: &Bytes, lock: &Lock, ttl: Duration, command: &[OsString]) -> Result<Child> {
+async fn start(name: &Bytes, lock: &Lock, command: &[OsString]) -> Result<Child> {
     let session = lock.session().clone();
     // While the lock is at risk, the command would be stopped at once.
     while !matches!(session.state(), SessionState::Held { .. }) {
         sleep(LOOK_FOR_RENEWAL_EVERY).await;
     }
-    Child::options(command, Leftovers::Await)
-        .env("TENURE_LOCK", OsStr::from_bytes(name))
-        .env("TENURE_TOKEN", lock.token().to_string())
-        .env("TENURE_LEASE", session.id().to_string())
-        .env("TENURE_KEY", OsStr::from_bytes(&claim_key(name, session.id())))
+    let ttl = session.ttl();
+    let mut options = Child::options(command, Leftovers::Await);
+    for (variable, value) in nested::environment(name, lock) {
+        options = options.env(variable, value);
+    }
+    options
         .deadline(move || session.remaining().saturating_sub(ttl / KILL_PARTS).min(ttl / PAUSE_PARTS))
         .start()
         .await
@@ -99,9 +96,12 @@ fn warn_of_risk(session: &Session) {
     print::warn(&format!("the lock may be lost, because renewals are {why}; stopping the command"));
 }
 
-fn taken(name: &Bytes, loss: Loss) -> String {
+async fn taken(name: &Bytes, lock: &Lock, loss: Loss) -> String {
     match loss {
-        Loss::Unclaimed { .. } => format!("{} was taken away", shown(name)),
+        Loss::Unclaimed { .. } => match timeout(REASON_WAIT_MAX, lock.break_reason()).await {
+            Ok(Ok(Some(reason))) => format!("{} was taken away: {}", shown(name), shown(reason.as_bytes())),
+            _ => format!("{} was taken away", shown(name)),
+        },
         loss => format!("{} was lost: {loss}", shown(name)),
     }
 }

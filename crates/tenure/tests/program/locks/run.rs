@@ -1,5 +1,9 @@
 //! The `lock` commands.
 
+mod holders;
+mod nested;
+mod waiting;
+
 use crate::harness::{Endpoints, Process, Server, Signal, TENURE, is_alive, wait_for};
 
 /// Runs a shell script under the lock `a`. Also returns the ID of a background process that the shell starts first.
@@ -54,12 +58,16 @@ fn the_name_of_a_lock_may_end_with_a_slash() {
 fn a_waiter_sees_who_holds_the_lock_and_can_give_up_or_take_it() {
     let server = Server::start();
     let (mut holder, _) = holding(&server, "sleep 1000", &["--holder", "one"]);
-    let (code, out, said) = server.run(&["lock", "run", "a", "--wait", "500ms", "--", "true"]);
-    assert_eq!((code, out.as_str()), (Some(124), ""));
+    let mut waiter = server.spawn(&["lock", "run", "a", "--", "true"]);
+    let said = waiter.stderr.line();
     assert!(
-        said.starts_with("waiting for a: held by one, whose lease is ") && said.contains("; you are 2nd\n"),
+        said.starts_with("waiting for a: held by one, whose lease is ") && said.ends_with("; you are 2nd"),
         "{said}"
     );
+    waiter.signal(Signal::TERM);
+    waiter.wait();
+    let (code, out, _) = server.run(&["lock", "run", "a", "--wait", "500ms", "--", "true"]);
+    assert_eq!((code, out.as_str()), (Some(124), ""));
     assert_eq!(server.run(&["lock", "run", "a", "--wait", "0s", "--", "true"]).0, Some(124));
     assert_eq!(server.run(&["lock", "ls", "-o", "name"]).1, "a\n");
     assert!(server.run(&["lock", "who", "a"]).1.contains("  one  "));
@@ -164,8 +172,8 @@ fn a_command_ends_before_the_ttl_if_nobody_renews_the_lease() {
     let server = Server::start();
     let (mut stopped, process) = holding(&server, "wait", &["--ttl", "3s"]);
     stopped.signal(Signal::STOP);
-    wait_for("the process ends", || !is_alive(process));
-    assert_eq!(server.run(&["lock", "who", "a"]).0, Some(0), "its lease has not ended yet");
+    // The next holder finds that the process has ended.
+    server.done(&["lock", "run", "a", "--", "test", "!", "-e", &format!("/proc/{process}")]);
     stopped.signal(Signal::CONT);
     assert_ne!(stopped.wait().code(), Some(0));
 }
@@ -174,8 +182,10 @@ fn a_command_ends_before_the_ttl_if_nobody_renews_the_lease() {
 fn a_key_that_is_in_the_way_is_named() {
     let server = Server::start();
     server.done(&["put", "a/b", "x"]);
-    let (code, _, said) = server.run(&["lock", "run", "a", "--wait", "500ms", "--", "true"]);
-    assert!(code == Some(124) && said.contains("waiting for a: the key a/b exists; you are 2nd\n"), "{said}");
+    let mut waiter = server.spawn(&["lock", "run", "a", "--", "true"]);
+    assert_eq!(waiter.stderr.line(), "waiting for a: the key a/b exists; you are 2nd");
+    waiter.signal(Signal::TERM);
+    waiter.wait();
     for command in ["who", "break"] {
         let (code, _, said) = server.run(&["lock", command, "a"]);
         assert!(code == Some(4) && said.contains("the key a/b is below it"), "{said}");

@@ -1,0 +1,221 @@
+//! The keys of a lock, and who holds it according to them. This file only reads.
+//!
+//! | key | meaning |
+//! |---|---|
+//! | `NAME/LEASE` | a claim: a place in the queue, which is ordered by create revision |
+//! | `NAME` | the number of permits of a semaphore |
+//! | `NAME\0next` | the token of the claim that was chosen as the next holder |
+//! | `NAME\0broken TOKEN` | why the claim with this token was broken |
+//!
+//! Only claims are below `NAME/`, because etcd's clients wait for every key there.
+
+use std::str::FromStr;
+
+use bytes::Bytes;
+use tenure_proto::{
+    etcdserverpb::range_request::{SortOrder, SortTarget},
+    mvccpb::KeyValue,
+};
+
+use crate::{channel::Client, error::ClientError, kv::Get, lease::LeaseId};
+
+/// Values of claims that matter to other waiters.
+pub(crate) const SHARED: &[u8] = b"\0shared";
+pub(crate) const PERMITTED: &[u8] = b"\0permitted";
+
+/// With whom a claim can hold a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Exclusive,
+    /// With all other shared claims.
+    Shared,
+    /// With other claims of this kind, up to the number of permits.
+    Permits,
+}
+
+impl Mode {
+    pub(crate) fn of(claim: &KeyValue) -> Mode {
+        match &claim.value[..] {
+            SHARED => Mode::Shared,
+            PERMITTED => Mode::Permits,
+            _ => Mode::Exclusive,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Mode::Exclusive => "an exclusive lock",
+            Mode::Shared => "a shared lock",
+            Mode::Permits => "a semaphore",
+        }
+    }
+}
+
+/// The holders and waiters of a lock; see [`Client::lock_queue`].
+///
+/// Each is a key. Its create revision is the fencing token. A key that differs from the [`claim_key`] of its lease belongs to a program that
+/// does not use the name as a lock, and blocks the queue like an exclusive claim.
+#[derive(Debug, Clone)]
+pub struct LockQueue {
+    places: Vec<KeyValue>,
+    holder_count: usize,
+}
+
+impl LockQueue {
+    /// The holders and then the waiters, the oldest first.
+    pub fn places(&self) -> &[KeyValue] {
+        &self.places
+    }
+
+    /// More than one if the lock is shared or a semaphore.
+    pub fn holders(&self) -> &[KeyValue] {
+        &self.places[..self.holder_count]
+    }
+
+    pub fn waiters(&self) -> &[KeyValue] {
+        &self.places[self.holder_count..]
+    }
+}
+
+impl Client {
+    /// Who holds a lock now, and who waits for it.
+    pub async fn lock_queue(&self, lock: impl Into<Bytes>) -> Result<LockQueue, ClientError> {
+        let lock = lock.into();
+        let mut places = self.get(by_age(&lock, SortOrder::Ascend)).await?.kvs;
+        places.retain(|key| is_in_queue(&lock, key));
+        let mode = places.first().map(Mode::of);
+        let alike = places.iter().take_while(|claim| Some(Mode::of(claim)) == mode).count();
+        let holder_count = match mode {
+            Some(Mode::Shared) => alike,
+            Some(Mode::Permits) if alike > 1 => alike.min(self.permits_of(lock).await?),
+            _ => alike.min(1),
+        };
+        Ok(LockQueue { places, holder_count })
+    }
+
+    /// How many sessions hold a lock now: more than one if it is shared or a semaphore.
+    pub async fn holder_count(&self, lock: impl Into<Bytes>) -> Result<usize, ClientError> {
+        Ok(self.lock_queue(lock).await?.holder_count)
+    }
+
+    /// The key of the oldest holder of a lock. Unlike [`Client::lock_queue`], this does not usually fetch the waiters.
+    pub async fn first_holder(&self, lock: impl Into<Bytes>) -> Result<Option<KeyValue>, ClientError> {
+        Ok(first_holder(self, &lock.into()).await?.0)
+    }
+
+    pub(crate) async fn permits_of(&self, semaphore: Bytes) -> Result<usize, ClientError> {
+        Ok(permits(self.get(Get::key(semaphore)).await?.kvs.first()))
+    }
+}
+
+/// The oldest key in the queue, and the revision of the read.
+pub(crate) async fn first_holder(
+    client: &Client,
+    lock: &[u8],
+) -> Result<(Option<KeyValue>, i64), ClientError> {
+    let mut response = client.get(oldest_claim(lock)).await?;
+    if response.kvs.iter().any(|key| !is_in_queue(lock, key)) {
+        response = client.get(by_age(lock, SortOrder::Ascend)).await?;
+    }
+    let revision = response.header.map_or(0, |header| header.revision);
+    Ok((response.kvs.into_iter().find(|key| is_in_queue(lock, key)), revision))
+}
+
+/// The key of a lease in the queue for a lock.
+pub fn claim_key(lock: &[u8], id: LeaseId) -> Bytes {
+    // etcd's clients and the server write negative IDs with a sign.
+    let sign = if id.0 < 0 { "-" } else { "" };
+    Bytes::from([lock, format!("/{sign}{:x}", id.0.unsigned_abs()).as_bytes()].concat())
+}
+
+/// Finds the oldest key below a lock, which etcd's clients treat as its holder. It can belong to a lock with a longer name:
+/// [`Client::first_holder`] skips those.
+pub fn oldest_claim(lock: &[u8]) -> Get {
+    by_age(lock, SortOrder::Ascend).limit(1)
+}
+
+/// Reads all keys below a lock. Filter them with [`is_in_queue`].
+pub(crate) fn by_age(lock: &[u8], order: SortOrder) -> Get {
+    Get::prefix(below(lock)).sort(SortTarget::Create, order)
+}
+
+/// Whether a key is in the queue for a lock. The keys of `a/b` are below `a`, but not in its queue.
+///
+/// Unknown keys directly below the name count, because they could be the claims of another client.
+pub(crate) fn is_in_queue(lock: &[u8], key: &KeyValue) -> bool {
+    let Some(rest) = rest_below(lock, &key.key) else { return false };
+    let is_permits = key.lease == 0 && number::<usize>(key).is_some();
+    let is_of_other_lock = rest.contains(&b'/') || rest.contains(&0) || is_permits;
+    !is_of_other_lock || is_of_rw_mutex(lock, &key.key)
+}
+
+/// Whether a key belongs to `RWMutex` of etcd's Go client: `NAME/read/TIME` or `NAME/write/TIME`, in nanoseconds since 1970. Its readers wait
+/// only for its own writers.
+pub(crate) fn is_of_rw_mutex(lock: &[u8], key: &[u8]) -> bool {
+    let rest = rest_below(lock, key).unwrap_or_default();
+    let time = rest.strip_prefix(b"read/").or_else(|| rest.strip_prefix(b"write/")).unwrap_or_default();
+    // Lease IDs are shorter: a lock can have the name `NAME/read`.
+    time.len() == 19 && time.iter().all(u8::is_ascii_digit)
+}
+
+fn rest_below<'a>(lock: &[u8], key: &'a [u8]) -> Option<&'a [u8]> {
+    key.strip_prefix(lock)?.strip_prefix(b"/")
+}
+
+/// The prefix of all claims.
+pub(crate) fn below(lock: &[u8]) -> Vec<u8> {
+    [lock, b"/"].concat()
+}
+
+pub(crate) fn key_of_chosen(lock: &[u8]) -> Bytes {
+    [lock, b"\0next"].concat().into()
+}
+
+pub(crate) fn key_of_reason(lock: &[u8], token: i64) -> Bytes {
+    [lock, format!("\0broken {token}").as_bytes()].concat().into()
+}
+
+/// The number of permits of a semaphore.
+pub(crate) fn permits(setting: Option<&KeyValue>) -> usize {
+    setting.and_then(number).unwrap_or(1).max(1)
+}
+
+/// The number in the value of a key.
+pub(crate) fn number<N: FromStr>(kv: &KeyValue) -> Option<N> {
+    std::str::from_utf8(&kv.value).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_keys_of_rw_mutex_are_taken_for_them() {
+        for key in ["a/read/1766505600000000000", "a/write/1766505600000000000"] {
+            assert!(is_of_rw_mutex(b"a", key.as_bytes()), "{key}");
+        }
+        for key in ["a/694d81b2a1c3f05e", "a/read/694d81b2a1c3f05e", "a/readme", "b/read/1766505600000000000"]
+        {
+            assert!(!is_of_rw_mutex(b"a", key.as_bytes()), "{key}");
+        }
+    }
+
+    #[test]
+    fn the_keys_of_a_lock_with_a_longer_name_are_not_in_the_queue() {
+        let counts = |key: Bytes, lease| {
+            is_in_queue(b"a", &KeyValue { key, lease, value: "3".into(), ..KeyValue::default() })
+        };
+        assert!(counts(claim_key(b"a", LeaseId(7)), 7) && counts("a/unknown".into(), 7));
+        for other in [&b"a/b"[..], b"a/", b"a/7", b"a/read", b"ab"] {
+            assert!(!counts(other.into(), 0), "its permits");
+            for key in [claim_key(other, LeaseId(7)), key_of_chosen(other), key_of_reason(other, 9)] {
+                assert!(!counts(key.clone(), 7), "{key:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_negative_lease_id_has_a_sign_in_its_claim() {
+        assert_eq!(claim_key(b"a", LeaseId(-0x2a)), "a/-2a");
+    }
+}

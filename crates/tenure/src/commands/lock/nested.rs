@@ -1,0 +1,56 @@
+//! The environment through which a command knows its locks, so that a nested `lock run` can re-enter them.
+//!
+//! The environment is only a hint: it can be stale, or come from another cluster. The keys of the lock decide.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt,
+};
+
+use bytes::Bytes;
+use tenure_client::{Client, ClientError, LeaseId, Lock, claim_key};
+
+const TOKEN: &str = "TENURE_TOKEN";
+const LEASE: &str = "TENURE_LEASE";
+/// `LEASE:TOKEN` for each lock further out, separated by commas.
+const OUTER_LOCKS: &str = "TENURE_OUTER_LOCKS";
+
+/// The variables for the command that runs under a lock.
+pub fn environment(name: &[u8], lock: &Lock) -> [(&'static str, OsString); 5] {
+    let (lease, token) = (lock.session().id(), lock.token());
+    let mut outer = inherited();
+    outer.retain(|claim| *claim != entry(lease, token));
+    [
+        ("TENURE_LOCK", OsStr::from_bytes(name).into()),
+        ("TENURE_KEY", OsStr::from_bytes(&claim_key(name, lease)).into()),
+        (TOKEN, token.to_string().into()),
+        (LEASE, lease.to_string().into()),
+        (OUTER_LOCKS, outer.join(",").into()),
+    ]
+}
+
+/// The lease and token with which an outer `lock run` holds this lock.
+pub async fn outer_claim(client: &Client, name: &Bytes) -> Result<Option<(LeaseId, i64)>, ClientError> {
+    let inherited = inherited();
+    if inherited.is_empty() {
+        return Ok(None);
+    }
+    let queue = client.lock_queue(name.clone()).await?;
+    let mut holders = queue.holders().iter().map(|key| (LeaseId(key.lease), key.create_revision));
+    Ok(holders.find(|&(lease, token)| inherited.contains(&entry(lease, token))))
+}
+
+/// The entries of all locks that this process was started under.
+fn inherited() -> Vec<String> {
+    let outer = env::var(OUTER_LOCKS).unwrap_or_default();
+    let mut entries: Vec<_> = outer.split_terminator(',').map(str::to_owned).collect();
+    if let (Ok(lease), Ok(token)) = (env::var(LEASE), env::var(TOKEN)) {
+        entries.push(format!("{lease}:{token}"));
+    }
+    entries
+}
+
+fn entry(lease: LeaseId, token: i64) -> String {
+    format!("{lease}:{token}")
+}

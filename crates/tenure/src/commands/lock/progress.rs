@@ -1,0 +1,87 @@
+//! Tells the user who holds the lock that `lock run` waits for.
+
+use std::{
+    convert::Infallible,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use tenure_client::{
+    Client, Get, LeaseId, claim_key,
+    leases::{Lease, ListRequest},
+    mvccpb::KeyValue,
+};
+use tokio::time::sleep;
+
+use super::is_claim;
+use crate::{
+    commands::lease,
+    print::{self, shown},
+};
+
+/// A wait that is shorter than this is not worth a message.
+const SILENCE: Duration = Duration::from_millis(200);
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// Reports each new holder, and when the waiting lease had to queue again.
+pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId) -> Infallible {
+    let own_key = claim_key(name, waiter);
+    let (mut seen, mut token) = (None, None);
+    sleep(SILENCE).await;
+    loop {
+        if let Ok(own) = client.get(Get::key(own_key.clone())).await
+            && let Some(own) = own.kvs.first()
+            && token.replace(own.create_revision).is_some_and(|earlier| earlier != own.create_revision)
+        {
+            print::warn("lost the place in the queue, and queuing again: the key of the claim was deleted");
+        }
+        if let Ok(Some(first)) = client.first_holder(name.clone()).await
+            && seen != Some(first.create_revision)
+            && let Some(place) = place(client, name, &own_key).await
+        {
+            seen = Some(first.create_revision);
+            let (holder, place) = (describe(client, name, &first).await, lease::ordinal(place));
+            print::note(&format!("waiting for {}: {holder}; you are {place}", shown(name)));
+        }
+        sleep(if seen.is_some() { LOOK_EVERY } else { SILENCE }).await;
+    }
+}
+
+/// Who holds a lock that was not free.
+pub async fn holder(client: &Client, name: &Bytes) -> String {
+    match client.first_holder(name.clone()).await {
+        Ok(Some(first)) => describe(client, name, &first).await,
+        _ => "held by someone else".to_owned(),
+    }
+}
+
+/// `None` unless the key waits. On a slow cluster, it may not exist yet, or hold the lock already.
+async fn place(client: &Client, name: &Bytes, own_key: &Bytes) -> Option<u32> {
+    let queue = client.lock_queue(name.clone()).await.ok()?;
+    let ahead = queue.holders().len() + queue.waiters().iter().position(|waiter| waiter.key == own_key)?;
+    u32::try_from(ahead + 1).ok()
+}
+
+async fn describe(client: &Client, name: &Bytes, first: &KeyValue) -> String {
+    if !is_claim(name, first) {
+        return format!("the key {} exists", shown(&first.key));
+    }
+    let request = ListRequest { ids: vec![first.lease], ..ListRequest::default() };
+    match client.list_leases(request).await.ok().and_then(|mut page| page.leases.pop()) {
+        Some(lease) => present(&lease),
+        // On etcd, nothing more is known.
+        None => format!("held by lease {}", LeaseId(first.lease)),
+    }
+}
+
+fn present(holder: &Lease) -> String {
+    let who = match holder.holder.as_str() {
+        "" => format!("lease {}", LeaseId(holder.id)),
+        name => shown(name.as_bytes()),
+    };
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
+    let age_ms = now.saturating_sub(holder.granted_at_unix_ms.cast_unsigned());
+    let renewed_ms = holder.ttl_ms.saturating_sub(holder.remaining_ms);
+    let (age, renewed) = (lease::rough(age_ms), lease::rough(renewed_ms));
+    format!("held by {who}, whose lease is {age} old and was renewed {renewed} ago")
+}

@@ -1,0 +1,189 @@
+//! Gets the lock for `lock run` and `elect`. Nothing depends on a session while it waits, so a lost one is replaced.
+
+use std::time::Duration;
+
+use anyhow::{Error, Result};
+use bytes::Bytes;
+use tenure_client::{Client, ClientError, LeaseId, Lock, LockError, LockRequest, Session, SessionState};
+use tokio::time::{sleep, timeout};
+
+use super::{nested, progress};
+use crate::{
+    cli,
+    commands::user_and_host,
+    duration::show,
+    exit::Failure,
+    print::{self, shown},
+};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long to wait for the server when it does not matter much any more.
+const CLOSING_MAX: Duration = Duration::from_secs(1);
+
+/// How a lock is held.
+pub enum Kind {
+    Exclusive { value: Bytes },
+    Shared,
+    Permits(usize),
+}
+
+/// Acquires one lock. Always end with [`Waiter::leave`].
+pub struct Waiter<'a> {
+    client: &'a Client,
+    name: &'a Bytes,
+    kind: Kind,
+    holder: String,
+    ttl: Duration,
+    wait: Option<Duration>,
+    /// The last session that this process has opened. Never that of an outer `lock run`.
+    session: Option<Session>,
+    /// Why the last attempt failed, unless the next one is in the queue.
+    trouble: Option<String>,
+    /// Whether outages are waited out. Without `--wait`, the cluster must have answered once, so that a wrong endpoint is an error.
+    is_patient: bool,
+}
+
+impl<'a> Waiter<'a> {
+    pub fn new(client: &'a Client, name: &'a Bytes, kind: Kind, hold: cli::Hold) -> Waiter<'a> {
+        let cli::Hold { wait, ttl, holder } = hold;
+        let holder = holder.unwrap_or_else(user_and_host);
+        Waiter {
+            client,
+            name,
+            kind,
+            holder,
+            ttl,
+            wait,
+            session: None,
+            trouble: None,
+            is_patient: wait.is_some(),
+        }
+    }
+
+    pub async fn acquire(&mut self) -> Result<Lock> {
+        let acquired = match self.wait {
+            None | Some(Duration::ZERO) => self.keep_trying().await,
+            Some(wait) => timeout(wait, self.keep_trying()).await.unwrap_or(Err(LockError::TimedOut(wait))),
+        };
+        match acquired {
+            Ok(lock) => {
+                let verb = if self.session.is_some() { "acquired" } else { "re-entered" };
+                print::note(&format!("{verb} {}, token {}", shown(self.name), lock.token()));
+                Ok(lock)
+            }
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
+    /// Releases the lock or the place in the queue. A re-entered lock stays held.
+    pub async fn leave(self) {
+        let Some(session) = self.session else { return };
+        let why = match timeout(session.remaining().min(CLOSING_MAX), session.clone().close()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the server does not answer".to_owned(),
+        };
+        if !session.remaining().is_zero() {
+            print::warn(&format!("{why}; the place in the queue is free when the TTL is over"));
+        }
+    }
+
+    async fn keep_trying(&mut self) -> Result<Lock, LockError> {
+        loop {
+            let error = match self.attempt().await {
+                Err(error) if self.retries_after(&error) => error,
+                result => return result,
+            };
+            self.is_patient = true;
+            let trouble = error.to_string();
+            if let LockError::Lost(loss) = error {
+                print::warn(&format!("lost the place in the queue, and queuing again: {loss}"));
+            } else if self.trouble.as_ref() != Some(&trouble) {
+                print::warn(&format!("cannot queue for {}, and trying again: {trouble}", shown(self.name)));
+            }
+            self.trouble = Some(trouble);
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn retries_after(&self, error: &LockError) -> bool {
+        match error {
+            LockError::Lost(_) => true,
+            _ if self.is_try() => false,
+            LockError::Client(ClientError::OtherCluster { .. }) => true,
+            LockError::Client(outage) if outage.is_passing() => self.is_patient,
+            error => error.is_passing(),
+        }
+    }
+
+    fn is_try(&self) -> bool {
+        self.wait == Some(Duration::ZERO)
+    }
+
+    async fn attempt(&mut self) -> Result<Lock, LockError> {
+        if let Some(earlier) = self.session.clone() {
+            // Its lease can outlast an outage, and would then be ahead in the queue.
+            earlier.close().await?;
+            self.session = None;
+        }
+        if let Some((lease, token)) = nested::outer_claim(self.client, self.name).await? {
+            match self.reenter(lease, token).await {
+                Err(LockError::NotHeld | LockError::Client(ClientError::LeaseNotFound { .. })) => {}
+                reentered => return reentered,
+            }
+        }
+        let session = self.client.session(self.holder.clone()).ttl(self.ttl).open().await?;
+        (self.session, self.trouble, self.is_patient) = (Some(session.clone()), None, true);
+        if self.is_try() {
+            return self.request(&session).try_acquire().await;
+        }
+        let lock = tokio::select! {
+            biased;
+            lock = self.request(&session).acquire() => lock?,
+            never = progress::report(self.client, self.name, session.id()) => match never {},
+        };
+        // After an outage, the lock can arrive before the next renewal. A command that started now would be stopped at once.
+        loop {
+            match session.state() {
+                SessionState::Held { .. } => return Ok(lock),
+                SessionState::AtRisk { .. } => sleep(RETRY_PAUSE).await,
+                SessionState::Lost(loss) => return Err(LockError::Lost(loss)),
+            }
+        }
+    }
+
+    /// This process renews the lease too. So it knows when to stop its command, even if the outer process cannot reach it.
+    async fn reenter(&self, lease: LeaseId, token: i64) -> Result<Lock, LockError> {
+        let session = self.client.session(self.holder.clone()).resume(lease).await?;
+        let request = self.request(&session);
+        session.detach();
+        request.inherit(token).await
+    }
+
+    fn request(&self, session: &Session) -> LockRequest {
+        let request = session.lock(self.name.clone());
+        match &self.kind {
+            Kind::Exclusive { value } => request.value(value.clone()),
+            Kind::Shared => request.shared(),
+            Kind::Permits(permits) => request.permits(*permits),
+        }
+    }
+
+    async fn explain(&self, error: LockError) -> Error {
+        let name = shown(self.name);
+        let text = match error {
+            LockError::Held => format!("{name}: {}", progress::holder(self.client, self.name).await),
+            LockError::TimedOut(wait) => match (&self.trouble, self.session.as_ref().map(Session::state)) {
+                (Some(trouble), _) => format!("waited {} for {name}: {trouble}", show(wait)),
+                (None, Some(SessionState::Held { .. })) => {
+                    format!("waited {} for {name}, which is still held", show(wait))
+                }
+                (None, _) => format!("waited {} for {name}: the cluster does not answer", show(wait)),
+            },
+            LockError::Client(error) => return error.into(),
+            error => return Failure::Conflict(error.to_string()).into(),
+        };
+        Failure::TimedOut(text).into()
+    }
+}
