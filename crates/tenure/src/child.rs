@@ -52,7 +52,7 @@ use self::{
     witness::Witness,
 };
 pub use self::{
-    signals::{Signals, is_nohup, is_stop},
+    signals::{Signals, die_of, is_nohup, is_stop},
     supervise::supervise,
 };
 use crate::print;

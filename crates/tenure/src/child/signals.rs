@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
 use super::{init, sys};
-use crate::print;
+use crate::{exit, print};
 
 /// The signals that a command gets from `tenure`. The others cannot be caught, or are about this process itself, such as SIGPIPE.
 pub(super) fn passed_on() -> impl Iterator<Item = Signal> {
@@ -55,8 +55,16 @@ pub(super) fn is_fatal(signal: Signal) -> bool {
 /// Pauses this process after SIGTSTP.
 pub(super) fn suspend() {
     if !ignored().contains(&Signal::TSTP) {
-        sys::suspend();
+        sys::raise_unhandled(Signal::TSTP);
     }
+}
+
+/// Ends this process as if it had not caught the signal. systemd takes that for a clean stop, but not the exit code 143. Only PID 1 survives
+/// this call.
+pub fn die_of(signal: Signal) -> anyhow::Error {
+    print::notes::flush();
+    sys::raise_unhandled(signal);
+    exit::by_signal(signal.as_raw())
 }
 
 pub struct Signals(Vec<(Signal, unix::Signal)>);

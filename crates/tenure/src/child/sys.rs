@@ -28,14 +28,14 @@ pub fn ignore_in(command: &mut Command, signals: &'static [Signal]) {
     }
 }
 
-/// Does what SIGTSTP does without a handler: it pauses this process, if there is a shell that can continue it.
-pub fn suspend() {
-    let handler = action(Signal::TSTP);
+/// Does to this process what the signal does without a handler.
+pub fn raise_unhandled(signal: Signal) {
+    let handler = action(signal);
     // SAFETY: the only code that this installs is the handler that was there before.
     unsafe {
-        libc::signal(libc::SIGTSTP, libc::SIG_DFL);
-        libc::raise(libc::SIGTSTP);
-        libc::sigaction(libc::SIGTSTP, &handler, ptr::null_mut());
+        libc::signal(signal.as_raw(), libc::SIG_DFL);
+        libc::raise(signal.as_raw());
+        libc::sigaction(signal.as_raw(), &handler, ptr::null_mut());
     }
 }
 

@@ -1,6 +1,6 @@
 //! Processes that outlive their command, and processes that no command has started.
 
-use std::fs;
+use std::{fs, os::unix::process::ExitStatusExt};
 
 use super::{LOCK, job, printed_id, status, wait_for_end};
 use crate::harness::{Endpoints, Process, Server, Signal, is_alive, send_signal, wait_for};
@@ -26,7 +26,7 @@ fn a_daemon_that_a_reload_has_started_keeps_running() {
     let daemon = printed_id(&tenure);
     wait_for("tenure adopts it", || status(daemon, "PPid") == tenure.id().to_string());
     tenure.signal(Signal::TERM);
-    tenure.wait();
+    assert_eq!(tenure.wait().signal(), Some(Signal::TERM.as_raw()));
     assert!(is_alive(daemon));
     send_signal(daemon, Signal::KILL);
 }

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::file::ConfigFile;
 use crate::{
-    child::{Child, Leftovers, Signals},
-    exit, print,
+    child::{Child, Leftovers, Signals, die_of},
+    print,
 };
 
 /// The pause after a failure starts with the minimum and doubles up to the maximum.
@@ -70,7 +70,7 @@ impl Reload {
 
     /// Waits for a signal that ends this process.
     pub async fn stopped(&mut self) -> Error {
-        exit::by_signal(self.signals.next().await.as_raw())
+        die_of(self.signals.next().await)
     }
 
     /// Returns why the command failed, if it did.
@@ -80,7 +80,7 @@ impl Reload {
             Err(error) => return Ok(Some(format!("{error:#}"))),
         };
         match child.wait_or_stop(&mut self.signals).await {
-            (_, Some(signal)) => Err(exit::by_signal(signal.as_raw())),
+            (_, Some(signal)) => Err(die_of(signal)),
             (status, None) => Ok((!status.success()).then(|| status.to_string())),
         }
     }
