@@ -11,7 +11,7 @@ use tenure_client::{
     leases::{Lease, ListRequest},
     mvccpb::KeyValue,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::is_claim;
 use crate::{
@@ -22,6 +22,8 @@ use crate::{
 /// A wait that is shorter than this is not worth a message.
 const SILENCE: Duration = Duration::from_millis(200);
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// A pause is at least this many times as long as the last look took, so that a slow cluster gets fewer requests.
+const PAUSE_PER_LOOK: u32 = 5;
 
 /// Reports each new holder, and when the waiting lease had to queue again.
 pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId) -> Infallible {
@@ -29,6 +31,7 @@ pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId) -> Infallibl
     let (mut seen, mut token) = (None, None);
     sleep(SILENCE).await;
     loop {
+        let began = Instant::now();
         if let Ok(own) = client.get(Get::key(own_key.clone())).await
             && let Some(own) = own.kvs.first()
             && token.replace(own.create_revision).is_some_and(|earlier| earlier != own.create_revision)
@@ -43,7 +46,7 @@ pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId) -> Infallibl
             let (holder, place) = (describe(client, name, &first).await, lease::ordinal(place));
             print::note(&format!("waiting for {}: {holder}; you are {place}", shown(name)));
         }
-        sleep(if seen.is_some() { LOOK_EVERY } else { SILENCE }).await;
+        sleep(LOOK_EVERY.max(began.elapsed() * PAUSE_PER_LOOK)).await;
     }
 }
 

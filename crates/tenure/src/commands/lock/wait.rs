@@ -16,7 +16,9 @@ use crate::{
     print::{self, shown},
 };
 
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The pause before a retry doubles, so that many waiters do not keep a slow cluster from recovering.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// How long to wait for the server when it does not matter much any more.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
@@ -90,6 +92,7 @@ impl<'a> Waiter<'a> {
     }
 
     async fn keep_trying(&mut self) -> Result<Lock, LockError> {
+        let mut pause = RETRY_PAUSE_MIN;
         loop {
             let error = match self.attempt().await {
                 Err(error) if self.retries_after(&error) => error,
@@ -103,7 +106,8 @@ impl<'a> Waiter<'a> {
                 print::warn(&format!("cannot queue for {}, and trying again: {trouble}", shown(self.name)));
             }
             self.trouble = Some(trouble);
-            sleep(RETRY_PAUSE).await;
+            sleep(rand::random_range(pause / 2..=pause)).await;
+            pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }
 
@@ -147,7 +151,7 @@ impl<'a> Waiter<'a> {
         loop {
             match session.state() {
                 SessionState::Held { .. } => return Ok(lock),
-                SessionState::AtRisk { .. } => sleep(RETRY_PAUSE).await,
+                SessionState::AtRisk { .. } => sleep(RETRY_PAUSE_MIN).await,
                 SessionState::Lost(loss) => return Err(LockError::Lost(loss)),
             }
         }
