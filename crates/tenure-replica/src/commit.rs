@@ -60,6 +60,9 @@ pub(crate) enum Kind {
     Nothing,
     UseFormat,
     Auth,
+    Jump {
+        unix_ms: u64,
+    },
 }
 
 impl Commits {
@@ -123,14 +126,15 @@ fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
         term,
         origin: proposal.origin,
         batches: proposal.batches.clone(),
-        kind: kind_of(&proposal.command),
+        kind: kind_of(&proposal),
         alarmed: state.is_out_of_space(),
         before: state.revision(),
     };
     (running, state.apply(&proposal.into_entry(index, term)))
 }
 
-fn kind_of(command: &Command) -> Kind {
+fn kind_of(proposal: &Proposal) -> Kind {
+    let command = &proposal.command;
     match command {
         Command::Nothing => Kind::Nothing,
         Command::UseFormat { .. } => Kind::UseFormat,
@@ -153,6 +157,7 @@ fn kind_of(command: &Command) -> Kind {
         Command::Scrub { .. } => Kind::Scrub,
         Command::LeaseStep(step) => Kind::LeaseStep { may_expire: step.may_expire },
         Command::TakeOver { .. } => Kind::TakeOver,
+        Command::Jump { .. } => Kind::Jump { unix_ms: proposal.unix_ms },
     }
 }
 
@@ -163,4 +168,6 @@ pub(crate) struct Outcome {
     pub(crate) changes: Vec<Change>,
     /// The term of the last applied entry, if there was one.
     pub(crate) term: Option<u64>,
+    /// Then the checkpoint is committed at once. Members that join later start from it, and may be too old to apply a jump.
+    pub(crate) has_jump: bool,
 }

@@ -132,6 +132,7 @@ fn op_of(kind: Kind) -> Option<Op> {
         | Kind::TakeOver
         | Kind::Nothing
         | Kind::UseFormat
+        | Kind::Jump { .. }
         | Kind::Auth => Op::Other,
         Kind::Member { .. } => return None,
     };

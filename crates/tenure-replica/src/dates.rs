@@ -1,4 +1,4 @@
-//! The wall clock of this machine. It decides nothing: people see it as the date of an entry.
+//! The wall clock of this machine. People see it as the date of an entry. It decides only where the revision jumps after a restore.
 
 use tenure_state::ids::Nanos;
 

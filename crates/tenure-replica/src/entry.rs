@@ -120,6 +120,8 @@ enum Kind {
     RevokeAll,
     UseFormat,
     Auth,
+    /// Its message is a `google.protobuf.BoolValue`: whether it is forced.
+    Jump,
 }
 
 /// The values of an entry that only the leader knows.
@@ -132,7 +134,7 @@ pub struct FromLeader {
 
 impl Kind {
     /// Each kind at the place that its byte says.
-    const ALL: [Kind; 17] = [
+    const ALL: [Kind; 18] = [
         Kind::Nothing,
         Kind::Put,
         Kind::DeleteRange,
@@ -150,6 +152,7 @@ impl Kind {
         Kind::RevokeAll,
         Kind::UseFormat,
         Kind::Auth,
+        Kind::Jump,
     ];
 
     /// The kind of an encoded entry.
@@ -175,9 +178,9 @@ impl Kind {
     }
 
     /// Whether an entry keeps its date. Those that end leases do, so that people can see when that was. So do all others of
-    /// [`LEASES_FORMAT`].
+    /// [`LEASES_FORMAT`], and jumps.
     fn is_dated(self) -> bool {
-        matches!(self, Kind::Revoke | Kind::LeaseStep) || self.format() == LEASES_FORMAT
+        matches!(self, Kind::Revoke | Kind::LeaseStep | Kind::Jump) || self.format() == LEASES_FORMAT
     }
 
     /// The oldest format version for this kind. Older versions refuse newer kinds for the format in their header, which they can name.
@@ -257,6 +260,7 @@ impl Proposal {
             Command::TakeOver { grace } => {
                 self.frame(Kind::TakeOver, &log::TakeOver { term, grace: grace.0 })
             }
+            Command::Jump { forced } => self.frame(Kind::Jump, forced),
             Command::UseFormat { format } => self.frame(Kind::UseFormat, &log::UseFormat { format: *format }),
         }
     }
@@ -358,6 +362,7 @@ impl Proposal {
             Kind::Alarm => convert::alarm_from_log(&log::Alarm::decode(data)?)?.into(),
             Kind::Member => Write::Member(convert::member_from_log(log::Member::decode(data)?)?).into(),
             Kind::UseFormat => Command::UseFormat { format: log::UseFormat::decode(data)?.format },
+            Kind::Jump => Command::Jump { forced: bool::decode(data)? },
             Kind::Auth => {
                 let (change, stamped) = convert::auth_from_log(log::Auth::decode(data)?)?;
                 stamp = Some(stamped);
@@ -448,7 +453,8 @@ pub(crate) fn forwarded(data: &Bytes) -> Result<ProposalId, EntryError> {
         | Command::Scrub { .. }
         | Command::LeaseStep(_)
         | Command::TakeOver { .. }
-        | Command::UseFormat { .. } => Err(malformed("only a leader may propose this")),
+        | Command::UseFormat { .. }
+        | Command::Jump { .. } => Err(malformed("only a leader may propose this")),
     }
 }
 

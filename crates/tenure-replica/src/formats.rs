@@ -9,7 +9,8 @@
 //! | 4 | The same as 3. Members that announce it know only a part of format 5. |
 //! | 5 | Changes of users and roles, and entries that name the user who asked. The leader logs `UseFormat` first. |
 //!
-//! A version that adds a kind of entry adds a format here.
+//! A version that adds a kind of entry adds a format here. `Jump` needs none, because no older member is in the cluster when it is
+//! logged: older versions refuse the rows of a restore, and `--force-new-cluster` removes all other members.
 
 use std::collections::BTreeMap;
 

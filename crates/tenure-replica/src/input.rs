@@ -72,7 +72,7 @@ pub enum Input {
     CheckpointFull {
         full: bool,
     },
-    /// The wall clock of this machine. Without it, ended leases have no date.
+    /// The wall clock of this machine. Without it, ended leases have no date, and the revision jumps by a fixed number.
     Date {
         unix_ms: u64,
     },

@@ -5,7 +5,7 @@
 
 use tenure_state::auth::ROOT;
 use tenure_state::bugs::Bugs;
-use tenure_state::command::{MemberChange, Write};
+use tenure_state::command::{Command, MemberChange, Write};
 use tenure_state::ids::MemberId;
 use tenure_state::members::Members;
 use tenure_state::{Loader, State};
@@ -97,9 +97,9 @@ impl Recovered {
         membership::members_at_end(&self.state, &self.entries)
     }
 
-    /// Makes this member the only one of its cluster, after the majority was lost. Its whole log counts as committed, followed by the
-    /// removal of the other members. Otherwise returns why this is impossible.
-    pub fn force_new_cluster(&mut self, member: MemberId) -> Result<(), String> {
+    /// Makes this member the only one of its cluster, after the majority was lost. Its whole log counts as committed, followed by a
+    /// jump of the revision to the date `unix_ms`, and the removal of the other members. Otherwise returns why this is impossible.
+    pub fn force_new_cluster(&mut self, member: MemberId, unix_ms: u64) -> Result<(), String> {
         let members = self.members()?;
         let Some(own) = members.get(member) else {
             return Err(format!("member {member} is not in the list of members in its directory"));
@@ -115,9 +115,12 @@ impl Recovered {
             Some(last) => (last.index, last.term),
             None => (self.state.applied(), self.applied_term),
         };
-        for change in promote.into_iter().chain(remove) {
+        let jump = Proposal { unix_ms, ..Proposal::new(Command::Jump { forced: true }) };
+        let changes = promote.into_iter().chain(remove);
+        let changes =
+            changes.map(|change| Proposal { user: user.clone(), ..Proposal::new(Write::Member(change)) });
+        for proposal in [jump].into_iter().chain(changes) {
             index += 1;
-            let proposal = Proposal { user: user.clone(), ..Proposal::new(Write::Member(change)) };
             let (kind, data) = (proposal.kind(), proposal.encode());
             self.entries.push(LogEntry { term, index, kind, data });
         }

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use tenure_state::applied::{AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Role, Token, User};
 use tenure_state::command::{Alarm, LEASES_FORMAT};
 use tenure_state::ids::{COUNT_MAX, LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use tenure_state::jump::Jump;
 use tenure_state::members::Member;
 use tenure_state::record::Record;
 use thiserror::Error;
@@ -37,10 +38,12 @@ use crate::wal::Origin;
 /// | 1 | all but those below |
 /// | 2 | ended leases, and leases with details; written since [`LEASES_FORMAT`] is in use |
 /// | 3 | users, roles and tokens; written since there were users or roles |
-pub const FORMAT: u32 = 3;
+/// | 4 | a pending jump in the header; written from a restore until the revision has jumped |
+pub const FORMAT: u32 = 4;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
+const AUTH_ROWS: u32 = 3;
 
 /// Identifies a row. Has the same order as the encoded keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -284,6 +287,8 @@ const HEAD_LED_SINCE: u8 = 6;
 /// These follow the auth revision.
 const HEAD_AUTH_OFF: u8 = 7;
 const HEAD_AUTH_ON: u8 = 8;
+/// Follows 1 if the pending jump compacts, or else 0. It comes before the alarms.
+const HEAD_JUMP: u8 = 9;
 
 /// The first byte in the row of a member.
 const MEMBER_GONE: u8 = 0;
@@ -328,7 +333,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        _ if meta.auth.is_used() => FORMAT,
+        _ if meta.pending_jump.is_some() => FORMAT,
+        _ if meta.auth.is_used() => AUTH_ROWS,
         LEASES_FORMAT.. => LEASES_ROWS,
         _ => OLDEST_FORMAT,
     }
@@ -353,6 +359,10 @@ pub fn encode_head(head: &Head) -> Vec<u8> {
     put_i64(&mut out, meta.compacted.0);
     put_i64(&mut out, meta.scrubbed.main.0);
     put_u32(&mut out, meta.scrubbed.sub);
+    if let Some(Jump { compact }) = meta.pending_jump {
+        put_u64(&mut out, compact.into());
+        out.push(HEAD_JUMP);
+    }
     for (member, alarm) in &meta.alarms {
         put_u64(&mut out, member.0);
         out.push(match alarm {
@@ -477,6 +487,7 @@ impl Content<'_> {
             format: 0,
             led_since: Nanos::ZERO,
             auth: AuthSettings::default(),
+            pending_jump: None,
         };
         while !self.0.is_empty() {
             let number = self.u64()?;
@@ -494,6 +505,10 @@ impl Content<'_> {
                     if self.take(1)? != [HEAD_LED_SINCE] {
                         return None;
                     }
+                    continue;
+                }
+                [HEAD_JUMP] if number <= 1 && meta.pending_jump.is_none() && meta.alarms.is_empty() => {
+                    meta.pending_jump = Some(Jump { compact: number == 1 });
                     continue;
                 }
                 [1] => Alarm::NoSpace,

@@ -4,6 +4,7 @@
 //! else belongs into a part.
 
 mod apply;
+mod jump;
 mod propose;
 mod receive;
 mod time_out;

@@ -187,7 +187,7 @@ impl Hub {
             return;
         }
         assert!(
-            first.record.at.main > before && last.record.at.main == self.revision,
+            first.record.at.main > before && last.record.at.main <= self.revision,
             "published {} to {}, but the present went from {before} to {}",
             first.record.at.main,
             last.record.at.main,
@@ -223,15 +223,31 @@ impl Hub {
             let watcher = &mut self.watchers[key];
             if matches!(watcher.place, Place::Synced(_)) {
                 watcher.next = watcher.next.max(missed);
-                let next = watcher.next;
-                if next <= self.revision {
-                    self.leave_synced(key);
-                    self.count_unsynced(key);
-                    self.watchers[key].place = Place::Behind;
-                    self.behind.insert((next, key));
+                if watcher.next <= self.revision {
+                    self.fall_behind(key);
                 }
             }
         }
+    }
+
+    /// The revision jumped to `compacted`, over revisions of a lost history. Synced watchers that asked for an earlier start may come from
+    /// there, so they get the error that it was compacted. Call this before [`Hub::publish`].
+    pub fn history_lost(&mut self, compacted: Revision) {
+        let keys: Vec<WatcherKey> = self.watchers.keys().collect();
+        for key in keys {
+            let Watcher { place, start, .. } = self.watchers[key];
+            if matches!(place, Place::Synced(_)) && start != Revision::ZERO && start < compacted {
+                self.fall_behind(key);
+            }
+        }
+    }
+
+    /// Makes a synced watcher continue from history.
+    fn fall_behind(&mut self, key: WatcherKey) {
+        self.leave_synced(key);
+        self.count_unsynced(key);
+        self.watchers[key].place = Place::Behind;
+        self.behind.insert((self.watchers[key].next, key));
     }
 
     /// Does a limited part of the waiting work: serves watchers that are behind, and sends progress notifications that are due. Returns

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tenure_state::ids::Nanos;
 
-/// The wall clock in Unix time. It decides nothing, and is only shown to people.
+/// The wall clock in Unix time. Leases do not depend on it.
 pub(crate) fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

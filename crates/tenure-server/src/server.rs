@@ -13,11 +13,13 @@ use tenure_replica::watch::WatchConfig;
 use tenure_state::command::MemberChange;
 use tenure_state::ids::{MemberId, Nanos};
 use tenure_state::refusal::Refusal;
-use tenure_storage::{Fresh, OpenError, Phase, Progress, Storage, StorageOptions, Tell, Timings, owner_of};
+use tenure_storage::{
+    Force, Fresh, OpenError, Phase, Progress, Storage, StorageOptions, Tell, Timings, owner_of,
+};
 use tokio::sync::{Semaphore, watch};
 
 use crate::auth::{self, Auth, Jwt, Passwords, Tokens};
-use crate::clock::Monotonic;
+use crate::clock::{self, Monotonic};
 use crate::compactor;
 use crate::config::{AutoCompaction, Config, ListenUrl};
 use crate::driver::Driver;
@@ -434,7 +436,9 @@ fn storage_options(config: &Config) -> StorageOptions {
         unsafe_no_fsync: config.no_fsync,
         peer_urls: config.advertise_peer_urls.clone(),
         listen_peer_urls: config.listen_peer_urls.iter().map(ToString::to_string).collect(),
-        force_new_cluster: config.force_new_cluster.then_some(join::none_lives),
+        force_new_cluster: config
+            .force_new_cluster
+            .then(|| Force { none_lives: join::none_lives, unix_ms: clock::unix_ms() }),
         ..StorageOptions::default()
     }
 }

@@ -264,6 +264,8 @@ pub struct History {
     pub is_cluster: bool,
     /// The only faults are transfers of leadership.
     pub transfers_only: bool,
+    /// If the cluster was restored from a backup: the last revision of the cluster before it.
+    pub lost_revision: Option<i64>,
     pub ops: Vec<Op>,
     pub commits: BTreeMap<i64, Commit>,
     pub leases: BTreeMap<LeaseLife, Lease>,

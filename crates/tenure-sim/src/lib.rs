@@ -27,6 +27,7 @@ use tenure_state::applied::{AuthRow, AuthSettings, Change, User};
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::command::{AUTH_FORMAT, PasswordHash};
 use tenure_state::ids::{MemberId, Nanos};
+use tenure_state::jump::Jump;
 use tenure_state::members::Member as MemberRow;
 
 use crate::clock::{Clock, HOLDER_PPM, MS, SEC};
@@ -76,7 +77,9 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
     let shape = shape(&mut rng, bug);
     let count = *rng.pick(&[1, 1, 1, 3, 3, 3, 3, 5]);
     let changing = rng.chance(if count > 1 { 500 } else { 300 });
-    let members = members(&mut rng, &shape, count, workload);
+    // Uses a separate generator, so that the other runs stay the same.
+    let is_restored = workload == Workload::Locks && rng.clone().fork().chance(400);
+    let members = members(&mut rng, &shape, count, workload, is_restored);
     let mut faults = Faults::choose(&mut rng, count > 1 || changing, changing);
     if workload == Workload::Locks {
         faults.of_clients(&mut rng);
@@ -84,6 +87,9 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
     let heal_at = rng.between(12 * SEC, 50 * SEC);
     let mut world = World::new(rng.fork(), members, faults, heal_at, heal_at + HEALED);
     world.trace.verbose = verbose;
+    if is_restored {
+        world.begin_restored();
+    }
     let mut roles = match workload {
         Workload::Mixed => cast(&mut rng, changing),
         Workload::Locks => Vec::new(),
@@ -118,9 +124,10 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
 }
 
 /// The members of a new cluster, each with the first checkpoint on its disk.
-fn members(rng: &mut Rng, shape: &Shape, count: u64, workload: Workload) -> Vec<Member> {
+fn members(rng: &mut Rng, shape: &Shape, count: u64, workload: Workload, is_restored: bool) -> Vec<Member> {
     let rows: Vec<MemberRow> = (0..count).map(|number| first_row(FIRST_MEMBER + number)).collect();
     let mut checkpoint = Checkpoint::first(rows.clone());
+    checkpoint.meta.pending_jump = is_restored.then_some(Jump { compact: true });
     if workload == Workload::Users {
         require_login(&mut checkpoint);
     }

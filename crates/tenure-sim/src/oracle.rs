@@ -41,6 +41,7 @@ mod l8_time_to_live;
 mod l9_no_resurrection;
 mod liveness;
 mod m1_members;
+mod m3_restore;
 mod s5_agreement;
 mod w10_never_back;
 mod w1_ordered;
@@ -172,6 +173,7 @@ pub fn check(history: &History) -> Report {
         w9_no_silent_gap::check,
         w10_never_back::check,
         m1_members::check,
+        m3_restore::check,
         s5_agreement::check,
         a1_permissions::check,
         a2_tokens::check,

@@ -7,6 +7,7 @@ mod health;
 mod links;
 mod network;
 mod process;
+mod restore;
 mod snapshots;
 mod storage;
 mod trouble;

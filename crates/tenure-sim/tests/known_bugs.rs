@@ -224,3 +224,8 @@ fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
 fn finds_transactions_without_permission() {
     finds_in(Workload::Users, Bug::TxnUnchecked, 1, &["A1"]);
 }
+
+#[test]
+fn a_jump_that_is_lost_with_the_first_leader_is_seen() {
+    finds_in(Workload::Locks, Bug::JumpInFirstTermOnly, 1, &["M3"]);
+}

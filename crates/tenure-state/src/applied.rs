@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::command::{Access, Alarm, LeaseTerms, PasswordHash, TokenHash};
 use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use crate::jump::Jump;
 use crate::key::KeyRange;
 use crate::members::Member;
 use crate::record::{Event, Record};
@@ -143,6 +144,8 @@ pub struct Meta {
     /// When the last leader took over, on the lease clock. Zero before [`crate::command::LEASES_FORMAT`].
     pub led_since: Nanos,
     pub auth: AuthSettings,
+    /// Set by a restore, until [`crate::command::Command::Jump`] is applied.
+    pub pending_jump: Option<Jump>,
 }
 
 /// What the checkpoint stores besides users and roles.

@@ -139,6 +139,10 @@ impl State {
             }
             Command::LeaseStep(step) => self.begin_step(step, at, draft),
             Command::TakeOver { grace } => Begun::Done(self.apply_take_over(*grace, draft)),
+            Command::Jump { forced } => {
+                self.apply_jump(*forced, draft);
+                Begun::Done(Reply::Nothing)
+            }
             Command::UseFormat { format } => {
                 if self.format < LEASES_FORMAT {
                     // Earlier take-overs were not recorded. There was probably one, because members restart for an upgrade.

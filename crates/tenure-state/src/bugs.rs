@@ -79,10 +79,12 @@ pub enum Bug {
     TokenFromHeader,
     /// A1: transactions are executed without a look at the permissions of the user.
     TxnUnchecked,
+    /// M3: only the leader of the first term after a restore proposes the jump of the revision.
+    JumpInFirstTermOnly,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 35] = [
+    pub const ALL: [Bug; 36] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -118,6 +120,7 @@ impl Bug {
         Bug::DeadlineFromResponse,
         Bug::TokenFromHeader,
         Bug::TxnUnchecked,
+        Bug::JumpInFirstTermOnly,
     ];
 }
 

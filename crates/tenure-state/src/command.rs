@@ -23,7 +23,8 @@ pub struct Entry {
     /// When the entry happens. `None`: at the current lease clock. Grants, renewals, changes of users, lease steps and take-overs have
     /// a stamp.
     pub stamp: Option<Stamp>,
-    /// When the leader proposed it, by the clock of its machine, in Unix time. Only shown to people. 0 if it is unknown.
+    /// When the leader proposed it, by the clock of its machine, in Unix time. 0 if it is unknown. Only [`Command::Jump`]
+    /// depends on it.
     pub unix_ms: u64,
     /// The user who asked for it. `None`: a member itself did, or users did not have to log in when it was proposed. What such entries may
     /// do once users must log in is in `permission.rs`.
@@ -58,6 +59,11 @@ pub enum Command {
     /// From now on, the state contains what members know since this format of entries. See [`LEASES_FORMAT`].
     UseFormat {
         format: u32,
+    },
+    /// Moves the revision forward to the date of the entry. See [`crate::jump`].
+    Jump {
+        /// By `--force-new-cluster`. Otherwise, it does nothing unless a jump is pending: several leaders may propose that one.
+        forced: bool,
     },
 }
 

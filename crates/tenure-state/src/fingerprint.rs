@@ -186,6 +186,9 @@ impl State {
                 feed(&number.to_le_bytes());
             }
         }
+        if let Some(jump) = meta.pending_jump {
+            feed(&u64::from(jump.compact).to_le_bytes());
+        }
         if meta.auth.is_used() {
             let AuthSettings { enabled, revision } = meta.auth;
             for number in [u64::from(enabled), revision] {

@@ -23,6 +23,7 @@ pub mod bugs;
 pub mod claim;
 pub mod command;
 pub mod ids;
+pub mod jump;
 pub mod key;
 pub mod lease;
 pub mod members;
@@ -51,6 +52,7 @@ use crate::bugs::Bugs;
 use crate::command::{Alarm, LeaseTerms, Range, TokenHash, Txn};
 use crate::ended::EndedLeases;
 use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use crate::jump::Jump;
 use crate::key::KeyRange;
 use crate::lease::LeaseTable;
 use crate::members::{Member, Members};
@@ -72,6 +74,7 @@ pub struct State {
     format: u32,
     /// When the last leader took over.
     led_since: Nanos,
+    pending_jump: Option<Jump>,
     /// The unfinished entry, if there is one.
     job: Option<Job>,
     slice_max: usize,
@@ -93,6 +96,7 @@ impl State {
             auth: Auth::default(),
             format: 0,
             led_since: Nanos::ZERO,
+            pending_jump: None,
             job: None,
             slice_max: SLICE_MAX,
             denial: Cell::default(),
@@ -358,6 +362,7 @@ impl State {
             format: self.format,
             led_since: self.led_since,
             auth: self.auth.settings(),
+            pending_jump: self.pending_jump,
         }
     }
 }

@@ -123,6 +123,7 @@ impl Loader {
             auth,
             format: meta.format,
             led_since: meta.led_since,
+            pending_jump: meta.pending_jump,
             job: None,
             slice_max: SLICE_MAX,
             denial: Default::default(),

@@ -170,7 +170,8 @@ impl State {
             | Command::Scrub { .. }
             | Command::LeaseStep(_)
             | Command::TakeOver { .. }
-            | Command::UseFormat { .. } => Ok(()),
+            | Command::UseFormat { .. }
+            | Command::Jump { .. } => Ok(()),
         }
     }
 

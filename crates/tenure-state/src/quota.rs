@@ -74,7 +74,8 @@ impl State {
             | Command::Scrub { .. }
             | Command::LeaseStep(_)
             | Command::TakeOver { .. }
-            | Command::UseFormat { .. } => return Ok(()),
+            | Command::UseFormat { .. }
+            | Command::Jump { .. } => return Ok(()),
         };
         if self.is_corrupt() && changes_data(write) {
             return Err(Refusal::Corrupt);

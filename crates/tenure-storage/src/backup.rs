@@ -7,6 +7,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -16,8 +17,11 @@ use tenure_replica::recover::{Loaded, Place, RecoverError, RowReader, read_row};
 use tenure_replica::row::{self, Head, Row, RowKey};
 use tenure_replica::snapshot::{BLOCK_BYTES, Reader, SnapshotError};
 use tenure_replica::wal::Origin;
+use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change};
-use tenure_state::ids::Revision;
+use tenure_state::claim::resource_of;
+use tenure_state::ids::{LeaseId, Revision};
+use tenure_state::jump::{Jump, REVISION_LIMIT, WITHOUT_CLOCK};
 use thiserror::Error;
 
 use crate::datadir::{DataDir, DirError};
@@ -50,7 +54,7 @@ pub enum BackupError {
     Rows { path: PathBuf, error: RecoverError },
     #[error("{} is not empty; restore the backup to a new directory", .0.display())]
     NotEmpty(PathBuf),
-    #[error("{}: revision {revision} plus {bump} is too large; use a smaller --bump-revision", path.display())]
+    #[error("{}: revision {revision} plus {bump} is too large: revisions must stay below 2^53; use a smaller --bump-revision", path.display())]
     Bump { path: PathBuf, revision: i64, bump: i64 },
     #[error(transparent)]
     Dir(#[from] DirError),
@@ -85,20 +89,30 @@ pub struct Summary {
 /// How the revisions of a restored cluster continue.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Added to the revision. It must exceed the number of revisions that the old cluster used after the backup, so that no revision has
-    /// two meanings.
-    pub bump: i64,
+    pub advance: Advance,
     /// Mark all history as compacted, so that watches of the old cluster get an error instead of missing events.
     pub mark_compacted: bool,
+}
+
+/// How the revision gets beyond those that were used after the backup, so that none has two meanings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Advance {
+    /// The first leader makes it [jump](tenure_state::jump). Members are restored at different times, so they cannot use their own clocks.
+    ToClock,
+    /// The restore adds this number, and there is no jump. 0 keeps the revision.
+    By(i64),
 }
 
 /// The restored member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
     pub origin: Origin,
+    /// Before the jump, if there is one.
     pub revision: i64,
     pub keys: u64,
     pub leases: u64,
+    /// The longest TTL of a lease that holds a lock or waits for one, with its grace period.
+    pub lock_ttl_max: Option<Duration>,
 }
 
 /// Verifies a backup and returns a summary.
@@ -159,11 +173,14 @@ fn write(path: &Path, fresh: Fresh, options: Options, aside: &Path) -> Result<Re
     let Fresh { origin: Origin { cluster, member }, members } = fresh;
     let first = Checkpoint::first(members.clone());
     let mut meta = head.meta;
-    let Options { bump, mark_compacted } = options;
-    let revision = meta.revision.0;
-    meta.revision = match revision.checked_add(bump) {
-        Some(bumped) if bump >= 0 && bumped < i64::MAX / 2 => Revision(bumped),
-        _ => return Err(BackupError::Bump { path: path.to_owned(), revision, bump }),
+    let Options { advance, mark_compacted } = options;
+    (meta.revision, meta.pending_jump) = match advance {
+        Advance::By(bump) => (bumped(path, meta.revision, bump)?, None),
+        Advance::ToClock => {
+            // A leader cannot refuse to jump, so there must be room even if its clock is wrong.
+            bumped(path, meta.revision, WITHOUT_CLOCK)?;
+            (meta.revision, Some(Jump { compact: mark_compacted }))
+        }
     };
     if mark_compacted {
         meta.compacted = meta.revision;
@@ -191,11 +208,27 @@ fn write(path: &Path, fresh: Fresh, options: Options, aside: &Path) -> Result<Re
         revision: head.meta.revision.0,
         keys: loaded.state.stats().keys,
         leases: loaded.state.stats().leases,
+        lock_ttl_max: lock_ttl_max(&loaded.state),
     };
     // Last. The directory counts as started, so that the flags for a new cluster have no effect on it.
     dir.claim(origin)?;
     dir.started(0)?;
     Ok(restored)
+}
+
+fn bumped(path: &Path, revision: Revision, bump: i64) -> Result<Revision, BackupError> {
+    // A backup that is beyond the limit already must not become useless.
+    let limit = if revision < REVISION_LIMIT { REVISION_LIMIT.0 } else { i64::MAX / 2 };
+    match revision.0.checked_add(bump) {
+        Some(bumped) if bump >= 0 && bumped < limit => Ok(Revision(bumped)),
+        _ => Err(BackupError::Bump { path: path.to_owned(), revision: revision.0, bump }),
+    }
+}
+
+fn lock_ttl_max(state: &State) -> Option<Duration> {
+    let has_claim = |id: &LeaseId| state.lease_keys(*id).iter().any(|key| resource_of(key, *id).is_some());
+    let timings = state.leases().into_iter().filter(has_claim).filter_map(|id| state.lease_timing(id));
+    timings.map(|row| Duration::from_nanos((row.terms.ttl + row.terms.details().grace).0)).max()
 }
 
 /// An ID that no earlier cluster has, even with the same URLs and token. It is equal for all members that are restored from this backup
@@ -204,7 +237,10 @@ fn cluster_id(cluster: u64, sha256: &[u8], options: Options) -> u64 {
     let mut hash = Sha256::new();
     hash.update(cluster.to_be_bytes());
     hash.update(sha256);
-    hash.update(options.bump.to_be_bytes());
+    match options.advance {
+        Advance::ToClock => hash.update(b"clock"),
+        Advance::By(bump) => hash.update(bump.to_be_bytes()),
+    }
     hash.update([u8::from(options.mark_compacted)]);
     u64::from_be_bytes(*hash.finalize().first_chunk().expect("a hash is longer than that"))
 }

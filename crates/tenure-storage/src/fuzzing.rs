@@ -66,7 +66,12 @@ pub fn seal_backup(snapshot: &mut Vec<u8>) {
 /// Restores a sound backup to `dir`. Returns the origin and the rows of the new checkpoint, or `None` if the backup is damaged.
 pub fn restore_backup(backup: &Path, dir: &Path, fresh: Fresh) -> Option<(Origin, Vec<RawRow>)> {
     let summary = backup::status(backup).ok()?;
-    let restored = match backup::restore(backup, dir, fresh, Options { bump: 0, mark_compacted: false }) {
+    let restored = match backup::restore(
+        backup,
+        dir,
+        fresh,
+        Options { advance: backup::Advance::By(0), mark_compacted: false },
+    ) {
         Ok(restored) => restored,
         Err(BackupError::Bump { .. }) => return None,
         Err(error) => panic!("a sound backup is not restored: {error}"),

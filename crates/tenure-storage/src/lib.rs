@@ -24,6 +24,6 @@ pub use datadir::{DirError, DirIdentity, owner_of};
 pub use error::OpenError;
 pub use incoming::{Arrived, Incoming, IncomingError, Receiving};
 pub use load::{Phase, Progress};
-pub use options::{Fresh, NoneLives, Observe, StorageOptions, Tell, Timings};
+pub use options::{Force, Fresh, Observe, StorageOptions, Tell, Timings};
 pub use storage::{Sizes, SnapshotError, Storage};
 pub use store::{StoreError, Wanted};

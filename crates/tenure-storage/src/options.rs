@@ -22,8 +22,8 @@ pub struct StorageOptions {
     pub map_bytes: usize,
     /// Acknowledge writes that a power loss can lose. For tests and temporary clusters.
     pub unsafe_no_fsync: bool,
-    /// Remove all other members from the cluster, if this check allows it. For a cluster that lost its majority.
-    pub force_new_cluster: Option<NoneLives>,
+    /// Remove all other members from the cluster. For a cluster that lost its majority.
+    pub force_new_cluster: Option<Force>,
     /// The peer URLs that this member advertises. The directory is refused if they belong to another member of its cluster.
     pub peer_urls: Vec<String>,
     /// The URLs that this member listens on for other members. Checked in the same way.
@@ -60,8 +60,14 @@ impl StorageOptions {
     }
 }
 
-/// Checks that no other member of this cluster runs. Otherwise returns why they cannot be removed.
-pub type NoneLives = fn(cluster: u64, others: &[Member]) -> Result<(), String>;
+/// What `--force-new-cluster` needs from the server.
+#[derive(Clone, Copy, Debug)]
+pub struct Force {
+    /// Checks that no other member of this cluster runs. Otherwise returns why they cannot be removed.
+    pub none_lives: fn(cluster: u64, others: &[Member]) -> Result<(), String>,
+    /// The wall clock, for the jump of the revision.
+    pub unix_ms: u64,
+}
 
 /// The owner of a new data directory.
 #[derive(Clone, Debug)]

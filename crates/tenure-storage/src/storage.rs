@@ -80,8 +80,8 @@ impl Storage {
             first_members = owner::claim(&mut dir, &recovered, fresh)?;
         } else {
             owner::check_peer_urls(&dir, &recovered, options)?;
-            if let Some(none_lives) = options.force_new_cluster {
-                owner::remove_others(&dir, &mut recovered, none_lives)?;
+            if let Some(force) = options.force_new_cluster {
+                owner::remove_others(&dir, &mut recovered, force)?;
             }
         }
         let origin = dir.identity.origin;

@@ -208,6 +208,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
         1 => any::<u32>().prop_map(|format| Command::UseFormat { format }),
+        1 => any::<bool>().prop_map(|forced| Command::Jump { forced }),
     ]
 }
 
@@ -254,7 +255,8 @@ proptest! {
         };
         let batches = if matches!(command, Command::LeaseStep(_)) { batches } else { Vec::new() };
         let ends_leases = matches!(command, Command::Write(Write::Revoke { .. }) | Command::LeaseStep(_));
-        let is_dated = ends_leases || format_of_command(&command, None) == LEASES_FORMAT;
+        let jumps = matches!(command, Command::Jump { .. });
+        let is_dated = ends_leases || jumps || format_of_command(&command, None) == LEASES_FORMAT;
         let unix_ms = if is_dated { unix_ms } else { 0 };
         let format = format_of_command(&command, user.as_ref());
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches };

@@ -33,6 +33,7 @@ fn rows() -> Stored {
         format: 0,
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
+        pending_jump: None,
     };
     let membership = Membership { voters: vec![2], ..Membership::default() };
     let mut rows = vec![

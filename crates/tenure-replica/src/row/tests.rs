@@ -86,7 +86,7 @@ prop_compose! {
         numbers: [u64; 2], counts in prop::array::uniform2(0..=COUNT_MAX),
         revision in count(), compacted in count(), scrubbed in at(),
         alarms in prop::collection::vec((any::<u64>(), 0..4_usize), 0..4), format in 0..5_u32,
-        enabled: bool, auth_revision in 1..=COUNT_MAX,
+        enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
     ) -> Head {
         let ([row_count, clock], [term, applied]) = (numbers, counts);
         let alarm = |kind| [Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged][kind];
@@ -100,6 +100,7 @@ prop_compose! {
             format,
             led_since: Nanos(if format > 0 { clock } else { 0 }),
             auth: AuthSettings { enabled, revision: auth_revision },
+            pending_jump: compact.map(|compact| Jump { compact }),
         };
         Head { meta, term, row_count }
     }
@@ -266,6 +267,8 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 2 * 9 + 4, 2));
     meta.auth.revision += 1;
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 3 * 9 + 4, 3));
+    meta.pending_jump = Some(Jump { compact: true });
+    assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 4 * 9 + 4, 4));
 }
 
 fn lease_of(details: LeaseDetails) -> LeaseRow {
@@ -320,6 +323,7 @@ fn numbers_that_no_log_gets_to_are_refused() {
             format: 0,
             led_since: Nanos::ZERO,
             auth: AuthSettings::default(),
+            pending_jump: None,
         };
         decode(&RowKey::Head.encode(), &encode_head(&Head { meta, term, row_count: u64::MAX }))
     };

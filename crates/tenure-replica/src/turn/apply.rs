@@ -34,6 +34,7 @@ impl Replica {
             self.applied_ops.extend(op);
             self.lease_changes.applied(&self.state, &applied);
             outcome.term = Some(running.term);
+            outcome.has_jump |= matches!(running.kind, Kind::Jump { .. });
             outcome.events.append(&mut applied.events);
             outcome.changes.append(&mut applied.changes);
             if !applied.ended.is_empty() {
@@ -62,7 +63,7 @@ impl Replica {
             }));
         }
         // After the rows that must be in it.
-        if self.old_versions.take_flush() {
+        if self.old_versions.take_flush() || outcome.has_jump {
             self.effects.push(Effect::FlushCheckpoint);
         }
     }
@@ -93,6 +94,9 @@ impl Replica {
                 self.lease_steps.taken_over(running.term, self.role.term, self.state.clock(), now);
                 // Requests that waited for an active leader can continue.
                 self.turn_again = true;
+            }
+            (Kind::Jump { unix_ms }, _) if revision > running.before => {
+                self.revision_jumped(running.before, revision, unix_ms);
             }
             (Kind::Compact, Ok(_)) => self.old_versions.compacted(),
             (Kind::Scrub, Ok(Reply::Scrub { more })) => self.old_versions.applied(*more, running.index),

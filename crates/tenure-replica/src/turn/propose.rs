@@ -77,14 +77,12 @@ impl Replica {
         );
         if !entries.is_empty() {
             let leader = self.leader_values(now, None);
-            let data = entries
-                .iter()
-                .map(|LeaseEntry { stamp, command, batches }| {
-                    let leader = FromLeader { stamp: Some(*stamp), ..leader };
-                    self.proposals.anonymous(leader, command.clone(), batches.clone())
-                })
-                .collect();
-            let accepted = self.consensus.propose(data);
+            let jump = self.jump_before_take_over(now);
+            let data = entries.iter().map(|LeaseEntry { stamp, command, batches }| {
+                let leader = FromLeader { stamp: Some(*stamp), ..leader };
+                self.proposals.anonymous(leader, command.clone(), batches.clone())
+            });
+            let accepted = self.consensus.propose(jump.into_iter().chain(data).collect());
             self.answer_early(&entries);
             self.lease_steps.proposed(now, entries, accepted, &mut self.renewals);
         }

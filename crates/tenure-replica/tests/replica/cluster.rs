@@ -10,4 +10,5 @@ mod lease_changes;
 mod leases;
 mod membership;
 mod reads_ahead;
+mod restored;
 mod waiting;

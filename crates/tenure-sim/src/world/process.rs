@@ -84,6 +84,7 @@ impl World {
         replica.set_bugs(bugs);
         let skip_sync = bugs.has(Bug::SkipFsync);
         member.process = Some(Process::new(replica, restart.writer, skip_sync));
+        self.tell_date(id);
         self.links_at_start(id);
         if differs {
             self.history.findings.push(Finding::CheckpointDiffers { applied });
@@ -181,6 +182,7 @@ impl World {
             match effect {
                 Effect::Append(append) => {
                     self.trace.event(h, "append", append.batch);
+                    self.disturb_jump(id);
                     for entry in &append.entries {
                         self.trace.bytes(&entry.data);
                     }

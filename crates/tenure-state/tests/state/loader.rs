@@ -35,6 +35,7 @@ fn sound() -> Rows {
             format: LEASES_FORMAT,
             led_since: Nanos::from_secs(2),
             auth: AuthSettings { enabled: true, revision: 6 },
+            pending_jump: None,
         },
         records: vec![
             put("a", 2, 2, 1, 0),

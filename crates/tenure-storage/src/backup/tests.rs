@@ -78,6 +78,7 @@ fn backup() -> Vec<u8> {
         format: AUTH_FORMAT,
         led_since: Nanos::from_secs(3),
         auth: AUTH,
+        pending_jump: None,
     };
     let membership = Membership { voters: vec![0xa1, 0xa2], ..Membership::default() };
     let head = Head { meta, term: 9, row_count: 3 + changes.len() as u64 };
@@ -101,7 +102,7 @@ fn new_member(cluster: u64, member: u64) -> Fresh {
     Fresh { origin: Origin { cluster, member }, members: vec![named("new", 0xb1), named("new", 0xb2)] }
 }
 
-const BUMP: Options = Options { bump: 1_000_000, mark_compacted: true };
+const BUMP: Options = Options { advance: Advance::By(1_000_000), mark_compacted: true };
 
 /// Opens the directory like a server.
 fn open(root: &Path) -> Recovered {
@@ -149,7 +150,7 @@ fn a_restored_cluster_continues_after_all_revisions_of_the_old_one() {
     let other = restore(&path, &dir.path().join("other"), new_member(0xc3, 0xb1), BUMP).expect("it is good");
     assert_ne!(other.origin.cluster, clusters[0]);
     let root = dir.path().join("bump");
-    let bump = Options { bump: 0, mark_compacted: false };
+    let bump = Options { advance: Advance::By(0), mark_compacted: false };
     let restored = restore(&path, &root, new_member(0xc2, 0xb1), bump).expect("it is good");
     assert_ne!(restored.origin.cluster, clusters[0]);
     assert_eq!(open(&root).state.compacted(), Revision(2));
@@ -200,9 +201,9 @@ fn what_is_no_good_backup_is_refused_with_a_reason_and_makes_nothing() {
     refused(&bolt, "is a database of etcd");
 
     std::fs::write(&path, &good).expect("a file");
-    let far = Options { bump: i64::MAX - 3, mark_compacted: true };
+    let far = Options { advance: Advance::By(i64::MAX - 3), mark_compacted: true };
     assert!(matches!(restore(far), Err(BackupError::Bump { .. })));
-    let back = Options { bump: -1, mark_compacted: true };
+    let back = Options { advance: Advance::By(-1), mark_compacted: true };
     assert!(matches!(restore(back), Err(BackupError::Bump { .. })));
     std::fs::create_dir(&root).expect("a directory");
     std::fs::write(root.join("mine"), "mine").expect("a file");
@@ -212,4 +213,30 @@ fn what_is_no_good_backup_is_refused_with_a_reason_and_makes_nothing() {
     std::fs::create_dir_all(dir.path().join("data.restoring/log")).expect("a directory");
     restore(BUMP).expect("an empty directory is as good as none");
     assert!(!dir.path().join("data.restoring").exists());
+}
+
+#[test]
+fn only_a_restore_without_a_bump_leaves_a_jump_to_the_first_leader() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let path = dir.path().join("backup");
+    std::fs::write(&path, backup()).expect("a file");
+    let restore = |name, id, advance| {
+        let (root, options) = (dir.path().join(name), Options { advance, mark_compacted: true });
+        let restored = restore(&path, &root, new_member(0xc2, id), options).expect("it is good");
+        let state = open(&root).state;
+        assert_eq!((state.revision(), state.must_jump()), (Revision(5), advance == Advance::ToClock));
+        (restored.origin.cluster, state.digest())
+    };
+    let first = restore("first", 0xb1, Advance::ToClock);
+    assert_eq!(restore("second", 0xb2, Advance::ToClock), first);
+    assert_ne!(restore("kept", 0xb2, Advance::By(0)).0, first.0, "they must not form one cluster");
+}
+
+#[test]
+fn a_bump_cannot_take_the_revision_to_two_to_the_power_of_53() {
+    let bumped = |revision, bump| bumped(Path::new("backup"), Revision(revision), bump);
+    assert!(bumped(5, (1 << 53) - 6).is_ok());
+    let error = bumped(5, (1 << 53) - 5).expect_err("it is too large").to_string();
+    assert!(error.contains("below 2^53"), "{error}");
+    assert!(bumped(1 << 60, WITHOUT_CLOCK).is_ok(), "such a backup can still be restored");
 }

@@ -137,6 +137,7 @@ fn checkpoint(applied: u64, mut changes: Vec<Change>) -> Checkpoint {
         format: 0,
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
+        pending_jump: None,
     };
     Checkpoint { meta, term: 1, membership: membership(), changes }
 }
@@ -327,10 +328,17 @@ fn nothing_is_cut_off_the_log_that_is_nowhere_else() {
     running.storage.cut(2);
 }
 
+fn forcing(none_lives: fn(u64, &[Member]) -> Result<(), String>) -> StorageOptions {
+    StorageOptions {
+        force_new_cluster: Some(crate::Force { none_lives, unix_ms: 1_800_000_000_000 }),
+        ..options()
+    }
+}
+
 #[test]
 fn a_first_start_cannot_be_forced_and_need_not() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let forced = StorageOptions { force_new_cluster: Some(|_, _| Ok(())), ..options() };
+    let forced = forcing(|_, _| Ok(()));
     let fresh = Fresh { origin: ORIGIN, members: vec![member(0xa1), member(0xa2)] };
     let (recovered, _running) = open_fresh(dir.path(), &forced, fresh).expect("it begins as any other");
     assert_eq!(recovered.state.members().count(), 2);
@@ -699,25 +707,26 @@ fn a_new_cluster_can_be_forced_after_the_majority_is_lost() {
         other => panic!("{other:x?}"),
     };
     let before = everything(root);
-    let refused = StorageOptions { force_new_cluster: Some(nobody_lives), ..options() };
+    let refused = forcing(nobody_lives);
     let error = open_with(root, &refused).map(|_| ()).expect_err("one lives").to_string();
     assert!(error.contains("member a4 lives"), "{error}");
     assert_eq!(everything(root), before);
-    let forced = StorageOptions { force_new_cluster: Some(|_, _| Ok(())), ..options() };
+    let forced = forcing(|_, _| Ok(()));
     drop(open_with(root, &forced).expect("it can be forced"));
     let (recovered, _) = start(root, None).expect("it is durable");
-    assert_eq!(recovered.hard_state.commit, 5);
+    assert_eq!(recovered.hard_state.commit, 6);
     let mut state = recovered.state;
     for entry in recovered.entries {
         let LogEntry { term, index, kind, data } = entry;
         let proposal = Proposal::decode(data).expect("it was just written");
-        assert_eq!(kind, EntryKind::Members);
+        assert_eq!(kind, proposal.kind());
         let Applying::Done(applied) = state.apply(&proposal.into_entry(index, term)) else {
             panic!("it is done at once");
         };
         applied.reply.expect("it is a change that can be");
     }
     assert!(state.members().map(|member| member.id).eq([MemberId(0xa1)]));
+    assert_eq!([state.revision(), state.compacted()], [Revision(1_800_000_000_000_000); 2]);
     assert!([0xa2, 0xa3, 0xa4].into_iter().all(|id| state.was_removed(MemberId(id))));
 }
 
@@ -742,7 +751,7 @@ fn a_new_cluster_can_be_forced_while_users_must_log_in() {
     });
     running.append(1, entries.collect(), Some(HardState { term: 4, vote: 0xa1, commit: 1 }));
     drop(running);
-    let forced = StorageOptions { force_new_cluster: Some(|_, _| Ok(())), ..options() };
+    let forced = forcing(|_, _| Ok(()));
     drop(open_with(root, &forced).expect("it can be forced"));
     let (recovered, _) = start(root, None).expect("it is durable");
     let mut state = recovered.state;
@@ -762,7 +771,7 @@ fn nobody_goes_on_alone_with_a_state_that_is_known_to_be_wrong() {
         let proposal = Proposal::new(command);
         LogEntry { term: 4, index, kind: proposal.kind(), data: proposal.encode() }
     };
-    let forced = StorageOptions { force_new_cluster: Some(|_, _| Ok(())), ..options() };
+    let forced = forcing(|_, _| Ok(()));
     let (on, off) = (AlarmAction::Activate, AlarmAction::Deactivate);
     for (alarms, is_wrong) in [
         (&[(on, Alarm::Diverged, 0xa1)][..], true),

@@ -86,6 +86,7 @@ fn checkpoint(applied: u64) -> Checkpoint {
         format: 0,
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
+        pending_jump: None,
     };
     // Writes all records again, so that a commit changes many pages.
     let records = (1..=applied).map(|index| Change::Record(Arc::new(record(index))));

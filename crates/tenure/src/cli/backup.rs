@@ -83,6 +83,9 @@ pub struct SnapshotStatus {
 ///
 /// Run this for each member of the new cluster. Use the same backup and the same flags, except for --name,
 /// --initial-advertise-peer-urls and --data-dir. Then start the members with tenure serve.
+///
+/// When the cluster starts, its revision jumps to the Unix time in microseconds, so that fencing tokens keep growing. It cannot know
+/// about locks and job runs after the backup. Start it only when the old cluster has been down for the longest TTL of your locks.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -109,9 +112,9 @@ pub struct Restore {
     /// URLs where the other members reach this one
     #[arg(long, value_name = "LIST")]
     pub initial_advertise_peer_urls: Option<String>,
-    /// Increase the revision by this number. It must exceed the number of revisions since the backup
-    #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
-    pub bump_revision: u64,
+    /// Add this number to the revision, instead of the jump to the current time. Fencing tokens fall if it is too small
+    #[arg(long, value_name = "N")]
+    pub bump_revision: Option<u64>,
     /// Mark all history as compacted, so that watches from before the restore fail instead of missing events
     #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
     pub mark_compacted: bool,

@@ -11,11 +11,12 @@ use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 use tenure_client::{Client, ClientError};
 use tenure_server::{Config, config::Asked};
-use tenure_storage::backup::{self, Options, Restored, Summary};
+use tenure_storage::backup::{self, Advance, Options, Restored, Summary};
 
 use super::whole::Whole;
 use crate::{
     cli::{Restore, Save, SnapshotStatus},
+    duration,
     exit::Failure,
     print::{self, Format, Out, size},
 };
@@ -155,11 +156,15 @@ pub fn restore(args: &Restore, out: &mut Out) -> Result<()> {
         Ok(Asked::Help | Asked::Version) => unreachable!("it was not asked for"),
         Err(error) => return Err(Failure::Usage(error.to_string()).into()),
     };
-    let bump = i64::try_from(args.bump_revision).map_err(|_| {
-        Failure::Usage("--bump-revision is too large: revisions are 64-bit signed numbers".to_owned())
-    })?;
-    let options = Options { bump, mark_compacted: args.mark_compacted };
-    let Restored { origin, revision, keys, leases } =
+    let advance = match args.bump_revision.map(i64::try_from) {
+        None => Advance::ToClock,
+        Some(Ok(bump)) => Advance::By(bump),
+        Some(Err(_)) => {
+            bail!(Failure::Usage("--bump-revision is too large: revisions must stay below 2^53".to_owned()))
+        }
+    };
+    let options = Options { advance, mark_compacted: args.mark_compacted };
+    let Restored { origin, revision, keys, leases, lock_ttl_max } =
         backup::restore(&args.file, &config.data_dir, config.new_cluster(), options)?;
     let dir = config.data_dir.display();
     match out.format() {
@@ -177,7 +182,29 @@ pub fn restore(args: &Restore, out: &mut Out) -> Result<()> {
             leases,
         })?,
     }
+    explain_restore(advance, lock_ttl_max);
     Ok(())
+}
+
+/// Says what the restore means for locks and jobs.
+fn explain_restore(advance: Advance, lock_ttl_max: Option<Duration>) {
+    match advance {
+        Advance::ToClock => print::note(
+            "when the cluster starts, its revision jumps to the Unix time in microseconds, so that fencing tokens keep \
+             growing",
+        ),
+        Advance::By(_) => print::warn(
+            "with --bump-revision, fencing tokens fall if the old cluster or an earlier restore got beyond the new \
+             revision",
+        ),
+    }
+    let in_backup = lock_ttl_max.map(|ttl| format!(", up to {} in this backup", duration::show(ttl)));
+    print::warn(&format!(
+        "a restore cannot know about locks and job runs after the backup. Their holders may still be working, and a \
+         job may run again. Before you start the new cluster, wait until the old one has been down for the longest TTL \
+         of your locks and jobs (10s by default{})",
+        in_backup.unwrap_or_default()
+    ));
 }
 
 #[derive(serde::Serialize)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tenure_replica::effect::{Answer, Append, Effect, Failure, Halt};
+use tenure_replica::effect::{Answer, Append, Effect, Failure, Halt, WatchOutput};
 use tenure_replica::entry::{LogEntry, Proposal};
 use tenure_replica::ids::Ticket;
 use tenure_replica::input::{Consistency, Input, Read, Snapshot};
@@ -13,6 +13,7 @@ use tenure_replica::{Config, Replica, Start};
 use tenure_state::applied::{Meta, Progress, Renewed, Reply};
 use tenure_state::command::{MemberChange, Put, PutLease, Range, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use tenure_state::jump::Jump;
 use tenure_state::key::KeyRange;
 use tenure_state::members::Member;
 use tenure_state::record::Record;
@@ -46,6 +47,8 @@ pub struct Disk {
     pub start: Vec<Member>,
     /// The value of a key in its checkpoint, if there is one.
     pub value: Option<&'static str>,
+    /// Its checkpoint comes from a restore.
+    pub is_restored: bool,
     pub appends: Vec<Append>,
     pub synced: usize,
     pub stalled: bool,
@@ -57,6 +60,12 @@ impl Disk {
             if self.start.is_empty() { Start::joining() } else { Start::fresh(self.start.clone()) };
         if let Some(value) = self.value {
             start.state = holding(value, &self.start);
+        }
+        if self.is_restored {
+            let mut loader =
+                State::load(Meta { pending_jump: Some(Jump { compact: true }), ..start.state.meta() });
+            self.start.iter().for_each(|member| loader.member(member.clone()));
+            start.state = loader.finish().expect("a sound state");
         }
         for append in &self.appends[..self.synced] {
             for entry in &append.entries {
@@ -91,6 +100,7 @@ pub struct Node {
     pub paused: bool,
     pub halted: Option<Halt>,
     pub denied: Vec<Denial>,
+    pub watched: Vec<WatchOutput>,
     pub members: Vec<Member>,
     /// Members to which it should send a snapshot.
     pub snapshots: Vec<MemberId>,
@@ -163,6 +173,7 @@ impl Cluster {
             paused: false,
             halted: None,
             denied: Vec::new(),
+            watched: Vec::new(),
             members: Vec::new(),
             snapshots: Vec::new(),
             installed: Vec::new(),
@@ -201,8 +212,8 @@ impl Cluster {
                 Effect::Halt(why) => node.halted = Some(why),
                 Effect::InstallSnapshot { applied, .. } => node.installed.push(applied),
                 Effect::DropSnapshot => node.dropped += 1,
-                Effect::Watch { .. }
-                | Effect::Checkpoint(_)
+                Effect::Watch { output, .. } => node.watched.push(output),
+                Effect::Checkpoint(_)
                 | Effect::FlushCheckpoint
                 | Effect::LeasesEnded(_)
                 | Effect::Auth(_)

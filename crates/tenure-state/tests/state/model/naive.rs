@@ -152,6 +152,7 @@ impl Model {
                 self.take_over(*grace);
                 Ok(Reply::TakeOver)
             }
+            Command::Jump { .. } => unreachable!("the model has no gaps between revisions"),
             Command::UseFormat { format } => {
                 if self.format < LEASES_FORMAT {
                     self.led_since = at;

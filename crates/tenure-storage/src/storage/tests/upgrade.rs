@@ -125,7 +125,7 @@ fn the_first_user_changes_the_format_of_the_checkpoint() {
     let fingerprint = alone.replica.state().fingerprint();
     alone.stop();
     let (recovered, running) = open(dir.path());
-    assert_eq!(format_of_rows(&running), row::FORMAT);
+    assert_eq!(format_of_rows(&running), 3);
     let auth = recovered.state.auth();
     let ann = auth.user("ann").expect("she was added");
     assert!(ann.roles.contains("staff") && ann.password == Some(PasswordHash("hash".into())));
