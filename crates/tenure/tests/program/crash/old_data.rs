@@ -8,16 +8,37 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use tenure_client::{Client, Get, KeyRange, LeaseId, Notice, Watch, mvccpb::KeyValue};
+use tenure_client::{Client, Get, KeyRange, LeaseId, Login, Notice, Watch, mvccpb::KeyValue};
 
-use crate::harness::{ServerProcess, block_on, done, in_time, program, tenure};
+use crate::harness::{Endpoints, Server, ServerProcess, block_on, done, in_time, program, tenure};
+
+/// Of `root`, in the folders that have users.
+const PASSWORD: &str = "fixture";
+const BACKUPS: [&str; 2] = ["backup.tenure", "backup.db"];
+
+fn old_data() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/crash/old_data")
+}
 
 fn folders() -> Vec<PathBuf> {
-    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/crash/old_data");
-    let entries = fs::read_dir(all).expect("the test data").map(|entry| entry.expect("a name").path());
+    let entries = fs::read_dir(old_data()).expect("the test data").map(|entry| entry.expect("a name").path());
     let folders: Vec<_> = entries.filter(|path| path.is_dir()).collect();
     assert!(!folders.is_empty());
     folders
+}
+
+/// Creates the directory `data` in `parent`.
+fn unpack(folder: &Path, parent: &Path) {
+    done(program("tar", &["-xzf", text(&folder.join("data.tar.gz")), "-C", text(parent)]));
+}
+
+/// Logs in if the export has users.
+fn client_of(server: &mut ServerProcess, rows: &[Value]) -> Client {
+    let client = server.must_serve();
+    if rows.iter().all(|row| row["kind"] != "user") {
+        return client;
+    }
+    client.with_login(Login::password("root", PASSWORD)).expect("a login")
 }
 
 fn run(arguments: &[&str]) -> String {
@@ -52,7 +73,7 @@ fn exported(kv: &KeyValue) -> Value {
         "version": kv.version,
     });
     if kv.lease != 0 {
-        row["lease"] = json!(format!("{:x}", kv.lease));
+        row["lease"] = json!(format!("{:016x}", kv.lease));
     }
     row
 }
@@ -96,8 +117,7 @@ async fn keys_by_history(client: &Client, compacted: i64, last: i64) -> Vec<Valu
 fn data_of_earlier_versions_opens_completely() {
     for folder in folders() {
         let dir = tempfile::tempdir().expect("a directory");
-        let archive = folder.join("data.tar.gz");
-        done(program("tar", &["-xzf", text(&archive), "-C", text(dir.path())]));
+        unpack(&folder, dir.path());
         let data = dir.path().join("data");
         let (expected, remaining) = rows(&fs::read_to_string(folder.join("expected.jsonl")).expect("a file"));
         let is_complete = |data: &Path| {
@@ -107,7 +127,7 @@ fn data_of_earlier_versions_opens_completely() {
         };
         assert_eq!(is_complete(&data), remaining, "no time passes for a server that is down");
 
-        let backups = ["backup.tenure", "backup.db"].map(|name| folder.join(name));
+        let backups = BACKUPS.map(|name| folder.join(name));
         let status: Value =
             serde_json::from_str(&run(&["snapshot", "status", text(&backups[0]), "-o", "json"]))
                 .expect("JSON");
@@ -116,7 +136,7 @@ fn data_of_earlier_versions_opens_completely() {
 
         let started = Instant::now();
         let mut server = ServerProcess::spawn(&data, &[]);
-        let client = server.must_serve();
+        let client = client_of(&mut server, &expected);
         let when_saved = block_on(async {
             let header = client.get(Get::key("none")).await.expect("it serves").header;
             let last = header.expect("a header").revision;
@@ -146,11 +166,49 @@ fn data_of_earlier_versions_opens_completely() {
             run(&["snapshot", "restore", text(&backup), "--data-dir", text(&restored)]);
             let (found, _) = rows(&run(&["export", text(&restored)]));
             assert_eq!(keys(&found), when_saved, "{}", backup.display());
-            assert_eq!(found.len() - when_saved.len(), remaining.len(), "the leases of {}", backup.display());
+            let leases: Vec<_> = found.iter().filter(|row| row["kind"] == "lease").collect();
+            assert_eq!(status["leases"], leases.len(), "{}", backup.display());
+            assert!(leases.iter().all(|lease| expected.contains(lease)), "{leases:?}");
             let mut server = ServerProcess::spawn(&restored, &[]);
-            let client = server.must_serve();
+            let client = client_of(&mut server, &expected);
             assert_eq!(block_on(keys_at(&client, 0)), when_saved, "{}", backup.display());
             server.stop();
+        }
+    }
+}
+
+#[test]
+fn commands_read_what_those_of_format_5_wrote() {
+    let folder = old_data().join("format-5");
+    let token = fs::read_to_string(folder.join("session-token")).expect("a file");
+    let login = format!("--user=root:{PASSWORD}");
+    let mut server = Server::start();
+    for backup in [None].into_iter().chain(BACKUPS.map(Some)) {
+        server.kill();
+        let data = server.data_dir();
+        fs::remove_dir_all(&data).expect("a directory");
+        match backup {
+            None => unpack(&folder, data.parent().expect("a temporary directory")),
+            Some(name) => {
+                drop(run(&["snapshot", "restore", text(&folder.join(name)), "--data-dir", text(&data)]))
+            }
+        }
+        server.restart();
+        assert!(server.fails(&["get", "counter"]).1.contains("requires a login"), "{backup:?}");
+        for (command, words) in [
+            (&["user", "get", "alice"][..], &["dev"][..]),
+            (&["session", "get", token.trim()], &["alice", "tea"]),
+            (&["config", "get", "shop"], &["log.level", "debug", "lost orders"]),
+            (&["config", "get", "shop"], &["log.format", "json", "common"]),
+            (&["config", "history", "shop"], &["more orders", "workers"]),
+            (&["service", "get", "web"], &["web-1", "healthy", "192.0.2.1:8080"]),
+            (&["service", "get", "web"], &["web-2", "maintenance", "new disk"]),
+            (&["cron", "ls"], &["report", "Europe/Berlin", "exit code 3"]),
+            (&["lock", "who", "locks/invoices"], &["billing@node-1", "active"]),
+        ] {
+            let shown = server.done(&[command, &[&login]].concat());
+            let has_all = |line: &str| words.iter().all(|word| line.contains(word));
+            assert!(shown.lines().any(has_all), "{backup:?}: {command:?} lacks {words:?}:\n{shown}");
         }
     }
 }
