@@ -104,14 +104,18 @@ impl Claim {
         }
     }
 
-    /// Returns the token, or `None` if there were places of different ages, which could have another order in another queue. They are deleted.
+    /// Returns the token, or `None` after deleting places that cannot be kept: those that the session has used before, and those of
+    /// different ages, which could have another order in another queue.
     async fn try_enter(&self, txn: Txn) -> Result<Option<i64>, ClientError> {
         let response = self.session.client().txn(txn).await?;
         if response.succeeded {
+            self.session.used_tokens().created(revision(&response));
             return Ok(Some(revision(&response)));
         }
         let existing = |at| records(&response, 2 * at + 1).first().map(|kv| kv.create_revision);
-        if (1..self.names.len()).all(|at| existing(at) == existing(0)) {
+        if (1..self.names.len()).all(|at| existing(at) == existing(0))
+            && existing(0).is_some_and(|token| self.session.used_tokens().adopt(&self.names, token))
+        {
             return Ok(existing(0));
         }
         let deletion = self.keys().fold(Txn::new(), |txn, key| txn.then(Delete::key(key)));

@@ -67,7 +67,8 @@ mod renewal_stream;
 mod session;
 mod subscription;
 mod tls;
-pub mod watch;
+pub mod used_tokens;
+mod watch;
 
 pub use cache::{Answer, Cache, CacheOptions};
 pub use channel::{Client, ClientChannel, Login, Options};

@@ -21,6 +21,7 @@ use crate::{
     lease::LeaseId,
     leases::{Granted, NewLease, ttl_ms},
     local::LocalQueues,
+    used_tokens::UsedTokens,
 };
 
 const TTL: Duration = Duration::from_secs(10);
@@ -35,6 +36,7 @@ struct Inner {
     alive: KeepAlive,
     is_detached: AtomicBool,
     locks: LocalQueues,
+    used_tokens: UsedTokens,
 }
 
 /// Options for a session; see [`Client::session`].
@@ -134,7 +136,13 @@ impl SessionOptions {
 
     fn session(self, alive: KeepAlive) -> Session {
         let locks = LocalQueues::default();
-        Session(Arc::new(Inner { client: self.client, alive, is_detached: AtomicBool::new(false), locks }))
+        Session(Arc::new(Inner {
+            client: self.client,
+            alive,
+            is_detached: AtomicBool::new(false),
+            locks,
+            used_tokens: UsedTokens::default(),
+        }))
     }
 }
 
@@ -227,6 +235,10 @@ impl Session {
 
     pub(crate) fn locks(&self) -> &LocalQueues {
         &self.0.locks
+    }
+
+    pub(crate) fn used_tokens(&self) -> &UsedTokens {
+        &self.0.used_tokens
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod differs;
 mod steps;
+mod tokens;
 mod trouble;
 
 use tenure_proto::etcdserverpb as pb;
