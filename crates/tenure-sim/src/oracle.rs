@@ -340,11 +340,15 @@ impl<'a> Evidence<'a> {
     /// The highest compact revision that is possible at this time.
     pub fn compacted_at_most(&self, by: u64) -> i64 {
         let compactions = self.history.ops.iter().filter(|op| op.send <= by && op.may_have_happened());
+        // The jump after a restore compacts everything before the first write.
+        let first = self.history.commits.keys().next().unwrap_or(&i64::MAX);
+        let jump = self.history.lost_revision.map(|_| first - 1);
         compactions
             .filter_map(|op| match op.ask {
                 Ask::Write(Write::Compact { revision, .. }) => Some(revision.0),
                 _ => None,
             })
+            .chain(jump)
             .max()
             .unwrap_or(-1)
     }

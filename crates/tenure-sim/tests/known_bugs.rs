@@ -216,8 +216,8 @@ fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
 
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 46, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 46, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 94, &["L5"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 35, &["L24"]);
 }
 
 #[test]
@@ -226,6 +226,6 @@ fn finds_transactions_without_permission() {
 }
 
 #[test]
-fn a_jump_that_is_lost_with_the_first_leader_is_seen() {
-    finds_in(Workload::Locks, Bug::JumpInFirstTermOnly, 1, &["M3"]);
+fn finds_a_jump_that_is_lost_with_the_first_leader() {
+    finds_in(Workload::Locks, Bug::JumpInFirstTermOnly, 37, &["M3"]);
 }
