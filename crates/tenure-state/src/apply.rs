@@ -140,7 +140,8 @@ impl State {
             Command::LeaseStep(step) => self.begin_step(step, at, draft),
             Command::TakeOver { grace } => Begun::Done(self.apply_take_over(*grace, draft)),
             Command::Jump { forced } => {
-                self.apply_jump(*forced, draft);
+                self.apply_jump(*forced, entry.unix_ms);
+                *draft = Draft::new(self.mvcc.revision(), entry.unix_ms);
                 Begun::Done(Reply::Nothing)
             }
             Command::UseFormat { format } => {

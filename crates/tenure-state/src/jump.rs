@@ -7,7 +7,6 @@ use core::ops::Range;
 
 use crate::State;
 use crate::ids::Revision;
-use crate::write::Draft;
 
 /// Revisions stay below this, so that they are exact as doubles, for example in JavaScript, Lua and jq.
 pub const REVISION_LIMIT: Revision = Revision(1 << 53);
@@ -37,17 +36,16 @@ impl State {
         self.pending_jump.is_some()
     }
 
-    pub(crate) fn apply_jump(&mut self, forced: bool, draft: &mut Draft) {
+    pub(crate) fn apply_jump(&mut self, forced: bool, unix_ms: u64) {
         let pending = self.pending_jump.take();
         let jump = if forced { Some(Jump { compact: true }) } else { pending };
         let Some(Jump { compact }) = jump else { return };
         let from = self.mvcc.revision();
-        let to = by_clock(from, draft.unix_ms).unwrap_or(Revision(from.0 + WITHOUT_CLOCK));
+        let to = by_clock(from, unix_ms).unwrap_or(Revision(from.0 + WITHOUT_CLOCK));
         self.mvcc.publish(to);
         if compact {
             self.mvcc.compact(to).expect("the revision is current, and above all compacted ones");
         }
-        *draft = Draft::new(to, draft.unix_ms);
     }
 }
 
