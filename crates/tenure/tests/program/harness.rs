@@ -8,12 +8,14 @@
 //! | read and signal a running command | [`Process`] |
 //! | wait for a condition | [`wait_for`], or [`eventually`] in async code |
 //! | slow down or cut a connection | [`Proxy`] |
+//! | block the output of a command | [`Pipe`] |
 //! | run out of space | [`fill_store`], [`SmallDisk`] |
 
 mod cluster;
 mod endpoints;
 mod full_store;
 mod machine;
+mod pipe;
 mod ports;
 mod process;
 mod program;
@@ -32,6 +34,7 @@ pub use self::{
     endpoints::Endpoints,
     full_store::{SMALL_QUOTA, fill_store, free_store},
     machine::{in_full, left_out, say, succeeds, without_strace},
+    pipe::Pipe,
     ports::{free_address, free_port},
     process::{Process, is_alive, send_signal},
     program::{TENURE, done, output_of, program, run, run_with_input, tenure},

@@ -15,5 +15,6 @@ mod serve;
 mod services;
 mod sessions;
 mod shop;
+mod situations;
 mod snapshots;
 mod supervisor;

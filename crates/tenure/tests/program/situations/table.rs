@@ -1,0 +1,78 @@
+//! All commands on one cluster. A command that fails a check is reported, and the others continue.
+
+use std::{mem, thread};
+
+use super::{
+    cell::{Cell, Role, Setup, To},
+    commands::COMMANDS,
+    store::Store,
+};
+use crate::harness::{Cluster, Endpoints, SMALL_QUOTA, Signal};
+
+pub struct Table {
+    /// The commands that should still run.
+    cells: Vec<Cell>,
+    failed: Vec<&'static str>,
+    pub store: Store,
+    pub cluster: Cluster,
+}
+
+impl Table {
+    pub fn run(setup: Setup, situation: impl FnOnce(&mut Table)) {
+        let cluster = Cluster::start(setup.member_count, &[SMALL_QUOTA]);
+        // The commands begin with the first member, which some situations pause.
+        let store = Store::open(&cluster.members[setup.member_count - 1].endpoint);
+        let start = |(row, number)| Cell::start(row, number, setup, &cluster.endpoints(), store.clone());
+        let cells = COMMANDS.iter().zip(1..).map(start).collect();
+        let mut table = Table { cells, failed: Vec::new(), store, cluster };
+        table.check(Cell::works);
+        situation(&mut table);
+        table.check(Cell::works);
+        table.check(|cell| cell.stops_on(Signal::TERM, To::Process));
+        assert!(table.failed.is_empty(), "these commands have failed: {:#?}", table.failed);
+    }
+
+    /// Checks all commands at once. Each has a thread with its name, so panic messages say which command failed.
+    pub fn check(&mut self, check: impl Fn(&mut Cell) + Sync) {
+        let check = &check;
+        thread::scope(|scope| {
+            let spawn = |mut cell: Cell| {
+                let line = cell.row.line;
+                let thread = thread::Builder::new().name(line.to_owned()).spawn_scoped(scope, move || {
+                    check(&mut cell);
+                    (!cell.is_finished).then_some(cell)
+                });
+                (line, thread.expect("a thread"))
+            };
+            let threads: Vec<_> = mem::take(&mut self.cells).into_iter().map(spawn).collect();
+            for (line, thread) in threads {
+                match thread.join() {
+                    Ok(cell) => self.cells.extend(cell),
+                    Err(_) => self.failed.push(line),
+                }
+            }
+        });
+    }
+
+    pub fn check_only(&mut self, roles: &[Role], check: impl Fn(&mut Cell) + Sync) {
+        self.check(|cell| {
+            if roles.contains(&cell.row.role) {
+                check(cell);
+            }
+        });
+    }
+
+    pub fn expect_exit(&mut self, roles: &[Role], code: i32) {
+        self.check_only(roles, |cell| cell.exits_with(code));
+    }
+
+    /// Runs a situation while nothing reads the output of the commands, although they have something to print.
+    pub fn with_blocked_output(&mut self, situation: impl FnOnce(&mut Table)) {
+        self.check(|cell| {
+            cell.output.block();
+            cell.cause_output();
+        });
+        situation(self);
+        self.check(|cell| cell.output.unblock());
+    }
+}
