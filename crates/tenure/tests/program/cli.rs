@@ -6,7 +6,8 @@ use std::{
 };
 
 use crate::harness::{
-    Endpoints, Process, Signal, TENURE, done, free_address, output_of, program, tenure, wait_for,
+    Endpoints, PATIENCE, Process, Signal, TENURE, done, free_address, output_of, program, tenure, wait_for,
+    wait_within,
 };
 
 fn run(arguments: &[&str]) -> Output {
@@ -256,7 +257,10 @@ fn an_archive_contains_the_program_licences_and_protos() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/archive.sh");
     let mut archive = Command::new(script);
     archive.arg("--out").arg(dir.path()).env("TENURE_BIN", TENURE);
-    let text = done(archive.env("SOURCE_DATE_EPOCH", "0"));
+    let mut archive = Process::start(archive.env("SOURCE_DATE_EPOCH", "0"));
+    wait_within(5 * PATIENCE, "the debug build is compressed", || !archive.is_running());
+    assert!(archive.wait().success());
+    let text = archive.stdout.rest();
     let file = text.split(": ").next().expect("a path");
 
     let listed = done(program("tar", &["--extract", "--verbose", "--file", file]).current_dir(dir.path()));

@@ -779,7 +779,11 @@ fn endpoints_of_two_clusters_are_named() {
     assert_eq!(strangers.len(), 1, "{text}");
     assert!(said.contains(strangers[0]["cluster_id"].as_str().expect("an id")), "{said} {text}");
     let (_, ids, _) = both.run(&["status", "-o", "name"]);
-    assert_eq!(ids, both.run(&["member", "list", "-o", "name"]).1, "ids, as the list of members has them");
+    assert_eq!(
+        ids,
+        one.address.run(&["member", "list", "-o", "name"]).1,
+        "ids, as the list of members has them"
+    );
 
     for verb in ["status", "health", "hashkv"] {
         let (code, _, said) = both.run(&["endpoint", verb]);

@@ -10,7 +10,9 @@ use tokio::{sync::mpsc, task::JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::in_full;
-use crate::harness::{Cluster, Endpoints, PATIENCE, QUICK, block_on, put_when_possible, say};
+use crate::harness::{
+    Cluster, Endpoints, PATIENCE, QUICK, block_on, eventually, eventually_within, put_when_possible, say,
+};
 
 const AT_ONCE: i64 = 64;
 
@@ -38,16 +40,15 @@ fn a_new_leader_does_not_restart_the_ttl_of_a_lease() {
         put_when_possible(&other, "other").await;
         let outage = killed.elapsed();
         let mut seen = Instant::now();
-        loop {
+        eventually("the lease expires", async || {
             let asked = Instant::now();
-            match other.get(Get::key("leased")).await {
-                Ok(found) if found.kvs.is_empty() => break (outage, seen, Instant::now()),
-                Ok(_) => seen = asked,
-                Err(_) => {}
+            let exists = !other.get(Get::key("leased")).await.ok()?.kvs.is_empty();
+            if exists {
+                seen = asked;
             }
-            assert!(sent.elapsed() < ttl + PATIENCE, "it never ends");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+            (!exists).then(|| (outage, seen, Instant::now()))
+        })
+        .await
     });
     let lived = seen - received;
     say(&format!(
@@ -112,17 +113,14 @@ fn leases_that_expire_together_do_not_delay_renewals() {
         let renewing = sent.elapsed();
         let due = sent + ttl;
         let mut first_gone = None;
-        let last_gone = loop {
+        let last_gone = eventually_within(ttl + PATIENCE, "all leases expire", async || {
             let left = clients[follower].get(Get::prefix("many/").count_only()).await.expect("it is live");
             if left.count < renewed && first_gone.is_none() {
                 first_gone = Some(Instant::now());
             }
-            if left.count == 0 {
-                break Instant::now();
-            }
-            assert!(sent.elapsed() < ttl + PATIENCE, "{} never end", left.count);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+            (left.count == 0).then(Instant::now)
+        })
+        .await;
         // A lease whose renewals were delayed expires within its TTL.
         tokio::time::sleep(living_ttl).await;
         stop.send_replace(true);

@@ -52,8 +52,14 @@ impl<T, E: Display> Checked for Result<T, E> {
 
 /// Checks a condition until it holds. `what` completes the sentence "timed out waiting until …".
 #[track_caller]
-pub fn wait_for<C: Checked>(what: &str, mut check: impl FnMut() -> C) -> C::Value {
-    let deadline = Instant::now() + PATIENCE;
+pub fn wait_for<C: Checked>(what: &str, check: impl FnMut() -> C) -> C::Value {
+    wait_within(PATIENCE, what, check)
+}
+
+/// Like [`wait_for`], for a condition that takes long even on an idle machine.
+#[track_caller]
+pub fn wait_within<C: Checked>(patience: Duration, what: &str, mut check: impl FnMut() -> C) -> C::Value {
+    let deadline = Instant::now() + patience;
     loop {
         match next_step(what, deadline, Instant::now(), check()) {
             ControlFlow::Break(value) => return value,
