@@ -1,4 +1,4 @@
-//! Which tests can run on this machine, and whether they run in full. The crash tests of the program use this file too.
+//! Which tests can run on this machine, and whether they run in full.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
-use crate::strace::{Call, bytes, strings};
+use tenure_strace::{Call, bytes, strings};
 
 const SECTOR: usize = 512;
 /// For up to this many unsynced changes, all subsets are tested. For more changes, a sample of the same size is tested.
@@ -327,7 +327,7 @@ fn only_unsynced_data_can_be_lost() {
          1 rename(\"{a}\", \"{b}\") = 0\n"
     );
     let mut disk = Disk::new(root);
-    let calls = crate::strace::read(&trace);
+    let calls = tenure_strace::read(&trace);
     assert!(calls.iter().filter(|call| disk.execute(call)).count() == 6);
     assert_eq!(disk.unsynced(), 2);
     let seen = disk.seen();

@@ -14,7 +14,6 @@ use tenure_storage::StorageOptions;
 use crate::ability::{in_full, left_out, no_strace};
 use crate::disk::{Disk, Image, SUBSETS_OF, lay_down};
 use crate::storage::{ORIGIN, entry, judge, open, scratch, sent_by, vote};
-use crate::strace;
 
 const LIVES: u64 = 3;
 const BATCHES: u64 = 22;
@@ -183,7 +182,7 @@ fn cut_off_everywhere(child: &str) -> (Said, usize, usize) {
         .stdout(Stdio::null())
         .status();
     assert!(status.expect("it was tried").success(), "the process that works failed");
-    let calls = strace::read(&std::fs::read_to_string(&trace).expect("strace wrote it"));
+    let calls = tenure_strace::read(&std::fs::read_to_string(&trace).expect("strace wrote it"));
 
     let mut disk = Disk::new(&root);
     let mut said = Said::default();

@@ -6,4 +6,3 @@ mod disk;
 mod every_byte;
 mod every_prefix;
 mod storage;
-mod strace;

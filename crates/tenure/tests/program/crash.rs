@@ -6,8 +6,6 @@ mod full_disk;
 mod kill;
 mod old_data;
 mod refusals;
-#[path = "../../../tenure-storage/tests/crash/strace.rs"]
-mod strace;
 mod syscalls;
 
 fn in_full() -> bool {

@@ -9,6 +9,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tenure-proto", &[]),
     ("tenure-replica", &["tenure-state", "tenure-proto"]),
     ("tenure-mailbox", &[]),
+    ("tenure-strace", &[]),
     ("tenure-storage", &["tenure-mailbox", "tenure-replica", "tenure-state"]),
     (
         "tenure-server",

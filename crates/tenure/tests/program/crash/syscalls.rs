@@ -10,7 +10,7 @@ use std::{
 
 use tenure_client::{Get, Put};
 
-use super::{in_full, strace};
+use super::in_full;
 use crate::harness::{ServerProcess, block_on, wait_for, without_strace};
 
 /// More puts than any of these tests needs before the injected error occurs.
@@ -87,7 +87,7 @@ fn fails(fault: &Fault<'_>) -> String {
 /// Overwrites with zeros everything that was written to a log segment after its last successful sync.
 fn lose_what_was_not_synced(trace: &str) {
     let mut unsynced: BTreeMap<&str, Vec<(usize, u64, usize)>> = BTreeMap::new();
-    let calls = strace::read(trace);
+    let calls = tenure_strace::read(trace);
     for call in calls.iter().filter(|call| !call.failed()) {
         let Some(path) = call.arguments.split_once('<').and_then(|(_, rest)| Some(rest.split_once('>')?.0))
         else {

@@ -1,4 +1,4 @@
-//! Parses the output of strace. The crash tests of the program use this file too.
+//! Parses the output of strace, for the crash tests of the storage and of the program.
 
 use std::collections::HashMap;
 
@@ -72,30 +72,35 @@ pub fn strings(arguments: &str) -> Vec<Vec<u8>> {
     arguments.split('"').skip(1).step_by(2).map(bytes).collect()
 }
 
-#[test]
-fn interrupted_lines_of_a_trace_are_joined() {
-    let trace = "7 openat(AT_FDCWD, \"\\x2f\\x61\", O_RDWR|O_CREAT, 0600) = 3\n\
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupted_lines_of_a_trace_are_joined() {
+        let trace = "7 openat(AT_FDCWD, \"\\x2f\\x61\", O_RDWR|O_CREAT, 0600) = 3\n\
                  7 fdatasync(3 <unfinished ...>\n\
                  8 pwrite64(4, \"\\x00\\x0a\", 2, 512) = 2\n\
                  7 <... fdatasync resumed>)          = -1 EIO (Input/output error) (INJECTED)\n\
                  7 --- SIGABRT {si_signo=SIGABRT} ---\n\
                  7 +++ killed by SIGABRT +++\n";
-    let calls = read(trace);
-    assert_eq!(
-        calls.iter().map(|call| call.name.as_str()).collect::<Vec<_>>(),
-        ["openat", "pwrite64", "fdatasync"]
-    );
-    assert_eq!((calls[2].first(), calls[2].began, calls[2].ended, calls[2].failed()), ("3", 1, 3, true));
-    assert_eq!(strings(&calls[0].arguments), [b"/a"]);
-    assert_eq!((strings(&calls[1].arguments), calls[1].failed()), (vec![vec![0, 10]], false));
-}
+        let calls = read(trace);
+        assert_eq!(
+            calls.iter().map(|call| call.name.as_str()).collect::<Vec<_>>(),
+            ["openat", "pwrite64", "fdatasync"]
+        );
+        assert_eq!((calls[2].first(), calls[2].began, calls[2].ended, calls[2].failed()), ("3", 1, 3, true));
+        assert_eq!(strings(&calls[0].arguments), [b"/a"]);
+        assert_eq!((strings(&calls[1].arguments), calls[1].failed()), (vec![vec![0, 10]], false));
+    }
 
-#[test]
-fn a_descriptor_belongs_to_the_thread_that_opened_it_last() {
-    let trace = "7 close(12 <unfinished ...>\n\
+    #[test]
+    fn a_descriptor_belongs_to_the_thread_that_opened_it_last() {
+        let trace = "7 close(12 <unfinished ...>\n\
                  8 openat(AT_FDCWD, \"\\x2f\", O_RDONLY) = 12\n\
                  7 <... close resumed>) = 0\n\
                  8 fsync(12) = 0\n";
-    let names: Vec<_> = read(trace).into_iter().map(|call| call.name).collect();
-    assert_eq!(names, ["close", "openat", "fsync"]);
+        let names: Vec<_> = read(trace).into_iter().map(|call| call.name).collect();
+        assert_eq!(names, ["close", "openat", "fsync"]);
+    }
 }
