@@ -120,7 +120,7 @@ fn restore(table: &mut Table) {
     table.check(|cell| cell.works());
     table.cluster.restore(&backup, &["--initial-cluster-token=restored"]);
     table.expect_exit(&[Holder, Renewer], LEASE_LOST);
-    table.expect_exit(&[KeyWatch, ClusterWatch], ERROR);
+    table.expect_exit(&[KeyWatch, ClusterWatch, Waiter], ERROR);
 }
 
 fn delete_keys(table: &mut Table) {
