@@ -21,7 +21,7 @@ use crate::harness::{Endpoints, Signal, fill_store, free_store, wait_for};
 /// No lease expires, so a key that disappears was deleted by its command.
 const LONG_TTL: Setup = Setup { member_count: 1, ttl: Duration::from_secs(600), wrapper: "" };
 /// For situations that last longer than the TTL.
-const SHORT_TTL: Setup = Setup { ttl: Duration::from_secs(10), ..LONG_TTL };
+const SHORT_TTL: Setup = Setup { ttl: Duration::from_secs(12), ..LONG_TTL };
 const THREE_MEMBERS: Setup = Setup { member_count: 3, ..SHORT_TTL };
 const NOHUP: Setup = Setup { wrapper: "nohup", ..LONG_TTL };
 

@@ -129,7 +129,8 @@ fn arrows(repository: &Repository) -> Complaints {
         };
         for dependency in dependencies(manifest) {
             let ours = dependency.name == "tenure" || dependency.name.starts_with("tenure-");
-            if ours && !allowed.contains(&dependency.name.as_str()) {
+            let is_test_tool = dependency.dev && dependency.name == "tenure-strace";
+            if ours && !is_test_tool && !allowed.contains(&dependency.name.as_str()) {
                 complaints.push(format!("{krate} must not depend on {}", dependency.name));
             }
         }

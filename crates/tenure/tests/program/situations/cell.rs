@@ -115,8 +115,8 @@ impl Cell {
     /// The command still runs, and follows a new change.
     pub fn works(&mut self) {
         self.round += 1;
-        wait_for("it works", || {
-            assert!(self.process.is_running(), "it has ended: {}", self.process.wait());
+        wait_for(&format!("`{}` works", self.row.line), || {
+            assert!(self.process.is_running(), "`{}` has ended: {}", self.row.line, self.process.wait());
             (self.row.works)(self)
         });
         if let OnSignal::Forwards(_) = self.row.on_signal {

@@ -1,24 +1,34 @@
 //! The test's own reads and writes. They are repeated until they succeed, because the cluster may be recovering.
 
-use std::{fmt::Display, time::Duration};
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex},
+    thread,
+    time::Duration,
+};
 
 use tenure_agent::services::{Services, State};
 use tenure_client::{Client, ClientError, Delete, Get, LeaseId, Options, Put, mvccpb::KeyValue};
+use tokio::runtime::Runtime;
 
-use crate::harness::{block_on, eventually};
+use crate::harness::{runtime, wait_for};
 
 /// The lease of another client, which holds the locks that commands wait for or observe.
 const RIVAL: LeaseId = LeaseId(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
+/// The pause between requests. Otherwise, the checks of all commands together would overload a slow machine.
+const PAUSE: Duration = Duration::from_millis(10);
+
 #[derive(Clone)]
 pub struct Store {
-    endpoint: String,
+    connection: Arc<Mutex<(Client, Runtime)>>,
 }
 
 impl Store {
     pub fn open(endpoint: &str) -> Store {
-        let store = Store { endpoint: endpoint.to_owned() };
+        let client = Client::new([endpoint], Options::default()).expect("a URL");
+        let store = Store { connection: Arc::new(Mutex::new((client, runtime()))) };
         store.grant(RIVAL, HOUR);
         store
     }
@@ -83,7 +93,10 @@ impl Store {
     }
 
     fn ask<T, E: Display>(&self, request: impl AsyncFn(Client) -> Result<T, E>) -> T {
-        let client = || Client::new([&self.endpoint], Options::default()).expect("a URL");
-        block_on(eventually("the cluster answers the test", async || request(client()).await))
+        wait_for("the cluster answers the test", || {
+            let (client, runtime) = &*self.connection.lock().expect("no panic while it is locked");
+            thread::sleep(PAUSE);
+            runtime.block_on(request(client.clone()))
+        })
     }
 }

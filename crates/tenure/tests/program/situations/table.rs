@@ -19,13 +19,16 @@ pub struct Table {
 
 impl Table {
     pub fn run(setup: Setup, situation: impl FnOnce(&mut Table)) {
-        let cluster = Cluster::start(setup.member_count, &[SMALL_QUOTA]);
+        let cluster = Cluster::start(setup.member_count, &[SMALL_QUOTA, "--checkpoint-interval=10s"]);
         // The commands begin with the first member, which some situations pause.
         let store = Store::open(&cluster.members[setup.member_count - 1].endpoint);
-        let start = |(row, number)| Cell::start(row, number, setup, &cluster.endpoints(), store.clone());
-        let cells = COMMANDS.iter().zip(1..).map(start).collect();
-        let mut table = Table { cells, failed: Vec::new(), store, cluster };
-        table.check(Cell::works);
+        let mut table = Table { cells: Vec::new(), failed: Vec::new(), store, cluster };
+        // One at a time, because commands exit if an overloaded server misses the time limit of their start.
+        for (row, number) in COMMANDS.iter().zip(1..) {
+            let mut cell = Cell::start(row, number, setup, &table.cluster.endpoints(), table.store.clone());
+            cell.works();
+            table.cells.push(cell);
+        }
         situation(&mut table);
         table.check(Cell::works);
         table.check(|cell| cell.stops_on(Signal::TERM, To::Process));
