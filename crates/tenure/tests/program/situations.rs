@@ -129,7 +129,7 @@ fn delete_keys(table: &mut Table) {
 }
 
 fn send(signal: Signal, to: To) -> impl Fn(&mut Table) {
-    move |table| table.check(|cell| cell.stops_on(signal, to))
+    move |table| table.check(|cell| cell.handles(signal, to))
 }
 
 /// A paused `tenure` renews nothing, so its supervisor must stop the command.

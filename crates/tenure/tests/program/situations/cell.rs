@@ -14,6 +14,9 @@ use tenure_client::LeaseId;
 use super::{script::Script, store::Store};
 use crate::harness::{Pipe, Process, Signal, TENURE, program, wait_for};
 
+/// The signals that ask a program to stop, and not, for example, to reload.
+const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+
 pub struct Row {
     /// The arguments, for a shell. `$NAME` and `$LEASE` belong to this command alone. `sh script` runs [`Script`].
     pub line: &'static str,
@@ -130,18 +133,28 @@ impl Cell {
         (self.row.works)(self);
     }
 
-    /// The command ends as its row says, and gives up its lock or its registration.
-    pub fn stops_on(&mut self, signal: Signal, to: To) {
+    /// The command reacts as its row says. If it exits, it gives up its lock or its registration.
+    pub fn handles(&mut self, signal: Signal, to: To) {
         self.signal(signal, to);
         let code = match self.row.on_signal {
             OnSignal::Succeeds => 0,
             OnSignal::Dies => 128 + signal.as_raw(),
             OnSignal::Forwards(code) => {
                 self.forwards(signal);
+                if !STOP_SIGNALS.contains(&signal) {
+                    return self.script.forget_signals();
+                }
                 self.script.exit();
                 code
             }
         };
+        if matches!(self.row.role, Role::Job | Role::ConfigReader) && !STOP_SIGNALS.contains(&signal) {
+            // During a run, such a signal is only for the command.
+            wait_for("a signal arrives between two runs", || {
+                self.signal(signal, to);
+                !self.process.is_running()
+            });
+        }
         self.exits_with(code);
         match self.row.role {
             Role::Holder => wait_for("the lock is released", || self.queue().is_empty()),
@@ -161,7 +174,7 @@ impl Cell {
         self.script.receives(&[signal, Signal::WINCH]);
         match self.row.role {
             Role::Holder => assert_eq!(self.queue().len(), 1, "the command runs without its lock"),
-            Role::Instance if [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) => {
+            Role::Instance if STOP_SIGNALS.contains(&signal) => {
                 wait_for("the stopping instance is not listed as healthy", || {
                     !self.store.is_healthy(&self.name)
                 });

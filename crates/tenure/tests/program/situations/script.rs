@@ -59,6 +59,10 @@ impl Script {
         assert_eq!(self.numbers("signals"), expected, "the command has received other signals");
     }
 
+    pub fn forget_signals(&self) {
+        fs::remove_file(self.dir.join("signals")).expect("it has received some");
+    }
+
     /// Makes the shell exit and leave its child behind.
     pub fn exit(&self) {
         send_signal(self.processes()[0], Signal::ALARM);

@@ -31,7 +31,7 @@ impl Table {
         }
         situation(&mut table);
         table.check(Cell::works);
-        table.check(|cell| cell.stops_on(Signal::TERM, To::Process));
+        table.check(|cell| cell.handles(Signal::TERM, To::Process));
         assert!(table.failed.is_empty(), "these commands have failed: {:#?}", table.failed);
     }
 
