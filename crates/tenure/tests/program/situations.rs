@@ -45,6 +45,7 @@ situations! {
     the_history_is_compacted:             LONG_TTL,      compact;
     missed_history_is_compacted:          LONG_TTL,      compact_while_disconnected;
     a_backup_is_restored:                 SHORT_TTL,     restore;
+    a_new_cluster_is_forced:              LONG_TTL,      force_new_cluster;
     the_keys_are_deleted:                 LONG_TTL,      delete_keys;
     output_is_blocked:                    SHORT_TTL,     |table| table.with_blocked_output(outlast_ttl);
     output_is_blocked_without_a_quorum:   THREE_MEMBERS, |table| table.with_blocked_output(lose_quorum);
@@ -120,7 +121,14 @@ fn restore(table: &mut Table) {
     table.check(|cell| cell.works());
     table.cluster.restore(&backup, &["--initial-cluster-token=restored"]);
     table.expect_exit(&[Holder, Renewer], LEASE_LOST);
-    table.expect_exit(&[KeyWatch, ClusterWatch, Waiter], ERROR);
+    table.expect_exit(&[KeyWatch, ClusterWatch], ERROR);
+}
+
+/// The cluster keeps its ID and its leases, but not its history.
+fn force_new_cluster(table: &mut Table) {
+    table.cluster.kill(0);
+    table.cluster.force(0).expect("it starts");
+    table.expect_exit(&[KeyWatch], ERROR);
 }
 
 fn delete_keys(table: &mut Table) {

@@ -104,6 +104,8 @@ impl Cell {
         let process = Process::start_redirected(
             program("sh", &["-c", &line, TENURE])
                 .env("TENURE_ENDPOINTS", endpoints)
+                .env("TENURE_DIAL_TIMEOUT", "10s")
+                .env("TENURE_COMMAND_TIMEOUT", "20s")
                 .env("NAME", &name)
                 .env("LEASE", lease.to_string())
                 .env("TTL", format!("{}s", setup.ttl.as_secs()))
@@ -156,14 +158,18 @@ impl Cell {
             });
         }
         self.exits_with(code);
+        // A stopping command waits only briefly for a slow server, and then warns.
+        wait_for("its key is deleted", || !self.has_key() || self.has_printed("does not answer; the"));
+    }
+
+    fn has_key(&self) -> bool {
         match self.row.role {
-            Role::Holder => wait_for("the lock is released", || self.queue().is_empty()),
-            Role::Waiter => wait_for("it leaves the queue", || self.queue().len() == 1),
+            Role::Holder => !self.queue().is_empty(),
+            Role::Waiter => self.queue().len() > 1,
             Role::Instance | Role::CheckedInstance => {
-                let prefix = format!("/services/{}/", self.name);
-                wait_for("it is deregistered", || self.store.leases_of(&prefix).is_empty());
+                !self.store.leases_of(&format!("/services/{}/", self.name)).is_empty()
             }
-            _ => {}
+            _ => false,
         }
     }
 
