@@ -35,7 +35,8 @@ pub(crate) const RENEWALS_PER_TTL: u32 = 3;
 pub(crate) const RISK_PARTS: u32 = 3;
 
 /// How long it takes to replace a leader that hangs, with the default election timeout, and to renew a lease at the new one.
-const FAILOVER: Duration = Duration::from_millis(1600);
+const FAILOVER_MIN: Duration = Duration::from_millis(1500);
+const FAILOVER_MAX: Duration = Duration::from_millis(2400);
 /// Leases are not renewed more often than this to leave time for a failover.
 const EARLY_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
@@ -480,8 +481,11 @@ fn next_pause(renewed: &Renewed, now: Moment, can_fail_over: bool) -> Duration {
 /// The time between renewals. It is shorter than usual if a failover then ends before the lease is at risk.
 fn interval(ttl: Duration, can_fail_over: bool) -> Duration {
     let usual = ttl / RENEWALS_PER_TTL;
-    let early = (ttl - ttl / RISK_PARTS).saturating_sub(FAILOVER);
-    if can_fail_over && early >= EARLY_INTERVAL_MIN { early.min(usual) } else { usual }
+    let until_risk = ttl - ttl / RISK_PARTS;
+    if !can_fail_over || until_risk < FAILOVER_MIN {
+        return usual;
+    }
+    until_risk.saturating_sub(FAILOVER_MAX).max(EARLY_INTERVAL_MIN).min(usual)
 }
 
 pub(crate) fn renew_after(remaining: Duration) -> Duration {
@@ -507,9 +511,9 @@ mod tests {
     }
 
     #[test]
-    fn from_a_ttl_of_three_seconds_a_failover_ends_before_the_lease_is_at_risk() {
-        for ttl in (3000..20_000).step_by(100).map(Duration::from_millis) {
-            assert!(interval(ttl, true) + FAILOVER + ttl / RISK_PARTS <= ttl, "{ttl:?}");
+    fn from_a_ttl_of_four_seconds_a_failover_ends_before_the_lease_is_at_risk() {
+        for ttl in (4000..20_000).step_by(100).map(Duration::from_millis) {
+            assert!(interval(ttl, true) + FAILOVER_MAX + ttl / RISK_PARTS <= ttl, "{ttl:?}");
         }
         assert_eq!(interval(Duration::from_millis(900), true), Duration::from_millis(300));
     }
