@@ -1,6 +1,7 @@
 //! Guarantees of leases that need a test without other load.
 
 use std::{
+    pin::pin,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -63,7 +64,6 @@ fn a_new_leader_does_not_restart_the_ttl_of_a_lease() {
 fn leases_that_expire_together_do_not_delay_renewals() {
     let many = if in_full() { 10_000 } else { 500 };
     let living = 200;
-    // Long enough to grant all of them on a busy machine.
     let ttl = Duration::from_secs(if in_full() { 60 } else { 8 });
     let living_ttl = Duration::from_secs(4);
     let cluster = Cluster::start(3, &QUICK);
@@ -105,7 +105,11 @@ fn leases_that_expire_together_do_not_delay_renewals() {
                 }
             });
         }
-        granting.join_all().await;
+        // On a busy machine, the first leases would expire before the last ones are granted.
+        let mut granted = pin!(granting.join_all());
+        while tokio::time::timeout(ttl / 4, &mut granted).await.is_err() {
+            renew_all(cluster.members[follower].channel(), first, many).await;
+        }
         // Renew all of them at once, so that all expire at once.
         let sent = Instant::now();
         let channel = cluster.members[follower].channel();

@@ -202,7 +202,7 @@ fn repeated_kills_lose_no_write_and_expire_no_lease_early() {
     let mut holder = Holder::default();
     let mut written = 0;
     block_on(async {
-        for round in 0.. {
+        for round in 0_u64.. {
             if random.below(4) == 0 {
                 // Kill the server during its start, if possible before it serves.
                 let server = ServerProcess::spawn(dir.path(), &[]);
@@ -214,7 +214,7 @@ fn repeated_kills_lose_no_write_and_expire_no_lease_early() {
             let (found, revision) = read(&client, "key/").await;
             writers.iter_mut().for_each(|writer| writer.check(&found));
             holder.check(&read(&client, "lease/").await.0);
-            // A slow machine does less per round, so it may need more rounds.
+            // A slow machine does less per round, so it may need more and longer rounds.
             if round >= rounds && has_done_enough(&writers, &holder, rounds) {
                 all_abandoned_end(&client, &mut holder).await;
                 break;
@@ -229,7 +229,8 @@ fn repeated_kills_lose_no_write_and_expire_no_lease_early() {
                 .map(|writer| tokio::spawn(writer.work(client.clone())))
                 .collect();
             let holding = tokio::spawn(std::mem::take(&mut holder).work(client.clone()));
-            tokio::time::sleep(Duration::from_millis(random.below(200))).await;
+            tokio::time::sleep(Duration::from_millis(random.below(200) + 100 * round.saturating_sub(rounds)))
+                .await;
             assert!(server.is_running(), "round {round}: it ended by itself: {}", server.log());
             server.kill();
             for writer in at_work {
