@@ -57,6 +57,15 @@ fn a_missing_command_is_repeated_until_it_exists() {
 }
 
 #[test]
+fn a_command_that_moves_the_file_does_not_run_again_and_again() {
+    let server = start();
+    let watcher = watch(&server, &["sh", "-c", "mv shop.env final.env && cat final.env >> loaded"]);
+    watcher.stderr.wait_for("it is written only for new versions");
+    set(&server, "workers", "8");
+    wait_for_text(&server, "loaded", "workers=4\nworkers=4\nworkers=8\n");
+}
+
+#[test]
 fn bad_versions_are_skipped() {
     let server = start();
     server.done(&["put", "/config/shop", "{"]);
@@ -79,6 +88,7 @@ fn an_edited_or_deleted_file_is_written_again_with_its_mode_and_link() {
     symlink("target", server.file("shop.env")).expect("a link");
     let _watcher = watch(&server, &LOAD);
     wait_for_text(&server, "loaded", "workers=4\n");
+    wait_for("the command has ended", || !server.file(".shop.env.reload").exists());
     fs::write(&target, "workers=5\n").expect("a file");
     wait_for_text(&server, "loaded", &"workers=4\n".repeat(2));
     fs::remove_file(&target).expect("it exists");

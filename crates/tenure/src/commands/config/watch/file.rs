@@ -17,15 +17,19 @@ use crate::{commands::whole::Whole, print};
 /// As in Linux. Links can form a cycle.
 const LINK_COUNT_MAX: usize = 40;
 
+/// If the file changes during this many runs of the command in a row, the command itself changes it.
+const EDITED_RUNS_MIN: u32 = 2;
+
 pub struct ConfigFile {
     path: PathBuf,
     format: Format,
-    /// `None` until a version fits the format.
+    /// `None` until a version fits the format, and after the command has taken the file over.
     wanted: Option<String>,
     /// It had the wanted content at the last check.
     was_current: bool,
     /// Its last known owner and mode, which it also gets if it is deleted.
     metadata: Option<Metadata>,
+    edited_run_count: u32,
     bad_version: Problem,
     unwritable: Problem,
 }
@@ -34,7 +38,16 @@ impl ConfigFile {
     pub fn new(format: Format, path: PathBuf) -> ConfigFile {
         let bad_version = Problem::new("the set fits the format of the file again");
         let unwritable = Problem::new("the file is up to date again");
-        ConfigFile { path, format, wanted: None, was_current: false, metadata: None, bad_version, unwritable }
+        ConfigFile {
+            path,
+            format,
+            wanted: None,
+            was_current: false,
+            metadata: None,
+            edited_run_count: 0,
+            bad_version,
+            unwritable,
+        }
     }
 
     pub fn path(&self) -> &Path {
@@ -51,16 +64,23 @@ impl ConfigFile {
         }
     }
 
+    /// Call this after the command has succeeded. If it edits or moves the file, each repair would cause the next reload.
+    pub fn loaded(&mut self) {
+        self.edited_run_count = if self.is_current() { 0 } else { self.edited_run_count.saturating_add(1) };
+        if self.edited_run_count == EDITED_RUNS_MIN {
+            print::note(&format!(
+                "the command changes {}, so it is written only for new versions",
+                self.path.display()
+            ));
+        }
+        if self.edited_run_count >= EDITED_RUNS_MIN {
+            self.wanted = None;
+        }
+    }
+
     /// Compares the file with what it should contain.
     pub fn is_outdated(&mut self) -> bool {
-        let Some(wanted) = &self.wanted else { return false };
-        // Reading a pipe would block.
-        let metadata = fs::metadata(&self.path).ok().filter(Metadata::is_file);
-        let is_current = metadata.as_ref().is_some_and(|found| {
-            // A file that only others may read must not cause a reload at each check.
-            found.len() == wanted.len() as u64
-                && fs::read(&self.path).map_or(self.was_current, |content| content == wanted.as_bytes())
-        });
+        let (is_current, metadata) = (self.is_current(), self.read_metadata());
         if is_current {
             self.unwritable.set(None);
         } else if self.was_current {
@@ -68,6 +88,20 @@ impl ConfigFile {
         }
         (self.was_current, self.metadata) = (is_current, metadata.or(self.metadata.take()));
         !is_current
+    }
+
+    fn is_current(&self) -> bool {
+        let Some(wanted) = &self.wanted else { return true };
+        self.read_metadata().is_some_and(|found| {
+            // A file that only others may read must not cause a reload at each check.
+            found.len() == wanted.len() as u64
+                && fs::read(&self.path).map_or(self.was_current, |content| content == wanted.as_bytes())
+        })
+    }
+
+    /// Only of a regular file, because reading a pipe would block.
+    fn read_metadata(&self) -> Option<Metadata> {
+        fs::metadata(&self.path).ok().filter(Metadata::is_file)
     }
 
     pub fn write(&mut self) {

@@ -45,10 +45,10 @@ impl Reload {
         }
     }
 
-    /// Fails only if a signal ends this process.
-    pub async fn run_if_due(&mut self) -> Result<()> {
+    /// Returns whether the command has run and succeeded. Fails only if a signal ends this process.
+    pub async fn run_if_due(&mut self) -> Result<bool> {
         if self.due_at.is_none_or(|due_at| Instant::now() < due_at) {
-            return Ok(());
+            return Ok(false);
         }
         match self.run().await? {
             None => {
@@ -65,7 +65,7 @@ impl Reload {
                     (Some(Instant::now() + pause), (pause * 2).min(RETRY_PAUSE_MAX));
             }
         }
-        Ok(())
+        Ok(self.due_at.is_none())
     }
 
     /// Waits for a signal that ends this process.
