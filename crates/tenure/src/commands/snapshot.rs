@@ -136,7 +136,8 @@ pub fn status(args: &SnapshotStatus, out: &mut Out) -> Result<()> {
 }
 
 pub fn restore(args: &Restore, out: &mut Out) -> Result<()> {
-    let mut flags = vec![format!("--name={}", args.name)];
+    // A restore opens no connection, so peer URLs with https:// need no certificate.
+    let mut flags = vec![format!("--name={}", args.name), "--peer-auto-tls".to_owned()];
     let data_dir = args.data_dir.as_ref().map(|dir| {
         dir.to_str()
             .map(str::to_owned)

@@ -35,6 +35,16 @@ fn tokens_grow_whichever_backups_are_restored_in_whichever_order() {
 }
 
 #[test]
+fn a_restore_needs_no_certificate_for_peer_urls_with_tls() {
+    let cluster = Cluster::start(1, &[]);
+    let mut restore =
+        tenure(&["snapshot", "restore", "--initial-advertise-peer-urls=https://127.0.0.1:2380"]);
+    let (code, _, said) =
+        run(restore.arg(save(&cluster, "backup")).arg("--data-dir").arg(cluster.file("restored")));
+    assert_eq!(code, Some(0), "{said}");
+}
+
+#[test]
 fn a_restore_can_keep_the_history_with_and_without_a_jump() {
     let mut cluster = Cluster::start(1, &[]);
     cluster.done(&["put", "k", "old"]);
