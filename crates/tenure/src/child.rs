@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! tenure            renews the lease, and passes on signals
-//! ├─ witness        tells which signals were sent to the whole process group
+//! ├─ 2 witnesses    tell which signals have reached the command directly
 //! └─ supervisor     adopts all processes of the command; has its own session
 //!    └─ command     stays in the process group of tenure, so terminals and pipelines work
 //! ```
@@ -23,6 +23,7 @@ mod witness;
 use std::{
     env,
     ffi::{OsStr, OsString},
+    io,
     os::{fd::AsRawFd, unix::net, unix::process::ExitStatusExt},
     path::Path,
     process::ExitStatus,
@@ -33,6 +34,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::{
     io::{FdFlags, fcntl_setfd},
     process::{Signal, getpid, set_child_subreaper},
+    termios::{OptionalActions, Termios, tcgetattr, tcsetattr},
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
@@ -49,10 +51,10 @@ use self::{
     processes::Process,
     protocol::{Deadline, Report},
     relay::Relay,
-    witness::Witness,
+    witness::Witnesses,
 };
 pub use self::{
-    signals::{Signals, die_of, is_nohup, is_stop},
+    signals::{Signals, die_if_interrupted, die_of, is_nohup, is_stop},
     supervise::supervise,
 };
 use crate::print;
@@ -109,9 +111,10 @@ impl Options<'_> {
             "cannot supervise the command, because /proc does not show this PID namespace; mount /proc"
         );
         // Notes about the command come before its own output.
-        let (witness, ()) = tokio::join!(Witness::start(), print::notes::written());
+        let (witnesses, ()) = tokio::join!(Witnesses::start(), print::notes::written());
         set_child_subreaper(Some(getpid()))?;
 
+        let terminal = tcgetattr(io::stdin()).ok().filter(|_| Process::own().is_in_foreground);
         let (ours, theirs) = net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let (reports, control) = UnixStream::from_std(ours)?.into_split();
@@ -128,7 +131,7 @@ impl Options<'_> {
 
         let supervisor = Process::with_id(handle.id().expect("nothing has waited for it").cast_signed());
         Ok(Child {
-            relay: Relay::start(supervisor.id, witness),
+            relay: Relay::start(supervisor.id, witnesses),
             supervisor,
             handle,
             reports: BufReader::new(reports).lines(),
@@ -136,6 +139,7 @@ impl Options<'_> {
             time_left,
             tick_at: Instant::now(),
             killer: Killer::default(),
+            terminal,
             status: None,
             is_overdue: false,
             has_ended: false,
@@ -179,6 +183,8 @@ pub struct Child {
     time_left: Option<TimeLeft>,
     tick_at: Instant,
     killer: Killer,
+    /// The terminal's settings before the command. A command that is killed cannot restore them.
+    terminal: Option<Termios>,
     status: Option<ExitStatus>,
     is_overdue: bool,
     has_ended: bool,
@@ -310,6 +316,12 @@ impl Child {
                 sleep(pause).await;
             }
             self.has_ended = true;
+        }
+        if let Some(settings) = self.terminal.take()
+            && self.control.is_none()
+            && Process::own().is_in_foreground
+        {
+            let _ = tcsetattr(io::stdin(), OptionalActions::Now, &settings);
         }
         *self.status.get_or_insert(supervisor)
     }

@@ -49,7 +49,7 @@ pub fn run() -> ExitCode {
 
 fn ended(done: anyhow::Result<()>) -> ExitCode {
     let code = match done {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => {
             if !exit::is_silent(&error) {
                 print::error(&error);
@@ -57,9 +57,10 @@ fn ended(done: anyhow::Result<()>) -> ExitCode {
                     print::note(&format!("hint: {hint}"));
                 }
             }
-            ExitCode::from(exit::code(&error))
+            exit::code(&error)
         }
     };
     print::notes::flush();
-    code
+    child::die_if_interrupted(code);
+    ExitCode::from(code)
 }

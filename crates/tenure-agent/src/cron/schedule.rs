@@ -23,7 +23,8 @@ pub struct Schedule {
 #[non_exhaustive]
 pub enum ScheduleError {
     #[error(
-        "{every:?} is not a schedule: {why}; use minute, hour, day, month and weekday, as in \"0 3 * * *\""
+        "{every:?} is not a schedule: {}; use minute, hour, day, month and weekday, as in \"0 3 * * *\"",
+        .why.trim_end_matches('.')
     )]
     Syntax { every: String, why: String },
     #[error("{0:?} never happens in the future; check its day, month and year")]

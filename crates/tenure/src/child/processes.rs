@@ -1,15 +1,17 @@
 //! Processes of this machine, as Linux shows them in `/proc`.
 
-use std::{collections::BTreeMap, fmt, fs, os::fd::OwnedFd, path::Path, sync::LazyLock};
+use std::{collections::BTreeMap, fmt, fs, os::fd::OwnedFd, path::Path, sync::LazyLock, time::Duration};
 
 use rustix::{
     io::{Errno, Result},
+    param::clock_ticks_per_second,
     process::{
         Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, pidfd_send_signal,
         test_kill_process, waitpid,
     },
 };
 
+use super::protocol::uptime;
 use crate::print::shown;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub struct Process {
     pub session: i32,
     /// All its threads have ended, but its parent has not asked for its status yet.
     pub is_zombie: bool,
+    /// A signal has paused it.
+    pub is_stopped: bool,
     /// Its group gets the signals of its terminal.
     pub is_in_foreground: bool,
     name: Vec<u8>,
@@ -56,6 +60,7 @@ impl Process {
             session: number(6)?,
             // The state is that of the first thread only.
             is_zombie: field(3)? == "Z" && number(20)? <= 1,
+            is_stopped: field(3)? == "T",
             is_in_foreground: number(8)? == number(5)?,
             name: stat.get(open + 1..close)?.to_vec(),
             started: Some(field(22)?.parse().ok()?),
@@ -70,6 +75,13 @@ impl Process {
     /// Identifies a process even if IDs are reused. It is greater for younger processes.
     pub fn birth(&self) -> (u64, i32) {
         (self.started.unwrap_or(u64::MAX), self.id)
+    }
+
+    /// Zero if it is unknown.
+    pub fn age(&self) -> Duration {
+        let started =
+            self.started.map(|ticks| Duration::from_millis(ticks * 1000 / clock_ticks_per_second()));
+        started.map_or(Duration::ZERO, |started| uptime().saturating_sub(started))
     }
 
     pub fn has_ended(&self) -> bool {

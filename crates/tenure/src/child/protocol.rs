@@ -14,15 +14,15 @@ pub struct Deadline(pub u64);
 impl Deadline {
     /// Reads the clock first, so that a pause of this process makes the deadline earlier.
     pub fn after(time_left: impl FnOnce() -> Duration) -> Deadline {
-        Deadline((now() + time_left()).as_millis() as u64)
+        Deadline((uptime() + time_left()).as_millis() as u64)
     }
 
     pub fn remaining(self) -> Duration {
-        Duration::from_millis(self.0).saturating_sub(now())
+        Duration::from_millis(self.0).saturating_sub(uptime())
     }
 }
 
-fn now() -> Duration {
+pub fn uptime() -> Duration {
     clock_gettime(ClockId::Boottime).try_into().expect("this clock starts at zero")
 }
 

@@ -1,23 +1,29 @@
-//! Passes signals on to a command, so that it gets each one once. This is a separate task, because killing must not wait for the witness.
+//! Passes signals on to a command, so that it gets each one once. This is a separate task, because killing must not wait for the witnesses.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use rustix::process::Signal;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 
 use super::{
     processes::{self, Process},
     signals,
-    witness::Witness,
+    witness::{Reach, Witnesses},
 };
 use crate::print;
 
-/// systemd signals the main process first, and then the others one by one. The witness gets this long to be reached.
+/// systemd signals the main process first, and then the others one by one. The witnesses get this long to be reached.
 const SPREAD: Duration = Duration::from_millis(25);
+
+/// `tenure` notices a signal up to this late. A process that is younger may have started after it.
+const DELAY: Duration = Duration::from_millis(50);
+
+/// How often to look for orphans that have missed SIGTERM, because they started later. Their parents can no longer stop them.
+const SWEEP_EVERY: Duration = Duration::from_secs(2);
 
 /// More signals are dropped. The kernel, too, merges signals that a process does not handle in time.
 const QUEUE_LEN_MAX: usize = 1024;
@@ -36,19 +42,19 @@ enum Order {
 }
 
 impl Relay {
-    pub fn start(supervisor: i32, witness: Witness) -> Relay {
+    pub fn start(supervisor: i32, witnesses: Witnesses) -> Relay {
         let (orders, queue) = mpsc::channel(QUEUE_LEN_MAX);
         let (started, command) = oneshot::channel();
         let (running, stopped) = oneshot::channel();
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let mut worker = Worker { supervisor, witness, queue, terminated: BTreeSet::new() };
+            let mut worker = Worker { supervisor, witnesses, queue, terminated: BTreeMap::new() };
             tokio::select! {
                 biased;
                 _ = stopped => {}
                 () = worker.run(command) => {}
             }
-            worker.witness.stop().await;
+            worker.witnesses.stop().await;
         });
         Relay { orders, started: Some(started), running: Some(running), task }
     }
@@ -69,7 +75,7 @@ impl Relay {
         let _ = self.orders.try_send(Order::Terminate);
     }
 
-    /// Waits until the witness has ended, so that it does not become a zombie. Cancel-safe.
+    /// Waits until the witnesses have ended, so that they do not become zombies. Cancel-safe.
     pub async fn stop(&mut self) {
         self.running = None;
         self.task.join_next().await;
@@ -78,73 +84,122 @@ impl Relay {
 
 struct Worker {
     supervisor: i32,
-    witness: Witness,
+    witnesses: Witnesses,
     queue: mpsc::Receiver<Order>,
     /// The processes that have received SIGTERM. Many programs skip their cleanup after a second one.
-    terminated: BTreeSet<(u64, i32)>,
+    terminated: BTreeMap<(u64, i32), Received>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Received {
+    Surely,
+    /// It started at about the time when someone else sent the signal.
+    Perhaps,
 }
 
 impl Worker {
     async fn run(&mut self, command: oneshot::Receiver<i32>) {
         let Ok(command) = command.await else { return };
+        let mut is_terminating = false;
         loop {
             let order = tokio::select! {
                 order = self.queue.recv() => order,
-                () = self.witness.listen() => None,
+                () = self.witnesses.listen() => None,
+                () = sleep(SWEEP_EVERY), if is_terminating => {
+                    self.terminate_orphans();
+                    continue;
+                }
             };
             match order {
                 Some(Order::PassOn { signal, received_at }) => {
-                    sleep_until(received_at + SPREAD).await;
-                    self.witness.catch_up().await;
-                    let is_for_group = self.witness.take(signal, received_at);
-                    self.pass_on(signal, is_for_group, command);
-                    // The next signal may be the SIGCONT that ends the pause.
-                    if signal == Signal::TSTP && self.queue.is_empty() {
-                        signals::suspend();
-                    }
+                    self.pass_on(signal, received_at, command).await
                 }
                 Some(Order::Terminate) => {
-                    self.witness.catch_up().await;
-                    self.terminate();
+                    is_terminating = true;
+                    self.terminate_all().await;
                 }
                 None => return,
             }
         }
     }
 
-    fn pass_on(&mut self, signal: Signal, is_for_group: bool, command: i32) {
-        let mut all = processes::below(self.supervisor);
-        all.retain(|process| !process.is_zombie);
-        if !processes::are_visible() {
-            all.push(Process::with_id(command));
+    async fn pass_on(&mut self, signal: Signal, received_at: Instant, command: i32) {
+        sleep_until(received_at + SPREAD).await;
+        let reach = self.witnesses.take(signal, received_at).await;
+        let targets = self.targets(reach, command);
+        if signal == Signal::TERM {
+            self.note_sigterm(reach, received_at);
+            self.terminated.extend(targets.iter().map(|process| (process.birth(), Received::Surely)));
         }
-        let command = all.iter().find(|process| process.id == command);
-        let own_group = Process::own().group;
-        for process in &all {
-            let has_it = is_for_group && process.group == own_group;
-            let needs_it = match command {
-                // Without `tenure`, a command that makes its own group, such as `timeout`, would lead the group that was signalled.
-                Some(command) if is_for_group => process.group == command.group,
-                Some(command) => process.id == command.id,
-                None => process.parent == self.supervisor,
-            };
-            if needs_it && !has_it {
-                send(process, signal);
-            }
-            if signal == Signal::TERM && (needs_it || has_it) {
-                self.terminated.insert(process.birth());
-            }
+        targets.iter().for_each(|process| send(process, signal));
+        // The next signal may be the SIGCONT that ends the pause.
+        if signal == Signal::TSTP && self.queue.is_empty() {
+            suspend_with(targets);
         }
     }
 
-    fn terminate(&mut self) {
-        let reached_group = self.witness.has_seen(Signal::TERM).then(|| Process::own().group);
-        for process in processes::below(self.supervisor) {
-            if self.terminated.insert(process.birth()) && reached_group != Some(process.group) {
-                send(&process, Signal::TERM);
-            }
+    /// The processes that would have got a signal without `tenure`, but have not.
+    fn targets(&self, reach: Reach, command: i32) -> Vec<Process> {
+        let mut all = processes::below(self.supervisor);
+        if !processes::are_visible() {
+            all.push(Process::with_id(command));
+        }
+        match all.iter().find(|process| process.id == command && !process.is_zombie).map(|found| found.group)
+        {
+            Some(_) if reach == Reach::Tenure => all.retain(|process| process.id == command),
+            // Without `tenure`, a command that makes its own group, such as `timeout`, would lead the group that was signalled.
+            Some(group) => all.retain(|process| process.group == group),
+            None => all.retain(|process| process.parent == self.supervisor),
+        }
+        all.retain(|process| !reach.includes(process));
+        all
+    }
+
+    /// Remembers which processes got SIGTERM from someone else.
+    fn note_sigterm(&mut self, reach: Reach, received_at: Instant) {
+        for process in processes::below(self.supervisor).iter().filter(|process| reach.includes(process)) {
+            let is_older = process.age() > received_at.elapsed() + DELAY;
+            self.terminated.entry(process.birth()).or_insert(if is_older {
+                Received::Surely
+            } else {
+                Received::Perhaps
+            });
         }
     }
+
+    async fn terminate_all(&mut self) {
+        let now = Instant::now();
+        let reach = self.witnesses.peek(Signal::TERM).await;
+        self.note_sigterm(reach, now);
+        for process in processes::below(self.supervisor) {
+            self.terminate(&process, self.terminated.contains_key(&process.birth()));
+        }
+    }
+
+    fn terminate_orphans(&mut self) {
+        for orphan in processes::children(self.supervisor) {
+            self.terminate(&orphan, self.terminated.get(&orphan.birth()) == Some(&Received::Surely));
+        }
+    }
+
+    fn terminate(&mut self, process: &Process, has_sigterm: bool) {
+        if !has_sigterm {
+            self.terminated.insert(process.birth(), Received::Surely);
+            send(process, Signal::TERM);
+        }
+        if process.is_stopped {
+            send(process, Signal::CONT);
+        }
+    }
+}
+
+/// Pauses `tenure`. Processes in other groups need SIGSTOP: the kernel does not let SIGTSTP pause a group that no shell controls.
+fn suspend_with(mut processes: Vec<Process>) {
+    let own_group = Process::own().group;
+    processes.retain(|process| process.group != own_group);
+    processes.iter().for_each(|process| send(process, Signal::STOP));
+    signals::suspend();
+    processes.iter().for_each(|process| send(process, Signal::CONT));
 }
 
 fn send(process: &Process, signal: Signal) {

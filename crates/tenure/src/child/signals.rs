@@ -1,11 +1,19 @@
 //! Catches the signals that are sent to `tenure`.
 
-use std::{future::poll_fn, io, sync::LazyLock, task::Poll};
+use std::{
+    future::poll_fn,
+    io,
+    sync::{
+        LazyLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+};
 
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-use super::{init, sys};
+use super::{init, processes::Process, sys};
 use crate::{exit, print};
 
 /// The signals that a command gets from `tenure`. The others cannot be caught, or are about this process itself, such as SIGPIPE.
@@ -67,6 +75,18 @@ pub fn die_of(signal: Signal) -> anyhow::Error {
     exit::by_signal(signal.as_raw())
 }
 
+static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// After Ctrl-C, bash continues a script unless its command has died of SIGINT. It shows the same exit code in both cases.
+pub fn die_if_interrupted(code: u8) {
+    if IS_INTERRUPTED.load(Ordering::Relaxed)
+        && code == exit::code_of_signal(Signal::INT.as_raw())
+        && Process::own().is_in_foreground
+    {
+        sys::raise_unhandled(Signal::INT);
+    }
+}
+
 pub struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
@@ -97,6 +117,7 @@ impl Signals {
             let mut all = self.0.iter_mut();
             let received =
                 all.find_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
+            IS_INTERRUPTED.fetch_or(received == Some(Signal::INT), Ordering::Relaxed);
             received.map_or(Poll::Pending, Poll::Ready)
         })
         .await

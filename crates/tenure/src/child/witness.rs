@@ -1,8 +1,8 @@
 //! Finds out whether a signal was sent only to `tenure`, or also to the processes around it.
 //!
 //! Ctrl-C, `kill %1` and systemd reach the command by themselves, so `tenure` must not pass these signals on. The kernel does not tell who
-//! else got a signal. So an idle process in the same process group, the witness, reports the signals that it gets. It is a shell and not
-//! this program, because `kill $(pidof tenure)` must miss it, just as it misses the command.
+//! else got a signal. So two idle processes, the witnesses, report the signals that they get: one in the process group of `tenure`, and one
+//! outside. They are shells and not this program, because `kill $(pidof tenure)` must miss them, just as it misses the command.
 
 use std::{future::pending, process::Stdio, time::Duration};
 
@@ -15,6 +15,8 @@ use tokio::{
 
 use super::{processes::Process, signals};
 
+const SHELL: &str = "/bin/sh";
+
 /// Prints the number of each signal, and echoes empty lines. `read` fails at the end of the input, but also after a signal.
 const SCRIPT: &str = r#"for n in $SIGNALS; do trap "echo $n; hit=1" $n; done
 while :; do hit=; if read -r line; then echo; elif [ -z "$hit" ]; then exit; fi; done"#;
@@ -24,7 +26,81 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// `tenure` notices a signal at most this much later than the witness's report.
 const MEMORY: Duration = Duration::from_millis(500);
 
-pub struct Witness {
+/// To whom a signal was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    Tenure,
+    /// The process group of `tenure`, which has this ID.
+    Group(i32),
+    /// All processes below `tenure`, too.
+    All,
+}
+
+impl Reach {
+    fn of(is_seen_inside: bool, is_seen_outside: bool) -> Reach {
+        match (is_seen_inside, is_seen_outside) {
+            (false, _) => Reach::Tenure,
+            (true, false) => Reach::Group(Process::own().group),
+            (true, true) => Reach::All,
+        }
+    }
+
+    pub fn includes(self, process: &Process) -> bool {
+        self == Reach::All || self == Reach::Group(process.group)
+    }
+}
+
+pub struct Witnesses {
+    inside: Witness,
+    outside: Witness,
+}
+
+impl Witnesses {
+    pub async fn start() -> Witnesses {
+        let inside = Witness::start(&mut Command::new(SHELL));
+        let outside = Witness::start(Command::new(SHELL).process_group(0));
+        let mut witnesses = Witnesses { inside, outside };
+        witnesses.catch_up().await;
+        // The command does not exist yet, so it has missed these.
+        witnesses.inside.seen.clear();
+        witnesses.outside.seen.clear();
+        witnesses
+    }
+
+    /// Records signals as they are reported. Never completes. Cancel-safe.
+    pub async fn listen(&mut self) {
+        tokio::join!(self.inside.listen(), self.outside.listen());
+        pending().await
+    }
+
+    /// Who else got a signal that `tenure` has received at this time. Each report counts for one signal.
+    pub async fn take(&mut self, signal: Signal, received_at: Instant) -> Reach {
+        self.catch_up().await;
+        let is_guessed = self.inside.shell.is_none() && may_be_from_terminal(signal);
+        Reach::of(self.inside.take(signal, received_at) || is_guessed, self.outside.take(signal, received_at))
+    }
+
+    /// Who has just got a signal that `tenure` has not handled yet.
+    pub async fn peek(&mut self, signal: Signal) -> Reach {
+        let now = Instant::now();
+        self.catch_up().await;
+        Reach::of(self.inside.find(signal, now).is_some(), self.outside.find(signal, now).is_some())
+    }
+
+    pub async fn stop(self) {
+        for mut shell in self.inside.shell.into_iter().chain(self.outside.shell) {
+            // It fails if the shell has already ended.
+            let _ = shell.process.kill().await;
+        }
+    }
+
+    /// Waits for the reports of all signals that were sent before this call.
+    async fn catch_up(&mut self) {
+        tokio::join!(self.inside.catch_up(), self.outside.catch_up());
+    }
+}
+
+struct Witness {
     /// `None` if the system has no shell, or if it was killed.
     shell: Option<Shell>,
     /// Limited by `MEMORY`.
@@ -38,9 +114,8 @@ struct Shell {
 }
 
 impl Shell {
-    fn start() -> Option<Shell> {
+    fn start(command: &mut Command) -> Option<Shell> {
         let numbers: Vec<_> = signals::passed_on().map(|signal| signal.as_raw().to_string()).collect();
-        let mut command = Command::new("/bin/sh");
         // The variable keeps the script out of the output of `ps`.
         command.args(["-c", r#"eval "$SIGNAL_WITNESS""#]);
         command.env_clear().env("SIGNAL_WITNESS", SCRIPT).env("SIGNALS", numbers.join(" "));
@@ -52,24 +127,17 @@ impl Shell {
 }
 
 impl Witness {
-    pub async fn start() -> Witness {
-        let mut witness = Witness { shell: Shell::start(), seen: Vec::new() };
-        witness.catch_up().await;
-        // The command does not exist yet, so it has missed these.
-        witness.seen.clear();
-        witness
+    fn start(shell: &mut Command) -> Witness {
+        Witness { shell: Shell::start(shell), seen: Vec::new() }
     }
 
-    /// Records signals as they are reported. Never completes. Cancel-safe.
-    pub async fn listen(&mut self) {
+    async fn listen(&mut self) {
         while self.shell.is_some() {
             self.read_to_empty_line().await;
         }
-        pending().await
     }
 
-    /// Waits until the witness has reported all signals that were sent before this call.
-    pub async fn catch_up(&mut self) {
+    async fn catch_up(&mut self) {
         if let Some(shell) = &mut self.shell
             && shell.input.write_all(b"\n").await.is_ok()
         {
@@ -77,28 +145,12 @@ impl Witness {
         }
     }
 
-    /// Whether the process group got a signal that `tenure` has received at this time. Each report counts for one signal.
-    pub fn take(&mut self, signal: Signal, received_at: Instant) -> bool {
-        self.seen.retain(|(_, at)| *at + MEMORY >= received_at);
-        match self.seen.iter().position(|(number, _)| *number == signal.as_raw()) {
-            Some(index) => {
-                self.seen.remove(index);
-                true
-            }
-            None => self.shell.is_none() && may_be_from_terminal(signal),
-        }
+    fn find(&self, signal: Signal, received_at: Instant) -> Option<usize> {
+        self.seen.iter().position(|(number, at)| *number == signal.as_raw() && *at + MEMORY >= received_at)
     }
 
-    /// Whether the process group has just got this signal.
-    pub fn has_seen(&self, signal: Signal) -> bool {
-        self.seen.iter().any(|(number, at)| *number == signal.as_raw() && at.elapsed() <= MEMORY)
-    }
-
-    pub async fn stop(self) {
-        if let Some(mut shell) = self.shell {
-            // It fails if the shell has already ended.
-            let _ = shell.process.kill().await;
-        }
+    fn take(&mut self, signal: Signal, received_at: Instant) -> bool {
+        self.find(signal, received_at).map(|index| self.seen.remove(index)).is_some()
     }
 
     async fn read_to_empty_line(&mut self) {

@@ -3,6 +3,7 @@
 mod leftovers;
 mod signals;
 mod stopping;
+mod terminal;
 
 use std::{fs, os::unix::process::CommandExt, process::Command};
 

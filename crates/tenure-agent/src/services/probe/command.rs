@@ -27,10 +27,10 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
         .process_group(0)
         .spawn()
         .map_err(|error| format!("cannot run sh: {error}"))?;
-    // A supervisor kills all processes of the command when its input is closed. It must not be killed before that.
+    // A supervisor kills all processes of the command when its input is closed. It may have been paused with them, as by a password prompt.
     let _input = child.stdin.take();
     let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    let _group = id.filter(|_| !is_supervised).map(Group);
+    let mut group = Group { id, last_signal: if is_supervised { Signal::CONT } else { Signal::KILL } };
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let mut output = Vec::new();
     let mut errors = Vec::new();
@@ -47,8 +47,10 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
         }
     };
     let status = status.map_err(|error| format!("cannot wait for the command: {error}"))?;
-    // A supervisor that was killed has left them behind.
-    drop(id.filter(|_| is_supervised && status.code().is_none()).map(Group));
+    if status.code().is_none() {
+        // A supervisor that was killed has left its processes behind.
+        group.last_signal = Signal::KILL;
+    }
     output.extend(errors);
     let output = String::from_utf8_lossy(&output).into_owned();
     if status.success() { Ok(output) } else { Err(format!("{status}\n{output}")) }
@@ -64,12 +66,15 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>, output: &mut Vec<u8>) {
     }
 }
 
-/// The processes of a command. They are killed when this is dropped.
-struct Group(Pid);
+/// The process group of a command. It gets a signal when this is dropped.
+struct Group {
+    id: Option<Pid>,
+    last_signal: Signal,
+}
 
 impl Drop for Group {
     fn drop(&mut self) {
         // An error means that they have ended.
-        let _ = kill_process_group(self.0, Signal::KILL);
+        let _ = self.id.map(|id| kill_process_group(id, self.last_signal));
     }
 }

@@ -44,29 +44,38 @@ pub async fn hold(name: &Bytes, lock: &Lock, command: &[OsString], signals: &mut
         child = start(name, lock, command) => child?,
     };
     let mut is_stopping = false;
-    loop {
+    let loss = loop {
         tokio::select! {
             biased;
             status = child.wait(signals) => {
-                if child.is_overdue() {
-                    print::warn(&format!("{} was not renewed in time; the command was killed", shown(name)));
-                } else if !is_stopping {
+                if !is_stopping && !child.is_overdue() {
                     return exit::like(status);
                 }
-                break;
+                break None;
             }
             loss = &mut lost => {
                 child.kill();
                 child.wait(signals).await;
-                print::warn(&format!("{}; the command was killed", taken(name, lock, loss).await));
-                break;
+                break Some(loss);
             }
-            () = lock.session().at_risk(), if !is_stopping => {
-                is_stopping = true;
-                child.terminate();
-                warn_of_risk(lock.session());
+            () = at_risk(lock.session()), if !is_stopping && !child.is_overdue() => {
+                if !child.is_overdue() {
+                    is_stopping = true;
+                    child.terminate();
+                    warn_of_risk(lock.session());
+                }
             }
         }
+    };
+    let why = match loss {
+        _ if child.is_overdue() && !is_stopping => {
+            Some(format!("tenure was paused, and could not renew {}", shown(name)))
+        }
+        Some(loss) => Some(taken(name, lock, loss).await),
+        None => child.is_overdue().then(|| format!("{} was not renewed in time", shown(name))),
+    };
+    if let Some(why) = why {
+        print::warn(&format!("{why}; the command was killed"));
     }
     Err(Failure::Silent(exit::LEASE_LOST).into())
 }
@@ -86,6 +95,12 @@ async fn start(name: &Bytes, lock: &Lock, command: &[OsString]) -> Result<Child>
         .deadline(move || session.remaining().saturating_sub(ttl / KILL_PARTS).min(ttl / PAUSE_PARTS))
         .start()
         .await
+}
+
+/// After a pause of this process, the reports of the supervisor are read first. They tell whether the command still runs.
+async fn at_risk(session: &Session) {
+    session.at_risk().await;
+    sleep(Duration::from_millis(1)).await;
 }
 
 fn warn_of_risk(session: &Session) {

@@ -39,7 +39,7 @@ pub async fn take_away(client: &Client, args: cli::LockBreak, out: &mut Out) -> 
         let why = token
             .map_or("has just been released".to_owned(), |token| format!("has no holder with token {token}"));
         return Err(Failure::Conflict(format!(
-            "{name} {why}, so nothing was changed; see `tenure lock who`"
+            "{name} {why}, so nothing was changed; `tenure lock who {name} -o json` shows the tokens"
         ))
         .into());
     }

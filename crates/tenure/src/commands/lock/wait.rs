@@ -87,7 +87,7 @@ impl<'a> Waiter<'a> {
             Err(_) => "the server does not answer".to_owned(),
         };
         if !session.remaining().is_zero() {
-            print::warn(&format!("{why}; the place in the queue is free when the TTL is over"));
+            print::warn(&format!("{why}; the claim on {} ends when the TTL is over", shown(self.name)));
         }
     }
 

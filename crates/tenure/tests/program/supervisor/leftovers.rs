@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::process::ExitStatusExt};
 
-use super::{LOCK, job, printed_id, status, wait_for_end};
+use super::{LOCK, job, printed_id, signal_group, status, wait_for_end};
 use crate::harness::{Endpoints, Process, Server, Signal, is_alive, send_signal, wait_for};
 
 /// A start script that prints the ID of its background process.
@@ -16,6 +16,20 @@ fn leftovers_of_a_job_are_killed_and_the_job_runs_again() {
     let (first, _second) = (printed_id(&tenure), printed_id(&tenure));
     assert!(!is_alive(first));
     tenure.stderr.wait_for("killing processes that still run 10s after the command");
+}
+
+#[test]
+fn late_and_paused_leftovers_do_not_keep_the_lock() {
+    let server = Server::start();
+    for script in [
+        "(trap 'sleep 0.2; sleep 600 & exit' TERM; echo ready; while :; do sleep 0.05; done) & wait",
+        "sh -c 'trap exit TERM; (sleep 0.2; echo ready) & kill -STOP $$' & wait",
+    ] {
+        let mut tenure = Process::start(job(&server, &[], LOCK, script));
+        assert_eq!(tenure.stdout.line(), "ready");
+        signal_group(&tenure, Signal::TERM);
+        assert_eq!(tenure.wait().code(), Some(128 + 15), "{script}");
+    }
 }
 
 #[test]
@@ -37,6 +51,7 @@ fn all_processes_of_a_check_end_with_it() {
     for (name, rest, is_killed) in [
         ("exits", "true", false),
         ("times-out", "wait,timeout=3s", false),
+        ("is-paused", "kill -STOP 0,timeout=3s", false),
         ("loses-tenure", "wait,timeout=10m", true),
     ] {
         let file = server.file(name);

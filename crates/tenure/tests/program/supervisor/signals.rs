@@ -64,9 +64,11 @@ fn signals_for_tenure_or_its_group_reach_the_command_once() {
 /// As systemd sends them.
 #[test]
 fn signals_for_all_processes_reach_the_command_once() {
-    let counter = Counter::start(&[], "");
-    let all = [children(counter.tenure.id()), vec![counter.tenure.id(), counter.command]].concat();
-    counter.gets_each_signal_once(|signal| all.iter().for_each(|id| send_signal(*id, signal)));
+    for inner in ["", "setsid"] {
+        let counter = Counter::start(&[], inner);
+        let all = [children(counter.tenure.id()), vec![counter.tenure.id(), counter.command]].concat();
+        counter.gets_each_signal_once(|signal| all.iter().for_each(|id| send_signal(*id, signal)));
+    }
 }
 
 /// As `kill $(pidof tenure)` sends them.
@@ -94,19 +96,21 @@ fn a_command_under_nohup_gets_sighup_if_it_installs_a_handler() {
 
 #[test]
 fn sigtstp_pauses_the_command_and_sigcont_continues_it() {
-    let counter = Counter::start(&[], "");
-    let are_paused = || [counter.tenure.id(), counter.command].map(|id| status(id, "State").starts_with('T'));
-    counter.tenure.signal(Signal::TSTP);
-    wait_for("both are paused", || are_paused() == [true; 2]);
-    counter.tenure.signal(Signal::CONT);
-    wait_for("both continue", || are_paused() == [false; 2]);
+    for inner in ["", "setsid"] {
+        let counter = Counter::start(&[], inner);
+        let are_paused =
+            || [counter.tenure.id(), counter.command].map(|id| status(id, "State").starts_with('T'));
+        counter.tenure.signal(Signal::TSTP);
+        wait_for("both are paused", || are_paused() == [true; 2]);
+        counter.tenure.signal(Signal::CONT);
+        wait_for("both continue", || are_paused() == [false; 2]);
+    }
 }
 
 #[test]
 fn leftovers_get_no_second_sigterm() {
     let server = Server::start();
-    let script =
-        r#"sh -c 'trap "echo term" TERM; trap exit URG; echo ready; while :; do sleep 0.05; done' & wait"#;
+    let script = r#"sh -c 'trap "echo term" TERM; trap exit URG; sleep 0.2; echo ready; while :; do sleep 0.05; done' & wait"#;
     let mut tenure = Process::start(job(&server, &[], LOCK, script));
     assert_eq!(tenure.stdout.line(), "ready");
     signal_group(&tenure, Signal::TERM);

@@ -52,6 +52,7 @@ fn a_command_is_killed_if_the_process_group_stays_paused() {
     for signal in [Signal::STOP, Signal::TSTP] {
         let mut tenure = next_holder_is_alone_after(|holder| signal_group(&holder.tenure, signal));
         signal_group(&tenure, Signal::CONT);
+        tenure.stderr.wait_for("the command was killed");
         assert_eq!(tenure.wait().code(), Some(75));
     }
 }
