@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, process::Stdio, time::Duration};
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     process::Command,
@@ -27,10 +27,10 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
         .process_group(0)
         .spawn()
         .map_err(|error| format!("cannot run sh: {error}"))?;
-    // A supervisor kills all processes of the command when its input is closed. It may have been paused with them, as by a password prompt.
+    // A supervisor kills all processes of the command when its input is closed.
     let _input = child.stdin.take();
     let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    let mut group = Group { id, last_signal: if is_supervised { Signal::CONT } else { Signal::KILL } };
+    let mut group = Group { id, is_supervised };
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let mut output = Vec::new();
     let mut errors = Vec::new();
@@ -47,10 +47,8 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
         }
     };
     let status = status.map_err(|error| format!("cannot wait for the command: {error}"))?;
-    if status.code().is_none() {
-        // A supervisor that was killed has left its processes behind.
-        group.last_signal = Signal::KILL;
-    }
+    // A supervisor that was killed has left its processes behind.
+    group.is_supervised &= status.code().is_some();
     output.extend(errors);
     let output = String::from_utf8_lossy(&output).into_owned();
     if status.success() { Ok(output) } else { Err(format!("{status}\n{output}")) }
@@ -66,15 +64,22 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>, output: &mut Vec<u8>) {
     }
 }
 
-/// The process group of a command. It gets a signal when this is dropped.
+/// The processes of a command. They are killed when this is dropped.
 struct Group {
     id: Option<Pid>,
-    last_signal: Signal,
+    /// The leader of the group kills the others.
+    is_supervised: bool,
 }
 
 impl Drop for Group {
     fn drop(&mut self) {
+        let Some(id) = self.id else { return };
         // An error means that they have ended.
-        let _ = self.id.map(|id| kill_process_group(id, self.last_signal));
+        let _ = if self.is_supervised {
+            // A password prompt pauses the whole group. It would do so again if the others continued too.
+            kill_process(id, Signal::CONT)
+        } else {
+            kill_process_group(id, Signal::KILL)
+        };
     }
 }

@@ -51,7 +51,7 @@ fn all_processes_of_a_check_end_with_it() {
     for (name, rest, is_killed) in [
         ("exits", "true", false),
         ("times-out", "wait,timeout=3s", false),
-        ("is-paused", "kill -STOP 0,timeout=3s", false),
+        ("is-paused", "while :; do kill -STOP 0; done,timeout=3s", false),
         ("loses-tenure", "wait,timeout=10m", true),
     ] {
         let file = server.file(name);
