@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     io,
     sync::{
-        LazyLock,
+        Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
     task::Poll,
@@ -75,7 +75,8 @@ pub fn die_of(signal: Signal) -> anyhow::Error {
     exit::by_signal(signal.as_raw())
 }
 
-static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+/// The handler itself sets this, because the runtime may report the end of the command before the signal.
+static IS_INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// After Ctrl-C, bash continues a script unless its command has died of SIGINT. It shows the same exit code in both cases.
 pub fn die_if_interrupted(code: u8) {
@@ -97,6 +98,7 @@ impl Signals {
         print::notes::detach()?;
         let catch = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
         let caught = passed_on().map(catch).collect::<io::Result<_>>()?;
+        signal_hook::flag::register(Signal::INT.as_raw(), Arc::clone(&IS_INTERRUPTED))?;
         init::leave_signals_to_caller();
         Ok(Signals(caught))
     }
@@ -117,7 +119,6 @@ impl Signals {
             let mut all = self.0.iter_mut();
             let received =
                 all.find_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
-            IS_INTERRUPTED.fetch_or(received == Some(Signal::INT), Ordering::Relaxed);
             received.map_or(Poll::Pending, Poll::Ready)
         })
         .await
