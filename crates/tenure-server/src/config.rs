@@ -27,7 +27,7 @@ mod tls;
 pub use auth::{AuthConfig, JwtConfig};
 pub use help::{Offer, help, offers, version};
 
-pub use crate::typed::{Host, ListenUrl};
+pub use crate::url::{Host, ListenUrl};
 #[cfg(test)]
 pub(crate) use tls::{CLIENTS, MEMBERS};
 pub use tls::{TlsConfig, TlsFlags, TlsVersion};
@@ -296,7 +296,7 @@ pub(crate) fn member_id(peer_urls: &[String], salt: &[u8]) -> MemberId {
 
 /// The peer URL in its normal form; `None` if it is invalid.
 pub(crate) fn peer_url(url: &str) -> Option<String> {
-    crate::typed::peer_url(url).ok()
+    crate::url::peer_url(url).ok()
 }
 
 fn first_eight_bytes(parts: &[&[u8]]) -> u64 {

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use tenure_state::applied::{EndCause, EndedLease};
 use tenure_state::ids::Nanos;
-
-use crate::typed::format_duration;
+use tenure_text::format_duration;
 
 /// Maximum number of leases per period with their own lines.
 const LINES_MAX: usize = 10;

@@ -31,7 +31,7 @@ mod slow_log;
 mod strangers;
 mod tls;
 mod to_loop;
-pub mod typed;
+pub mod url;
 
 pub use config::Config;
 pub use handle::Handle;

@@ -11,8 +11,6 @@ use rustls::sign::public_key_to_spki;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::typed;
-
 /// A file cannot be used, or does not fit the others. The cause says which.
 #[derive(Debug, thiserror::Error)]
 #[error("the settings for certificates or keys are invalid")]
@@ -77,7 +75,7 @@ pub(crate) fn revocations(
     if is_der(&content) {
         return Ok(vec![content.into()]);
     }
-    let text = typed::text(&content).map_err(|why| anyhow!("--{flag} {}: {why}", path.display()))?;
+    let text = tenure_text::decode(&content).map_err(|why| anyhow!("--{flag} {}: {why}", path.display()))?;
     blocks(flag, path, "X509 CRL", CertificateRevocationListDer::pem_slice_iter(text.as_bytes()))
 }
 
@@ -94,7 +92,7 @@ fn text(flag: &str, path: &Path, converter: &str) -> anyhow::Result<String> {
             "--{flag} {path}: the file must be PEM. Convert it with `openssl {converter} -in {path} -out NEW_FILE`"
         ));
     }
-    typed::text(&content).map_err(|why| anyhow!("--{flag} {}: {why}", path.display()))
+    tenure_text::decode(&content).map_err(|why| anyhow!("--{flag} {}: {why}", path.display()))
 }
 
 /// The binary format begins with a sequence whose length takes several bytes.

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use tenure_client::whole_seconds;
-use tenure_server::typed;
 
 pub fn parse(text: &str) -> Result<Duration, String> {
-    typed::duration(text, Some("s"))
+    tenure_text::duration(text, Some("s"))
 }
 
 /// A TTL: a duration above 0.

@@ -8,7 +8,6 @@ use std::{env, time::Duration};
 use anyhow::Result;
 use clap::Args;
 use tenure_client::{Client, Login, Options};
-use tenure_server::typed;
 
 use crate::{duration, exit::Failure, print::Format};
 use login::LoginOptions;
@@ -87,7 +86,7 @@ impl Global {
             [] => from_env("ENDPOINTS").map_or_else(|| DEFAULT_ENDPOINT.to_owned(), |(_, text)| text),
             given => given.join(","),
         };
-        typed::list(&given).map(str::to_owned).collect()
+        tenure_text::list(&given).map(str::to_owned).collect()
     }
 
     pub fn command_timeout(&self) -> Result<Duration, String> {
@@ -101,7 +100,7 @@ impl Global {
 
 /// Parses the value of a flag that is on or off.
 pub fn switch(text: &str) -> Result<bool, String> {
-    typed::switch(text).ok_or_else(|| "use true or false".to_owned())
+    tenure_text::switch(text).ok_or_else(|| "use true or false".to_owned())
 }
 
 fn time(flag: Option<Duration>, variable: &str, default: Duration) -> Result<Duration, String> {

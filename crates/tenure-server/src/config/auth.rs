@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::settings::Settings;
-use crate::typed;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthConfig {
@@ -46,7 +45,7 @@ impl Settings {
 
     fn jwt(&mut self) -> Result<Option<JwtConfig>, String> {
         let text = self.text("auth-token").to_owned();
-        let mut parts = typed::paths(&text);
+        let mut parts = tenure_text::paths(&text);
         match parts.next() {
             Some("simple") => return Ok(None),
             Some("jwt") => {}
@@ -55,8 +54,8 @@ impl Settings {
         let mut options = BTreeMap::new();
         for part in parts {
             let (name, value) = part.split_once('=').ok_or_else(|| format!("{part:?} must be NAME=VALUE"))?;
-            let name = typed::value(name).to_ascii_lowercase().replace('_', "-");
-            if options.insert(name.clone(), typed::value(value)).is_some() {
+            let name = tenure_text::value(name).to_ascii_lowercase().replace('_', "-");
+            if options.insert(name.clone(), tenure_text::value(value)).is_some() {
                 return Err(format!("it has {name} twice"));
             }
         }
@@ -67,8 +66,9 @@ impl Settings {
                 .to_owned(),
             public_key: take("pub-key").map(PathBuf::from),
             private_key: take("priv-key").map(PathBuf::from),
-            ttl: take("ttl")
-                .map_or(Ok(JWT_TTL), |ttl| typed::duration(ttl, None).map_err(|why| format!("ttl: {why}")))?,
+            ttl: take("ttl").map_or(Ok(JWT_TTL), |ttl| {
+                tenure_text::duration(ttl, None).map_err(|why| format!("ttl: {why}"))
+            })?,
         };
         if jwt.ttl < Duration::from_secs(1) {
             return Err("ttl: it must be 1s or more".to_owned());

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use serde_norway::Value as Yaml;
 
 use super::flags::{self, FLAGS, Kind};
-use crate::typed;
 
 #[derive(Debug)]
 pub(super) enum Parsed {
@@ -37,7 +36,7 @@ impl Values {
     }
 
     fn set(&mut self, flag: usize, text: &str, origin: String) {
-        self.put(flag, Value { text: typed::value(text).to_owned(), origin });
+        self.put(flag, Value { text: tenure_text::value(text).to_owned(), origin });
     }
 
     pub(super) fn put(&mut self, flag: usize, value: Value) {
@@ -139,7 +138,7 @@ fn from_args(
         };
         match name {
             "h" | "help" => return Special::Help,
-            "version" if value.as_deref().is_none_or(|value| typed::switch(value) == Some(true)) => {
+            "version" if value.as_deref().is_none_or(|value| tenure_text::switch(value) == Some(true)) => {
                 return Special::Version;
             }
             "version" => continue,
@@ -256,7 +255,7 @@ fn known(
 /// Reads a file in etcd's format. All errors name it.
 pub(super) fn from_file(path: &str, bytes: &[u8]) -> Values {
     let mut values = Values::default();
-    if let Err(error) = typed::text(bytes).and_then(|text| from_yaml(&mut values, path, &text)) {
+    if let Err(error) = tenure_text::decode(bytes).and_then(|text| from_yaml(&mut values, path, &text)) {
         values.errors.push(error);
     }
     for error in &mut values.errors {
@@ -267,7 +266,7 @@ pub(super) fn from_file(path: &str, bytes: &[u8]) -> Values {
 
 fn from_yaml(values: &mut Values, path: &str, text: &str) -> Result<(), String> {
     // YAML does not treat special spaces from copied text as white space.
-    let text = text.replace(|letter| letter != '\n' && letter != '\t' && typed::is_blank(letter), " ");
+    let text = text.replace(|letter| letter != '\n' && letter != '\t' && tenure_text::is_blank(letter), " ");
     let parsed: Yaml = serde_norway::from_str(&text).map_err(|error| {
         let error = error.to_string();
         let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');
@@ -320,7 +319,7 @@ fn duplicate(text: &str) -> Option<String> {
     let mut seen = BTreeMap::new();
     text.lines().enumerate().find_map(|(index, line)| {
         let (name, _) = line.split_once(':').filter(|_| !line.starts_with([' ', '#']))?;
-        let first = seen.insert(typed::value(name).to_ascii_lowercase(), index + 1)?;
+        let first = seen.insert(tenure_text::value(name).to_ascii_lowercase(), index + 1)?;
         Some(format!("line {}: {name} is already set in line {first}", index + 1))
     })
 }
@@ -328,7 +327,7 @@ fn duplicate(text: &str) -> Option<String> {
 /// The name of a setting, in lower case as in etcd's documentation.
 fn name(values: &mut Values, key: Yaml) -> Option<String> {
     if let Yaml::String(key) = key {
-        return Some(typed::value(&key).to_ascii_lowercase());
+        return Some(tenure_text::value(&key).to_ascii_lowercase());
     }
     values.errors.push(format!("{key:?} is not the name of a setting"));
     None

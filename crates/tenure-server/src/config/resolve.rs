@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use tenure_replica::formats;
 
+use tenure_text::duration;
+
 use super::flags::FEATURE_GATES;
 use super::parse::{Values, nearest};
 use super::settings::Settings;
@@ -14,7 +16,7 @@ use super::tls;
 use super::{
     AutoCompaction, Config, ConfigError, Host, InitialMember, ListenUrl, LogConfig, LogFormat, LogOutput,
 };
-use crate::typed::{self, duration, listen_url, peer_url, public_url};
+use crate::url::{listen_url, peer_url, public_url};
 
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
 /// Above this, there is a warning, as in etcd: one such request delays all others.
@@ -257,7 +259,7 @@ impl Settings {
                 let hint = nearest(name, FEATURE_GATES.into_iter());
                 let hint = hint.map_or_else(String::new, |near| format!("; did you mean {near}?"));
                 self.refuse("feature-gates", &format!("unknown feature gate {name:?}{hint}"));
-            } else if typed::switch(value).is_none() {
+            } else if tenure_text::switch(value).is_none() {
                 self.refuse("feature-gates", &format!("{name} must be true or false"));
             } else {
                 self.warn(format!(
@@ -276,7 +278,7 @@ impl Settings {
             _ => tracing::Level::ERROR,
         };
         let format = if self.text("log-format") == "json" { LogFormat::Json } else { LogFormat::Text };
-        let outputs: Vec<String> = typed::paths(self.text("log-outputs")).map(str::to_owned).collect();
+        let outputs: Vec<String> = tenure_text::paths(self.text("log-outputs")).map(str::to_owned).collect();
         if outputs.is_empty() || outputs.len() > 1 && outputs.iter().any(|output| output == "default") {
             self.refuse("log-outputs", "default cannot be combined with other outputs");
         }

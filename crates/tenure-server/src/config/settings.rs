@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tenure_text::{duration, format_duration};
+
 use super::flags::{self, FLAGS, Flag, Kind, Standing};
 use super::parse::{Value, Values};
-use crate::typed::{self, duration, format_duration};
 
 /// Access to the values by the names in the table.
 pub(super) struct Settings {
@@ -85,7 +86,7 @@ impl Settings {
     }
 
     pub(super) fn switch(&self, name: &str) -> bool {
-        typed::switch(self.text(name)).expect("it was checked")
+        tenure_text::switch(self.text(name)).expect("it was checked")
     }
 
     pub(super) fn int(&self, name: &str) -> i64 {
@@ -101,7 +102,7 @@ impl Settings {
     }
 
     pub(super) fn list(&self, name: &str) -> Vec<String> {
-        typed::list(self.text(name)).map(str::to_owned).collect()
+        tenure_text::list(self.text(name)).map(str::to_owned).collect()
     }
 
     pub(super) fn urls<U>(&mut self, name: &str, read: fn(&str) -> Result<U, String>) -> Vec<U> {
@@ -124,7 +125,7 @@ fn wrong(origin: &str, text: &str, why: &str) -> String {
 fn check(flag: &Flag, text: &str) -> Result<String, String> {
     match flag.kind {
         Kind::Bool => {
-            let value = typed::switch(text).ok_or_else(|| "it must be true or false".to_owned())?;
+            let value = tenure_text::switch(text).ok_or_else(|| "it must be true or false".to_owned())?;
             Ok(value.to_string())
         }
         Kind::Int(min, max) => match text.parse::<i64>() {

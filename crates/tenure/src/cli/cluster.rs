@@ -1,7 +1,6 @@
 //! The command line of the commands about members, endpoints and alarms.
 
 use clap::{Args, Subcommand};
-use tenure_server::typed;
 
 /// The name or ID of a member, as typed.
 #[derive(Clone, Debug)]
@@ -28,7 +27,7 @@ impl Named {
 
 /// Checks a peer URL. The server refuses an invalid one, too, but etcd's error message does not give the reason.
 fn peer_url(text: &str) -> Result<String, String> {
-    let url = typed::peer_url(typed::value(text))?;
+    let url = tenure_server::url::peer_url(tenure_text::value(text))?;
     if url.ends_with(":0") { Err(format!("{url}: members cannot connect to port 0")) } else { Ok(url) }
 }
 

@@ -7,7 +7,6 @@ use tenure_client::{
     Client, Txn,
     etcdserverpb::{TxnRequest, TxnResponse, request_op, response_op},
 };
-use tenure_server::typed;
 
 use super::{
     input, kv,
@@ -44,7 +43,7 @@ fn read(args: &cli::Txn) -> Result<Script> {
         None if io::stdin().is_terminal() => return ask(),
         _ => input::read_all("no transaction given (to read it from a file, use -f)")?,
     };
-    Ok(typed::text(&bytes).and_then(|text| txn_script::parse(&text)).map_err(Failure::Usage)?)
+    Ok(tenure_text::decode(&bytes).and_then(|text| txn_script::parse(&text)).map_err(Failure::Usage)?)
 }
 
 /// Asks for each part on a terminal. A line with a mistake can be corrected before anything is sent.

@@ -4,7 +4,6 @@ use std::ffi::OsString;
 
 use clap::{Args, ValueHint};
 use tenure_client::{Pem, Tls};
-use tenure_server::typed;
 
 use super::{first_set, from_env, switch};
 
@@ -66,7 +65,7 @@ impl TlsOptions {
 fn file(flag: Option<&OsString>, variables: [&str; 2]) -> Option<Pem> {
     let path = match flag {
         Some(path) => path.clone(),
-        None => typed::value(&first_set(variables)?.1).into(),
+        None => tenure_text::value(&first_set(variables)?.1).into(),
     };
     (!path.is_empty()).then(|| Pem::file(path))
 }

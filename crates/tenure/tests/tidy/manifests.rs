@@ -10,17 +10,38 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tenure-replica", &["tenure-state", "tenure-proto"]),
     ("tenure-mailbox", &[]),
     ("tenure-strace", &[]),
+    ("tenure-text", &[]),
+    ("tenure-x509", &["tenure-text"]),
     ("tenure-storage", &["tenure-mailbox", "tenure-replica", "tenure-state"]),
     (
         "tenure-server",
-        &["tenure-mailbox", "tenure-proto", "tenure-replica", "tenure-state", "tenure-storage"],
+        &[
+            "tenure-mailbox",
+            "tenure-proto",
+            "tenure-replica",
+            "tenure-state",
+            "tenure-storage",
+            "tenure-text",
+            "tenure-x509",
+        ],
     ),
-    ("tenure-client", &["tenure-proto"]),
-    ("tenure-agent", &["tenure-client"]),
+    ("tenure-client", &["tenure-proto", "tenure-text", "tenure-x509"]),
+    ("tenure-agent", &["tenure-client", "tenure-text"]),
     ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),
     // The program sends a few requests as plain gRPC messages, because the client has no methods for them.
-    ("tenure", &["tenure-agent", "tenure-client", "tenure-proto", "tenure-server", "tenure-storage"]),
+    (
+        "tenure",
+        &[
+            "tenure-agent",
+            "tenure-client",
+            "tenure-proto",
+            "tenure-server",
+            "tenure-storage",
+            "tenure-text",
+            "tenure-x509",
+        ],
+    ),
     // Passes random input to all of them. No crate depends on it.
     (
         "tenure-fuzz",

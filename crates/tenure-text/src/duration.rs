@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::typed::{is_blank, value};
+
 const SECOND: u64 = 1_000_000_000;
 
 /// Nanoseconds by name, in lower case. A month and a year have their average length.
@@ -26,7 +28,7 @@ pub fn duration(text: &str, bare: Option<&str>) -> Result<Duration, String> {
         Some("h") => "use a duration such as 10m or 1h, or a number of hours",
         _ => "use a duration such as 300ms, 10s or 1h30m",
     };
-    parse(super::value(text), bare).map_err(|why| format!("{why}{usage}"))
+    parse(value(text), bare).map_err(|why| format!("{why}{usage}"))
 }
 
 /// The error is the reason, or empty if the usage is explanation enough.
@@ -43,9 +45,9 @@ fn parse(text: &str, bare: Option<&str>) -> Result<Duration, &'static str> {
     let mut nanos: u64 = 0;
     while !rest.is_empty() {
         let (number, after) = rest.split_at(rest.find(|c| !is_number(c)).unwrap_or(rest.len()));
-        let after = after.trim_start_matches(super::is_blank);
+        let after = after.trim_start_matches(is_blank);
         let (unit, after) =
-            after.split_at(after.find(|c| is_number(c) || super::is_blank(c)).unwrap_or(after.len()));
+            after.split_at(after.find(|c| is_number(c) || is_blank(c)).unwrap_or(after.len()));
         let unit = match unit {
             "" if is_bare => bare.ok_or("the unit is missing: ")?,
             "M" => return Err("M is ambiguous, write m for minutes or 30d for a month: "),
@@ -55,7 +57,7 @@ fn parse(text: &str, bare: Option<&str>) -> Result<Duration, &'static str> {
         let (_, size) = UNITS.iter().find(|(names, _)| names.contains(&unit.as_str())).ok_or("")?;
         let part = scale(number, *size)?;
         nanos = nanos.checked_add(part).filter(|nanos| i64::try_from(*nanos).is_ok()).ok_or(TOO_LONG)?;
-        rest = after.trim_start_matches(super::is_blank);
+        rest = after.trim_start_matches(is_blank);
     }
     Ok(Duration::from_nanos(nanos))
 }
