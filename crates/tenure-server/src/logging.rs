@@ -25,11 +25,9 @@ mod format;
 
 use format::Style;
 
-/// Maximum number of lines that wait for one output. Lines of the usual length take half a megabyte, and the maximum is [`LINE_BYTES_MAX`]
-/// for each.
+/// Maximum number of lines that wait for one output. Lines of the usual length take half a megabyte. Each field of a line is limited
+/// to [`format::TEXT_BYTES_MAX`].
 const QUEUE_LINES_MAX: usize = 4096;
-/// Longer lines are truncated.
-const LINE_BYTES_MAX: usize = 8 * 1024;
 /// Size of a write. It joins lines, so that a burst does not need a system call for each.
 const WRITE_BYTES: usize = 64 * 1024;
 /// Maximum time to write the last lines when the program ends.
@@ -181,12 +179,7 @@ impl MakeWriter<'_> for LineWriter {
 impl Write for LineWriter {
     /// Gets one whole line per call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut line_kept = line.to_vec();
-        if line.len() > LINE_BYTES_MAX {
-            line_kept.truncate(LINE_BYTES_MAX);
-            line_kept.push(b'\n');
-        }
-        if let Err(TrySendError::Full(_)) = self.lines.try_send(line_kept) {
+        if let Err(TrySendError::Full(_)) = self.lines.try_send(line.to_vec()) {
             self.missing.fetch_add(1, Ordering::Relaxed);
             LINES_DROPPED.fetch_add(1, Ordering::Relaxed);
         }

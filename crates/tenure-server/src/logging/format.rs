@@ -9,6 +9,9 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
+/// Longer messages and values are truncated. Truncating the line instead would drop its other fields, and make it invalid JSON.
+pub(super) const TEXT_BYTES_MAX: usize = 4 * 1024;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
     Text { colours: bool },
@@ -55,7 +58,7 @@ impl Style {
         let mut line = String::with_capacity(128);
         let _ = match self {
             Style::Text { colours } => {
-                let message = visible(message);
+                let message = escaped(message, &[]);
                 let level_name = level.as_str();
                 if colours {
                     let colour = match level {
@@ -124,7 +127,9 @@ impl Visit for Fields {
         }
         let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '\\' | '=');
         match self.style {
-            Style::Text { .. } if !value.is_empty() && value.chars().all(plain) => self.push(field, value),
+            Style::Text { .. } if !value.is_empty() && value.chars().all(plain) => {
+                self.push(field, &escaped(value, &[]))
+            }
             _ => self.push(field, &json(value)),
         }
     }
@@ -151,20 +156,32 @@ impl Visit for Fields {
 }
 
 fn json(text: &str) -> String {
-    serde_json::to_string(text).expect("text is always JSON")
+    format!("\"{}\"", escaped(text, &['"', '\\']))
 }
 
-/// Escapes line breaks and control characters, so that data from clients cannot imitate log lines or control a terminal.
-fn visible(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+/// Escapes control characters and those in `special`, as in JSON. All text in the log passes through here, so that data from clients
+/// cannot imitate log lines or control a terminal.
+fn escaped(text: &str, special: &[char]) -> String {
+    let mut shown = String::with_capacity(text.len().min(TEXT_BYTES_MAX));
     for c in text.chars() {
-        if c.is_control() {
+        if shown.len() >= TEXT_BYTES_MAX {
+            shown.push('…');
+            break;
+        }
+        if matches!(c, '\n' | '\r' | '\t') || special.contains(&c) {
             shown.extend(c.escape_default());
+        } else if c.is_control() || changes_layout(c) {
+            let _ = write!(shown, "\\u{:04x}", u32::from(c));
         } else {
             shown.push(c);
         }
     }
     shown
+}
+
+/// Unicode's separators of lines and paragraphs, and its controls for the direction of text.
+fn changes_layout(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -60,15 +60,30 @@ fn libraries_do_not_chatter() {
 }
 
 #[test]
-fn long_lines_are_cut() {
-    let long = "x".repeat(100_000);
-    let text = written(Style::Text { colours: false }, Level::INFO, || {
-        tracing::info!("{long}");
-        tracing::info!("short");
-    });
-    let lengths: Vec<_> = text.lines().map(str::len).collect();
-    assert_eq!(lengths.len(), 2);
-    assert_eq!(lengths[0], LINE_BYTES_MAX);
+fn long_texts_are_truncated_and_their_line_stays_valid() {
+    for len in [4095, 4096, 4097, 100_000] {
+        let long = "x".repeat(len);
+        let run = || tracing::info!(user = long, odd = "é\x1b".repeat(len), last = 7, "{long}");
+        let wanted = if len > 4096 { format!("{}…", &long[..4096]) } else { long.clone() };
+        let line: serde_json::Value =
+            serde_json::from_str(&written(Style::Json, Level::INFO, run)).expect("JSON");
+        assert!(line["msg"] == wanted && line["user"] == wanted && line["last"] == 7);
+        let text = written(Style::Text { colours: false }, Level::INFO, run);
+        assert!(text.contains(&format!(" {wanted} user={wanted} ")) && text.ends_with(" last=7\n"));
+    }
+}
+
+#[test]
+fn control_characters_are_escaped_in_messages_and_in_all_fields() {
+    let sent: String = ('\0'..='\u{9f}').chain(['\u{2028}', '\u{202e}', '\u{2066}']).collect();
+    let run = || tracing::info!(text = sent, display = %sent, debug = ?sent, "{sent}");
+    let [text, json] =
+        [Style::Text { colours: false }, Style::Json].map(|style| written(style, Level::INFO, run));
+    for line in [&text, &json] {
+        assert!(line.trim_end().chars().all(|c| (' '..='~').contains(&c)), "{line:?}");
+    }
+    let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+    assert!(json["msg"] == sent && json["text"] == sent && json["display"] == sent);
 }
 
 #[test]
