@@ -13,7 +13,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
 
-use super::errors;
+use super::{REPLY_BYTES_MAX, errors};
 use crate::response_memory::Held;
 
 /// Work on this much data takes less than a millisecond, even if it consists of many small keys. For less, waking the helper thread would
@@ -22,6 +22,15 @@ const INLINE_BYTES_MAX: usize = 128 << 10;
 
 /// Before each gRPC message, there is one byte that says whether it is compressed, and four bytes for its length.
 pub(super) const PREFIX_BYTES: usize = 5;
+
+/// The prefix of an uncompressed message. Fails if the message is too large to send.
+pub(super) fn prefix(len: usize) -> Result<[u8; PREFIX_BYTES], Status> {
+    if len > REPLY_BYTES_MAX {
+        return Err(errors::reply_too_large(len, REPLY_BYTES_MAX));
+    }
+    let [.., a, b, c, d] = len.to_be_bytes();
+    Ok([0, a, b, c, d])
+}
 
 /// Whether the helper thread should work on data of this size.
 pub(super) fn is_large(bytes: usize) -> bool {
@@ -84,7 +93,7 @@ impl<T: Send + 'static> Weighed<T> {
     ) -> Result<Response<M>, Status> {
         let mut response = if self.is_large() {
             let mut response = Response::new(M::default());
-            let encoded = self.map(move |value| Encoded::new(&make(value))).await?;
+            let encoded = self.map(move |value| Encoded::new(&make(value))).await??;
             response.extensions_mut().insert(encoded);
             response
         } else {
@@ -119,13 +128,13 @@ impl AsRef<[u8]> for Weighed<Vec<u8>> {
 struct Encoded(Bytes);
 
 impl Encoded {
-    fn new(message: &impl Message) -> Encoded {
+    fn new(message: &impl Message) -> Result<Encoded, Status> {
         let len = message.encoded_len();
+        let prefix = prefix(len)?;
         let mut bytes = Vec::with_capacity(PREFIX_BYTES + len);
-        bytes.push(0);
-        bytes.extend(u32::try_from(len).expect("responses are limited to 2 GiB").to_be_bytes());
+        bytes.extend(prefix);
         message.encode_raw(&mut bytes);
-        Encoded(shared(bytes))
+        Ok(Encoded(shared(bytes)))
     }
 }
 

@@ -1,12 +1,13 @@
 //! `tenure.v1`: leases with all that etcd's API cannot express. [`from_proto`] checks requests, [`to_proto`] builds responses.
 
+mod claim_budget;
 mod from_proto;
 pub(crate) mod fuzzed;
 mod keep_alive;
 mod to_proto;
 mod watch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use tenure_state::refusal::Refusal;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use self::claim_budget::ClaimBudget;
 use self::to_proto::Describer;
 use crate::edge::large::Weighed;
 use crate::edge::renewers::ClientAddress;
@@ -54,12 +56,14 @@ impl Leases {
         } else {
             handle.grant_all(valid).await.map_err(|failure| self.failure(failure))?
         };
-        let holders = self.holders(leases.iter().flatten().zip(&granted)).await?;
+        let mut budget = ClaimBudget::default();
+        let holders = self.holders(leases.iter().flatten().zip(&granted), &mut budget).await?;
         let ids = granted.iter().flatten().map(|granted| granted.id).collect();
         let current = current(&self.ctx, ids).await?;
+        budget.spend(granted.iter().flatten().filter_map(|granted| current.get(&granted.id)))?;
 
         let header = Some(self.ctx.header(header));
-        let bytes = current.len() * LEASE_BYTES;
+        let bytes = current.len() * LEASE_BYTES + budget.used_bytes;
         // The leases are granted, so the request must not fail now, even if there is not enough memory for the response in time.
         let held = response_memory.take(bytes).await.ok().flatten();
         let make = move |current: ById| {
@@ -87,12 +91,15 @@ impl Leases {
     async fn holders(
         &self,
         results: impl Iterator<Item = (&NewLease, &Result<Granted, Refusal>)>,
+        budget: &mut ClaimBudget,
     ) -> Result<BTreeMap<Bytes, pb::Lease>, Status> {
         let refused = results.filter(|(_, result)| **result == Err(Refusal::ResourceHeld));
-        let resources: BTreeSet<Bytes> =
-            refused.map(|(lease, _)| lease.terms.details().resource.clone()).collect();
+        let mut refusal_counts = BTreeMap::<Bytes, usize>::new();
+        for (lease, _) in refused {
+            *refusal_counts.entry(lease.terms.details().resource.clone()).or_default() += 1;
+        }
         let mut holders = BTreeMap::new();
-        for resource in resources {
+        for (resource, refusal_count) in refusal_counts {
             let query = LeaseQuery { resource: resource.clone(), limit: 1, ..LeaseQuery::default() };
             let first = read(&self.ctx, query).await?.pop();
             // The first lease in the queue waits if the resource is held by a key without a lease.
@@ -100,6 +107,7 @@ impl Leases {
                 lease.claims.iter().any(|claim| claim.resource == resource && claim.ahead > 0)
             };
             if let Some(holder) = first.filter(|first| !waits(first)) {
+                budget.spend(std::iter::repeat_n(&holder, refusal_count))?;
                 holders.insert(resource, holder);
             }
         }
@@ -145,7 +153,8 @@ async fn read(ctx: &Context, query: LeaseQuery) -> Result<Vec<pb::Lease>, Status
 fn bytes_of(page: &LeasePage) -> usize {
     let live = page.live.iter().flat_map(|lease| &lease.keys).map(Bytes::len);
     let ended = page.ended.iter().flat_map(|lease| &lease.keys).map(|key| key.key.len());
-    (page.live.len() + page.ended.len()) * LEASE_BYTES + live.chain(ended).sum::<usize>()
+    let claims = page.live.iter().flat_map(|lease| &lease.claims).map(|claim| claim.resource.len());
+    (page.live.len() + page.ended.len()) * LEASE_BYTES + live.chain(ended).chain(claims).sum::<usize>()
 }
 
 #[tonic::async_trait]

@@ -20,6 +20,17 @@ use crate::edge::fake::{Fake, PATIENCE, header};
 /// Enough to make every response large.
 const COUNT: i64 = 20_000;
 
+#[test]
+fn a_response_of_two_gibibytes_is_refused() {
+    assert_eq!(prefix((2 << 30) - 2).ok(), Some([0, 0x7f, 0xff, 0xff, 0xfe]));
+    assert_eq!(prefix((2 << 30) - 1).ok(), Some([0, 0x7f, 0xff, 0xff, 0xff]));
+    assert!(prefix(2 << 30).is_err());
+    // The keys share their memory.
+    let keys = vec![Bytes::from(vec![0; 1 << 20]); 5000];
+    let refused = Encoded::new(&pb::LeaseTimeToLiveResponse { keys, ..Default::default() }).err();
+    assert_eq!(refused.map(|status| status.code()), Some(tonic::Code::ResourceExhausted));
+}
+
 #[tokio::test]
 async fn the_helper_thread_works_on_what_is_large_and_frees_it() {
     struct Freed(mpsc::Sender<ThreadId>);

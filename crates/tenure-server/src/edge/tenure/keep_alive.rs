@@ -9,6 +9,7 @@ use tenure_state::command::Renewal;
 use tenure_state::ids::{LeaseId, Nanos};
 use tonic::Status;
 
+use super::claim_budget::ClaimBudget;
 use super::{current, from_proto, to_proto};
 use crate::edge::Context;
 use crate::edge::renewers::Renewing;
@@ -50,6 +51,7 @@ async fn renew(
     exceptions.retain(|renewed| !renewed.is_whole);
     let living = exceptions.iter().filter(|renewed| renewed.remaining.is_some());
     let living = current(ctx, living.map(|renewed| renewed.id).collect()).await?;
+    ClaimBudget::default().spend(exceptions.iter().filter_map(|renewed| living.get(&renewed.id)))?;
     let describe = |Renewed { id, remaining, .. }: Renewed| {
         // A lease that was not found may have been granted again since then.
         let lease = living.get(&id).filter(|_| remaining.is_some());

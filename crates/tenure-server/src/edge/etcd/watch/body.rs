@@ -42,8 +42,12 @@ impl<S: Stream<Item = Result<Response, Status>> + Unpin> WatchBody<S> {
     fn fill(&mut self, cx: &mut TaskContext<'_>) {
         while matches!(self.end, End::Open) && self.events.is_empty() && self.ready.len() < TOGETHER_BYTES {
             match Pin::new(&mut self.responses).poll_next(cx) {
-                Poll::Ready(Some(Ok(response))) => self.events = response.write(&mut self.ready),
-                Poll::Ready(Some(Err(status))) => self.end = End::Status(status),
+                Poll::Ready(Some(response)) => {
+                    match response.and_then(|response| response.write(&mut self.ready)) {
+                        Ok(events) => self.events = events,
+                        Err(status) => self.end = End::Status(status),
+                    }
+                }
                 Poll::Ready(None) => self.end = End::Status(Status::ok("")),
                 Poll::Pending => return,
             }

@@ -8,6 +8,7 @@ use prost::encoding::decode_varint;
 use tenure_proto::etcdserverpb as pb;
 use tenure_replica::effect::WatchBatch;
 use tenure_state::record::Event;
+use tonic::Status;
 
 use crate::edge::etcd::to_proto;
 use crate::edge::large;
@@ -43,15 +44,14 @@ impl Response {
 
     /// Appends a gRPC message to `buf`: the flag for "not compressed", the length, and the message. Large events are not copied but
     /// returned, and must be sent right after `buf`.
-    pub(super) fn write(self, buf: &mut BytesMut) -> Bytes {
-        buf.put_u8(0);
-        buf.put_u32(u32::try_from(self.len()).expect("one revision is far below 4 GiB"));
+    pub(super) fn write(self, buf: &mut BytesMut) -> Result<Bytes, Status> {
+        buf.put_slice(&large::prefix(self.len())?);
         self.head.encode_raw(buf);
         if self.events.len() >= SHARED_BYTES_MIN {
-            return self.events;
+            return Ok(self.events);
         }
         buf.put_slice(&self.events);
-        Bytes::new()
+        Ok(Bytes::new())
     }
 }
 

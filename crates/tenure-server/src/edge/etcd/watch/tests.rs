@@ -102,7 +102,7 @@ impl Pair {
     async fn next(&mut self) -> pb::WatchResponse {
         let response = within(self.watching.next()).await.expect("the stream goes on").expect("no error");
         let mut bytes = BytesMut::new();
-        let events = response.write(&mut bytes);
+        let events = response.write(&mut bytes).expect("it fits into a message");
         bytes.extend_from_slice(&events);
         assert_eq!((bytes.get_u8(), bytes.get_u32() as usize), (0, bytes.len()));
         pb::WatchResponse::decode(bytes).expect("it is a WatchResponse")
