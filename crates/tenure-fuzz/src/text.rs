@@ -23,9 +23,7 @@ pub(crate) fn txn_script(data: &[u8]) {
 
 /// A configuration file is refused, or it gives a valid configuration.
 pub(crate) fn config_file(data: &[u8]) {
-    if let Ok(text) = std::str::from_utf8(data) {
-        server::config_file(text);
-    }
+    server::config_file(data);
 }
 
 /// Each line is an argument. Lines that start with `env ` are environment variables.

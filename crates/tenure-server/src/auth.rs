@@ -1,6 +1,6 @@
 //! Finds out who sends a request: from a token, or from the certificate of the client. What users may do is decided by the replicated state.
 
-mod jwt;
+pub(crate) mod jwt;
 mod passwords;
 mod recovery;
 mod tokens;

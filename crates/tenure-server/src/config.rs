@@ -195,9 +195,9 @@ impl Config {
         }
     }
 
-    /// For the fuzz targets: reads the text of a file as `--config-file` does.
-    pub(crate) fn read_file(text: &str) -> Result<Config, ConfigError> {
-        resolve::resolve(parse::from_file("FILE", text.as_bytes())).map(|(config, _)| config)
+    /// For the fuzz targets: reads a file as `--config-file` does.
+    pub(crate) fn read_file(bytes: &[u8]) -> Result<Config, ConfigError> {
+        resolve::resolve(parse::from_file("FILE", bytes)).map(|(config, _)| config)
     }
 
     /// The identity of a server with this configuration in a new cluster. The IDs are the same as in etcd, so that recorded IDs stay valid.

@@ -1,14 +1,17 @@
 //! Entry points for the fuzz targets: everything where the server parses data from others.
 
+pub use crate::auth::jwt::fuzzed::jwt;
 pub use crate::edge::etcd::fuzzed::{Asked, METHODS, ask, range_stream};
 pub use crate::edge::tenure::fuzzed::ask_about_leases;
+pub use crate::listen::authority::fuzzed::read as with_valid_authorities;
+pub use crate::listen::guard::fuzzed::free_frames;
 pub use crate::peer::fuzzed::{Answered, Called, answered, called, frame};
 
 use crate::config::{Asked as Command, Config};
 
 /// Parses a configuration file. Returns whether a server would start with it.
-pub fn config_file(text: &str) -> bool {
-    Config::read_file(text).is_ok_and(|config| use_config(&config))
+pub fn config_file(bytes: &[u8]) -> bool {
+    Config::read_file(bytes).is_ok_and(|config| use_config(&config))
 }
 
 /// Parses arguments and environment variables. Returns whether a server would start with them.

@@ -33,10 +33,10 @@ use crate::strangers::Strangers;
 use crate::tls::Tls;
 use crate::to_loop::Home;
 
-mod authority;
+pub(crate) mod authority;
 mod bind;
 mod frame;
-mod guard;
+pub(crate) mod guard;
 
 pub use bind::PortInUse;
 use bind::{Connection, Listener};

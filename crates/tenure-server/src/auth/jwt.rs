@@ -3,6 +3,7 @@
 //!
 //! A token does not choose how it is verified. If it names another algorithm than the configured one, it is invalid.
 
+pub(crate) mod fuzzed;
 mod key;
 
 use std::sync::Arc;

@@ -7,6 +7,8 @@
 //! So does everything that cannot be parsed: the library answers it. An empty value stays as well, because no valid value has its
 //! length.
 
+pub(crate) mod fuzzed;
+
 use std::borrow::Cow;
 use std::io;
 use std::pin::Pin;

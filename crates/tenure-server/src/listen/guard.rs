@@ -4,6 +4,8 @@
 //! core busy, because the library does not count them. This file examines the bytes that are read, but only to find where frames begin and
 //! what kinds they have.
 
+pub(crate) mod fuzzed;
+
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -365,6 +367,14 @@ mod tests {
         guarded.frames.free = 0;
         let written = guarded.write_vectored(&[io::IoSlice::new(&data)]).await.expect("there is room");
         assert_eq!(guarded.frames.free as usize, written / WRITTEN_PER_FRAME_BYTES);
+    }
+
+    #[test]
+    fn a_flood_begins_above_ten_thousand_pings() {
+        for (count, free) in [(9_999, Some(1)), (10_000, Some(0)), (10_001, None)] {
+            let wire = [PREFACE.to_vec(), frame(6, 0, 8).repeat(count)].concat();
+            assert_eq!(fuzzed::free_frames(&wire, 4096, Frames::new().free), free);
+        }
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Tests with header blocks as clients send them, split at any position.
 
-use std::task::Waker;
-
+use super::fuzzed::read;
 use super::*;
 
 const CONTINUATION_END: (u8, u8) = (CONTINUATION, END_HEADERS);
@@ -13,21 +12,6 @@ fn frame((kind, flags): (u8, u8), payload: &[u8]) -> Vec<u8> {
 
 fn headers(flags: u8, payload: &[u8]) -> Vec<u8> {
     frame((HEADERS, flags), payload)
-}
-
-/// Returns what the library reads from a connection that begins with `wire`, if it arrives in pieces of `cut` bytes.
-fn read(wire: &[u8], cut: usize) -> Vec<u8> {
-    let (mut requests, mut socket, mut all) = (Requests::default(), wire, Vec::new());
-    loop {
-        let mut piece = vec![0; cut];
-        let mut buf = ReadBuf::new(&mut piece);
-        let polled = requests.poll_read(&mut socket, &mut Context::from_waker(Waker::noop()), &mut buf);
-        assert!(matches!(polled, Poll::Ready(Ok(()))));
-        if buf.filled().is_empty() {
-            return all;
-        }
-        all.extend_from_slice(buf.filled());
-    }
 }
 
 /// Checks that `frames` are read as `wanted`, wherever they are split, and whatever comes before and after them.
