@@ -24,10 +24,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::auth;
 use crate::clock::{self, Monotonic};
 use crate::lease_log::LeaseLog;
+use crate::log_limiter::LogLimiter;
 use crate::members::TellMembers;
 use crate::metrics::Metrics;
 use crate::peer::{self, Peers};
-use crate::refusal_log::RefusalLog;
 use crate::to_loop::{self, Answered, Delivery, Home, ToLoop};
 
 /// Maximum number of inputs per turn. It keeps turns short, so that new inputs do not delay work that is due.
@@ -46,7 +46,7 @@ pub(crate) struct Driver {
     pub(crate) peers: Peers,
     pub(crate) members: TellMembers,
     pub(crate) auth: auth::Settings,
-    pub(crate) refusal_log: Arc<RefusalLog>,
+    pub(crate) refusal_log: Arc<LogLimiter>,
     /// Whether other members can connect without TLS.
     pub(crate) is_open_to_peers: bool,
     /// Why this member halted; `None` while it runs.

@@ -40,12 +40,11 @@ use tonic::{Response, Status};
 use crate::auth::Auth;
 use crate::handle::Handle;
 use crate::identity::Identity;
+use crate::log_limiter::LogLimiter;
 use crate::members::Members;
 use crate::metrics::StreamFailures;
-use crate::refusal_log::RefusalLog;
 use crate::response_memory::ResponseMemory;
 use crate::services::{Services, named};
-use crate::slow_log::SlowLog;
 use decoding::Decoding;
 use gate::Gate;
 
@@ -71,8 +70,8 @@ pub(crate) struct Context {
     pub(crate) stopping: tokio::sync::watch::Receiver<bool>,
     pub(crate) leaderless: tokio::sync::watch::Receiver<leader::Leaderless>,
     pub(crate) storage: Arc<Storage>,
-    pub(crate) slow_log: Arc<SlowLog>,
-    pub(crate) refusal_log: Arc<RefusalLog>,
+    pub(crate) slow_log: Arc<LogLimiter>,
+    pub(crate) refusal_log: Arc<LogLimiter>,
     /// For large responses.
     pub(crate) response_memory: Arc<ResponseMemory>,
     pub(crate) stream_failures: StreamFailures,
@@ -151,10 +150,9 @@ impl Context {
     ) -> Result<Response<M>, Status> {
         let started = Instant::now();
         let result = work.await.map(R::into);
-        let ended = Instant::now();
-        let took = ended - started;
+        let took = started.elapsed();
         if took > self.limits.warning_unary
-            && let Some(left_out) = self.slow_log.worth_a_line(request, ended)
+            && let Some(left_out) = self.slow_log.worth_a_line(request)
         {
             let took_ms = took.as_millis() as u64;
             match &result {

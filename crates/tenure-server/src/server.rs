@@ -29,11 +29,11 @@ use crate::http::{Front, Http};
 use crate::identity::Identity;
 use crate::join;
 use crate::listen::{Bound, Serving};
+use crate::log_limiter::LogLimiter;
 use crate::members::{self, Members};
 use crate::metrics::Metrics;
 use crate::peer::{self, Peers};
 use crate::pem::InvalidKeys;
-use crate::refusal_log::RefusalLog;
 use crate::request_memory::RequestMemory;
 use crate::response_memory::ResponseMemory;
 use crate::to_loop::ToLoop;
@@ -120,7 +120,7 @@ impl Server {
         let (halt, mut halted) = watch::channel(None);
         let (tell_members, members) = members::channel(identity.member);
         let (lose_leader, leaderless) = watch::channel(edge::leader::Leaderless::default());
-        let (auth_settings, refusal_log) = (auth::Settings::default(), Arc::<RefusalLog>::default());
+        let (auth_settings, refusal_log) = (auth::Settings::default(), Arc::new(LogLimiter::per_minute()));
         let auth = {
             let passwords =
                 Passwords::start(config.auth.bcrypt_cost).context("cannot start the thread for passwords")?;
@@ -164,7 +164,7 @@ impl Server {
             },
             stopping: stopped.clone(),
             storage: Arc::clone(&storage),
-            slow_log: Arc::default(),
+            slow_log: Arc::new(LogLimiter::per_second()),
             refusal_log: Arc::clone(&refusal_log),
             response_memory: Arc::new(ResponseMemory::new(config.response_memory_bytes, &metrics)),
             stream_failures: metrics.stream_failures.clone(),

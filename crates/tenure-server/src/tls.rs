@@ -30,8 +30,8 @@ use self::explain::explained;
 use self::verifier::{ClientCertificates, Unverified};
 use crate::auth::CertifiedName;
 use crate::config::{TlsConfig, TlsVersion};
+use crate::log_limiter::LogLimiter;
 use crate::pem::{self, Stamp};
-use crate::slow_log::SlowLog;
 
 /// How often the files are checked for changes, at most. Only new connections cause a check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ pub(crate) struct Tls {
     /// With `--auto-tls`.
     generated: Option<Pair>,
     current: Mutex<Current>,
-    log: SlowLog,
+    log: LogLimiter,
 }
 
 struct Current {
@@ -86,7 +86,7 @@ impl Tls {
         let stamps = stamps(config);
         let ends = load(config, generated.as_ref())?;
         let current = Mutex::new(Current { ends, stamps, checked: Instant::now() });
-        Ok(Tls { config: config.clone(), generated, current, log: SlowLog::default() })
+        Ok(Tls { config: config.clone(), generated, current, log: LogLimiter::per_second() })
     }
 
     /// Performs the handshake. A client without TLS gets a response that says so.
@@ -135,7 +135,7 @@ impl Tls {
         let client = client.map_or_else(String::new, |client| client.to_string());
         if is_minor {
             tracing::debug!(client, "a TLS handshake failed: {error}");
-        } else if let Some(left_out) = self.log.worth_a_line("handshake", tokio::time::Instant::now()) {
+        } else if let Some(left_out) = self.log.worth_a_line("handshake") {
             tracing::warn!(client, left_out, "a TLS handshake failed: {error}");
         }
     }

@@ -1,13 +1,15 @@
 //! Hashes passwords. This takes long on purpose, so it has a thread of its own and a limited queue: logins must not delay renewals.
+//!
+//! The thread has the normal priority. With a lower one, logins time out on a busy machine, and their clients lose their leases.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use rustix::process::setpriority_process;
-use rustix::thread::gettid;
 use sha2::{Digest, Sha256};
 use tenure_replica::effect::Failure;
 use tenure_state::command::PasswordHash;
@@ -19,16 +21,30 @@ pub(crate) const PASSWORD_LEN_MAX: usize = 72;
 const WAITING_MAX: usize = 4096;
 /// How many checks that nobody waits for can be in the queue. They must not delay other passwords for long.
 const LATER_MAX: usize = 50;
-/// Threads that serve clients go first.
-const NICE: i32 = 10;
+/// The lowest cost that bcrypt allows.
+const COST_MIN: u32 = 4;
+/// The highest cost of a hash from a client, unless the server's own is higher. Anybody can try to log in, and all other logins wait
+/// meanwhile: about a second at this cost, and more than a day at 31.
+const IMPORTED_COST_MAX: u32 = 14;
 /// How many passwords are known to be right. Each takes about 150 bytes.
 const KNOWN_MAX: usize = 10_000;
 
 /// Sends work to the thread. It ends when this is dropped.
 pub(crate) struct Passwords {
+    cost: u32,
     jobs: SyncSender<Job>,
     /// Each check that nobody waits for holds a copy.
     later: Arc<()>,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidHash {
+    #[error("hashedPassword must be a bcrypt hash ($2a$10$ and 53 more characters), encoded in base64")]
+    Format,
+    #[error(
+        "hashedPassword has the cost {cost}; it must be from {COST_MIN} to {max}, or up to --bcrypt-cost"
+    )]
+    Cost { cost: u32, max: u32 },
 }
 
 type Job = Box<dyn FnOnce(&mut Worker) + Send>;
@@ -38,12 +54,26 @@ impl Passwords {
     pub(crate) fn start(cost: u32) -> std::io::Result<Passwords> {
         let (jobs, queue) = sync_channel(WAITING_MAX);
         thread::Builder::new().name("passwords".into()).spawn(move || Worker::new(cost).run(queue))?;
-        Ok(Passwords { jobs, later: Arc::default() })
+        Ok(Passwords { cost, jobs, later: Arc::default() })
     }
 
     /// The password must not be longer than [`PASSWORD_LEN_MAX`].
     pub(crate) async fn hash(&self, password: String) -> Result<PasswordHash, Failure> {
-        self.ask(move |worker| bcrypt_hash(password.as_bytes(), worker.cost)).await
+        let cost = self.cost;
+        self.run(move || bcrypt_hash(password.as_bytes(), cost)).await
+    }
+
+    /// Checks a bcrypt hash in base64, which a client sent instead of a password. Line breaks, as `echo` and `base64` add them, are ignored.
+    pub(crate) fn import(&self, encoded: &str) -> Result<PasswordHash, InvalidHash> {
+        let decoded =
+            BASE64_STANDARD.decode(encoded.replace(['\r', '\n'], "")).map_err(|_| InvalidHash::Format)?;
+        let hash = String::from_utf8_lossy(decoded.trim_ascii_end()).into_owned();
+        let cost = hash.parse::<bcrypt::HashParts>().map_err(|_| InvalidHash::Format)?.get_cost();
+        let max = self.cost.max(IMPORTED_COST_MAX);
+        if !(COST_MIN..=max).contains(&cost) {
+            return Err(InvalidHash::Cost { cost, max });
+        }
+        Ok(PasswordHash(hash.into()))
     }
 
     /// Whether a user can log in with this password. Nobody can with an empty one. Without a hash, there is no such user. This takes as long
@@ -99,7 +129,6 @@ impl Passwords {
 }
 
 struct Worker {
-    cost: u32,
     /// For users who do not exist.
     nobody: PasswordHash,
     /// Fast hashes of the passwords that were right, by their slow ones. Often, many clients log in as the same user.
@@ -112,18 +141,20 @@ impl Worker {
     fn new(cost: u32) -> Worker {
         let salt: [u8; 32] = rand::random();
         let nobody = bcrypt_hash(&salt.map(|byte| byte | 1)[..], cost);
-        Worker { cost, nobody, known: HashMap::new(), salt }
+        Worker { nobody, known: HashMap::new(), salt }
     }
 
     fn run(mut self, queue: Receiver<Job>) {
-        // On Linux, this is the priority of the thread. If it cannot be changed, renewals are only slower during many logins.
-        let _ = setpriority_process(Some(gettid()), NICE);
         for job in queue {
             job(&mut self);
         }
     }
 
     fn is_right(&mut self, password: &str, hash: Option<PasswordHash>) -> bool {
+        // bcrypt ignores the end of a long password, and cannot tell zero bytes from an empty password.
+        if password.len() > PASSWORD_LEN_MAX || password.bytes().all(|byte| byte == 0) {
+            return false;
+        }
         let exists = hash.is_some();
         let PasswordHash(hash) = hash.unwrap_or_else(|| self.nobody.clone());
         let fast = Sha256::new().chain_update(self.salt).chain_update(password).finalize().into();
@@ -131,8 +162,7 @@ impl Worker {
             return true;
         }
         let text = std::str::from_utf8(&hash).unwrap_or_default();
-        let is_same = bcrypt::non_truncating_verify(password, text).unwrap_or(false);
-        let is_right = is_same && exists && !password.is_empty();
+        let is_right = bcrypt::verify(password, text).unwrap_or(false) && exists;
         if is_right {
             if self.known.len() == KNOWN_MAX {
                 self.known.clear();
@@ -144,8 +174,9 @@ impl Worker {
 }
 
 fn bcrypt_hash(password: &[u8], cost: u32) -> PasswordHash {
-    let hash = bcrypt::non_truncating_hash(password, cost);
-    PasswordHash(hash.expect("the length and the cost were checked").into())
+    // The `non_truncating_` functions take only 71 bytes.
+    let hash = bcrypt::hash(password, cost);
+    PasswordHash(hash.expect("--bcrypt-cost was checked, and the system has random numbers").into())
 }
 
 #[cfg(test)]
@@ -166,7 +197,27 @@ mod tests {
         }
         let empty = passwords.hash(String::new()).await.expect("etcd allows it, too");
         assert!(!is_right("", Some(&empty)).await);
-        assert!(!is_right(&"x".repeat(1000), Some(&hash)).await);
+        assert!(!is_right("\0", Some(&empty)).await);
+        let longest = passwords.hash("x".repeat(72)).await.expect("a hash");
+        for len in [71, 72, 73, 1000] {
+            assert_eq!(is_right(&"x".repeat(len), Some(&longest)).await, len == 72);
+        }
+    }
+
+    #[tokio::test]
+    async fn passwords_are_checked_at_the_priority_of_the_server() {
+        // On Linux, this is the priority of the calling thread.
+        let priority = || rustix::process::getpriority_process(None).expect("a priority");
+        assert_eq!(Passwords::start(4).expect("a thread").run(priority).await, Ok(priority()));
+    }
+
+    #[test]
+    fn an_imported_hash_can_have_the_cost_of_the_server() {
+        let passwords = Passwords { cost: 20, ..Passwords::start(4).expect("a thread") };
+        let import =
+            |cost| passwords.import(&BASE64_STANDARD.encode(format!("$2y${cost}${}", ".".repeat(53))));
+        assert!(import(20).is_ok());
+        assert_eq!(import(21), Err(InvalidHash::Cost { cost: 21, max: 20 }));
     }
 
     #[tokio::test]

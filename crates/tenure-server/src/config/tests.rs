@@ -36,6 +36,34 @@ fn refused(args: &[&str]) -> String {
 }
 
 #[test]
+fn each_flag_accepts_values_up_to_its_limits_and_none_beyond() {
+    for flag in FLAGS {
+        let (min, max, unit): (i128, i128, _) = match flag.kind {
+            Kind::Int(min, max) => (min.into(), max.into(), ""),
+            Kind::Duration(min) => {
+                let min = tenure_text::duration(min, None).expect("a duration");
+                (min.as_nanos().cast_signed(), i64::MAX.into(), "ns")
+            }
+            _ => continue,
+        };
+        // These two limit each other.
+        let other = if flag.name == "heartbeat-interval" {
+            "--election-timeout=50000"
+        } else {
+            "--heartbeat-interval=1"
+        };
+        for value in [min - 1, min, min + 1, max - 1, max, max + 1] {
+            let arg = format!("--{}={value}{unit}", flag.name);
+            if (min..=max).contains(&value) {
+                serve_with(&[&arg, other], &[]);
+            } else {
+                assert!(refused(&[&arg, other]).contains(flag.name), "{arg}");
+            }
+        }
+    }
+}
+
+#[test]
 fn defaults_are_those_of_etcd() {
     let config = serve(&[]);
     assert_eq!(config.name, "default");

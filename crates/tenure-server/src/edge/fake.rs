@@ -22,6 +22,7 @@ use super::{Context, Limits, services};
 use crate::auth::{Auth, Passwords, Settings, Tokens};
 use crate::handle::Handle;
 use crate::identity::Identity;
+use crate::log_limiter::LogLimiter;
 use crate::members::{self, TellMembers};
 use crate::metrics::{Metrics, StreamFailures};
 use crate::response_memory::ResponseMemory;
@@ -118,8 +119,8 @@ impl Fake {
             limits,
             stopping,
             storage: storage(),
-            slow_log: Arc::default(),
-            refusal_log: Arc::default(),
+            slow_log: Arc::new(LogLimiter::per_second()),
+            refusal_log: Arc::new(LogLimiter::per_minute()),
             response_memory: response_memory(),
             stream_failures: stream_failures(),
             renewers: Arc::default(),

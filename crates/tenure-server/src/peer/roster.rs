@@ -21,6 +21,7 @@ use super::hello::{self, Me, Timing, member_to_pb};
 use super::incoming_snapshot::IncomingSnapshot;
 use super::link::Link;
 use super::socket;
+use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
 use crate::to_loop::ToLoop;
 
@@ -29,8 +30,6 @@ pub(super) const INBOX_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of callers from this cluster that this member does not know yet. It is larger than the number of members that join at the
 /// same time.
 const GUESTS_MAX: usize = 8;
-/// Minimum time between log lines about different refused connections.
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Roster {
     pub(super) me: Me,
@@ -52,7 +51,7 @@ pub(super) struct Roster {
     pub(super) snapshots: RefCell<BTreeSet<MemberId>>,
     /// The snapshot that this member is receiving.
     pub(super) coming: RefCell<Option<Rc<IncomingSnapshot>>>,
-    refused: RefCell<Refused>,
+    refusal_log: LogLimiter,
     /// Connections that other members were asked to open, by number.
     expected: RefCell<BTreeMap<u64, Expected>>,
 }
@@ -168,7 +167,7 @@ impl Roster {
             callers: RefCell::default(),
             snapshots: RefCell::default(),
             coming: RefCell::default(),
-            refused: RefCell::default(),
+            refusal_log: LogLimiter::per_minute(),
             expected: RefCell::default(),
         }
     }
@@ -458,11 +457,11 @@ impl Roster {
         (!members.is_empty()).then_some(pb::Members { cluster: self.me.cluster, members })
     }
 
-    /// Logs that a caller was refused, unless this was logged before.
+    /// Logs that a caller was refused, unless this was logged recently.
     pub(super) fn log_refused(&self, caller: std::net::SocketAddr, why: &str) {
         let text = format!("{}: {why}", caller.ip());
-        if self.refused.borrow_mut().is_news(&text, Instant::now()) {
-            tracing::warn!("refused a connection to the peer URL, from {text}");
+        if let Some(left_out) = self.refusal_log.worth_a_line(&text) {
+            tracing::warn!(left_out, "refused a connection to the peer URL, from {text}");
         }
     }
 
@@ -477,25 +476,6 @@ impl Roster {
                 task.abort();
             }
         }
-    }
-}
-
-/// The last refusal that was logged, and when.
-#[derive(Default)]
-struct Refused(Option<(String, Instant)>);
-
-impl Refused {
-    /// Refused callers try again and again. So the same refusal is logged only once, and another one only after a while. Otherwise a caller
-    /// with ever new reasons could fill the disk. Refusals that are not logged now will be repeated.
-    fn is_news(&mut self, text: &str, now: Instant) -> bool {
-        let is_news = self
-            .0
-            .as_ref()
-            .is_none_or(|(said, at)| said != text && now.duration_since(*at) >= REFUSAL_LOG_INTERVAL);
-        if is_news {
-            self.0 = Some((text.to_owned(), now));
-        }
-        is_news
     }
 }
 
@@ -530,17 +510,4 @@ fn superseded(member: MemberId, incarnation: u64, newer: u64) -> pb::Refusal {
          add it again"
     );
     pb::Refusal { why, for_good: true, unless_led: false }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_refusal_is_said_once_and_another_one_after_a_while() {
-        let (mut refused, begin) = (Refused::default(), Instant::now());
-        let mut is_news = |text, at| refused.is_news(text, begin + at * REFUSAL_LOG_INTERVAL / 10);
-        assert!(is_news("a", 0) && !is_news("a", 1) && !is_news("b", 9) && is_news("b", 10));
-        assert!(!is_news("a", 19) && is_news("a", 20) && !is_news("a", 100));
-    }
 }

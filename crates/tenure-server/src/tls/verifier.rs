@@ -14,7 +14,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use super::certificate::About;
 use super::explain;
 use crate::config::TlsConfig;
-use crate::slow_log::SlowLog;
+use crate::log_limiter::LogLimiter;
 
 /// Like rustls's verifier, but also checks the names that flags allow, and logs which certificate was refused and why. Otherwise
 /// only the client would know.
@@ -23,7 +23,7 @@ pub(super) struct ClientCertificates {
     verifier: Arc<dyn ClientCertVerifier>,
     hostnames: Vec<ServerName<'static>>,
     common_names: Vec<String>,
-    log: SlowLog,
+    log: LogLimiter,
 }
 
 impl ClientCertificates {
@@ -37,7 +37,7 @@ impl ClientCertificates {
         };
         let hostnames = config.hostnames.iter().map(name).collect::<Result<_, _>>()?;
         let common_names = config.common_names.clone();
-        Ok(ClientCertificates { verifier, hostnames, common_names, log: SlowLog::default() })
+        Ok(ClientCertificates { verifier, hostnames, common_names, log: LogLimiter::per_second() })
     }
 
     fn has_allowed_names(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
@@ -67,7 +67,7 @@ impl ClientCertVerifier for ClientCertificates {
         let verified = self.verifier.verify_client_cert(certificate, intermediates, now);
         let verified = verified.and_then(|verified| self.has_allowed_names(certificate).map(|()| verified));
         if let Err(error) = &verified
-            && let Some(left_out) = self.log.worth_a_line("certificate", tokio::time::Instant::now())
+            && let Some(left_out) = self.log.worth_a_line("certificate")
         {
             let about = About::of(certificate);
             let why = about.as_ref().and_then(About::invalid_now).unwrap_or_else(|| explain::text(error));

@@ -3,4 +3,5 @@
 mod cluster;
 mod etcd_api;
 mod leases;
+mod limits;
 mod served;

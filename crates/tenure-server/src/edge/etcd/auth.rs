@@ -16,7 +16,7 @@ use crate::auth::PASSWORD_LEN_MAX;
 use crate::edge::Context;
 use crate::edge::errors::{self, Invalid};
 use crate::edge::renewers::ClientAddress;
-use crate::refusal_log::RefusalLog;
+use crate::log_limiter::LogLimiter;
 
 pub(crate) struct Auth {
     ctx: Context,
@@ -38,8 +38,13 @@ impl Auth {
         Ok(Some(self.ctx.header(header)))
     }
 
-    /// The hash of a new password. This takes long, so it is only done for those who may change users.
-    async fn hash(&self, password: String) -> Result<PasswordHash, Status> {
+    /// The hash of a new password. This takes long, so it is only done for those who may change users. As on etcd, `hashed` counts only
+    /// without a password.
+    async fn hash(&self, password: String, hashed: &str) -> Result<PasswordHash, Status> {
+        if password.is_empty() && !hashed.is_empty() {
+            let imported = self.ctx.auth.passwords.import(hashed);
+            return imported.map_err(|why| Status::invalid_argument(format!("tenure: {why}")));
+        }
         if password.len() > PASSWORD_LEN_MAX {
             return Err(Invalid::PasswordTooLong.into());
         }
@@ -72,16 +77,15 @@ impl Auth {
             return Err(errors::refusal(Refusal::AuthNotEnabled));
         }
         let is_right = auth.passwords.is_right(password, hash.clone()).await.map_err(errors::failure)?;
-        if !is_right {
+        let Some(password) = hash.filter(|_| is_right) else {
             failed.log(&self.ctx.refusal_log, "failed");
             return Err(errors::refusal(Refusal::LoginFailed));
-        }
+        };
         if let Some(jwt) = auth.jwt.clone() {
             let signed = auth.passwords.run(move || jwt.issue(&name, settings.revision)).await;
             let token = signed.map_err(errors::failure)?.ok_or(Invalid::NoPrivateKey)?;
             return Ok(pb::AuthenticateResponse { header: Some(self.ctx.header(header)), token });
         }
-        let password = hash.expect("without a hash, no password is right");
         let (text, token, ttl) = auth.tokens.draw();
         let header = self.change(AuthChange::Login { user: name, password, token, ttl }).await?;
         Ok(pb::AuthenticateResponse { header, token: text })
@@ -96,7 +100,7 @@ struct FailedLogin {
 }
 
 impl FailedLogin {
-    fn log(self, log: &RefusalLog, what: &str) {
+    fn log(self, log: &LogLimiter, what: &str) {
         let FailedLogin { user, client } = self;
         let refusal = format!("{what} {user:?} {:?}", client.map(|client| client.0.ip()));
         let Some(left_out) = log.worth_a_line(&refusal) else { return };
@@ -153,10 +157,10 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        let pb::AuthUserAddRequest { name, password, options, hashed_password: _ } = request.into_inner();
+        let pb::AuthUserAddRequest { name, password, options, hashed_password } = request.into_inner();
         let password = match options {
             Some(authpb::UserAddOptions { no_password: true }) => None,
-            _ => Some(self.hash(password).await?),
+            _ => Some(self.hash(password, &hashed_password).await?),
         };
         let header = self.change(AuthChange::AddUser { name, password }).await?;
         Ok(Response::new(pb::AuthUserAddResponse { header }))
@@ -192,8 +196,8 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        let pb::AuthUserChangePasswordRequest { name, password, hashed_password: _ } = request.into_inner();
-        let password = self.hash(password).await?;
+        let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = request.into_inner();
+        let password = self.hash(password, &hashed_password).await?;
         let header = self.change(AuthChange::SetPassword { name, password }).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }

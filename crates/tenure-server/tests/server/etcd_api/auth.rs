@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use tenure_proto::authpb::{Permission, permission};
 use tenure_proto::etcdserverpb as pb;
 use tenure_proto::etcdserverpb::auth_client::AuthClient;
@@ -132,6 +134,38 @@ async fn with_users_and(flags: &[&str]) -> Served {
     }
     auth.auth_enable(pb::AuthEnableRequest {}).await.expect("there is a root user");
     served
+}
+
+#[tokio::test]
+async fn a_password_can_be_given_as_its_hash() {
+    const HASH_OF_SECOND: &str = "$2a$04$abcdefghijklmnopqrstuu0m4FNu/b0Ul0dVXpD5yXn5kdSneXCgS";
+    let served = with_users().await;
+    let (root, bob) = (User::log_in(&served, "root").await, User::log_in(&served, "bob").await);
+    let change = async |by: &User, password: &str, hashed: &str| {
+        let (name, password, hashed_password) = ("ann".into(), password.into(), hashed.into());
+        by.auth()
+            .user_change_password(pb::AuthUserChangePasswordRequest { name, password, hashed_password })
+            .await
+    };
+    let hash = BASE64_STANDARD.encode(HASH_OF_SECOND);
+    check(change(&bob, "", &hash).await, Code::PermissionDenied, DENIED);
+    for invalid in [HASH_OF_SECOND, &hash[..76], "////", "\n"] {
+        assert_eq!(change(&root, "", invalid).await.expect_err("no hash").code(), Code::InvalidArgument);
+    }
+    log_in(&served, "ann", "ann").await.expect("the password is unchanged");
+
+    let from_a_shell = format!("{}\n{}Cg==\n", &hash[..76], &hash[76..]);
+    for (password, hashed, right) in
+        [("", &hash, "second"), ("third", &hash, "third"), ("", &from_a_shell, "second")]
+    {
+        change(&root, password, hashed).await.expect("a new password");
+        for tried in ["ann", "second", "third"] {
+            assert_eq!(log_in(&served, "ann", tried).await.is_ok(), tried == right);
+        }
+    }
+    let add = pb::AuthUserAddRequest { name: "eve".into(), hashed_password: hash, ..Default::default() };
+    root.auth().user_add(add).await.expect("a user");
+    log_in(&served, "eve", "second").await.expect("a login");
 }
 
 #[tokio::test]

@@ -26,6 +26,7 @@ use crate::edge::fake;
 use crate::edge::fake::within;
 use crate::handle::Handle;
 use crate::identity::Identity;
+use crate::log_limiter::LogLimiter;
 use crate::to_loop::ToLoop;
 
 type Requests = UnboundedReceiverStream<Result<pb::WatchRequest, Status>>;
@@ -60,8 +61,8 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
         stopping,
         leaderless: tokio::sync::watch::channel(Default::default()).1,
         storage,
-        slow_log: Arc::default(),
-        refusal_log: Arc::default(),
+        slow_log: Arc::new(LogLimiter::per_second()),
+        refusal_log: Arc::new(LogLimiter::per_minute()),
         response_memory: fake::response_memory(),
         stream_failures: fake::stream_failures(),
         renewers: Arc::default(),
