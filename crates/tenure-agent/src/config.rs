@@ -28,6 +28,7 @@ pub mod files;
 pub mod items;
 mod keys;
 mod overrides;
+mod permissions;
 mod reader;
 
 use std::{
@@ -42,12 +43,13 @@ use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, kv::record
 pub use complete::{Complete, EXTENDS, Layer, Override};
 pub use error::ConfigError;
 pub use overrides::Expired;
+pub use permissions::key_ranges;
 pub use reader::{Latest, Reader};
 
 use self::{
     complete::parse,
     items::{Items, find, get, put, remove},
-    keys::{NEW, history_key, overrides_key, set_key, version_key},
+    keys::{NEW, PREFIXES, history_key, overrides_key, set_key, version_key},
 };
 use crate::names;
 
@@ -112,11 +114,10 @@ impl ConfigSet {
     }
 
     pub async fn list(client: &Client) -> Result<Vec<Listed>, ConfigError> {
-        let prefixes = ["/config/", "/config-history/", "/config-overrides/"];
-        let read = prefixes.iter().fold(Txn::new(), |txn, prefix| txn.then(Get::prefix(*prefix).keys_only()));
+        let read = PREFIXES.iter().fold(Txn::new(), |txn, prefix| txn.then(Get::prefix(*prefix).keys_only()));
         let response = client.txn(read).await?;
         let names = |place: usize| -> Vec<String> {
-            let names = records(&response, place).iter().map(|kv| &kv.key[prefixes[place].len()..]);
+            let names = records(&response, place).iter().map(|kv| &kv.key[PREFIXES[place].len()..]);
             names.map(|name| String::from_utf8_lossy(name).into_owned()).collect()
         };
         let (versions, overrides) = (names(1), names(2));
@@ -212,30 +213,36 @@ impl ConfigSet {
         .await
     }
 
-    /// Deletes the set and its overrides, but not its history.
+    /// Deletes the set and its overrides, but not its history. If the user [may read all sets](ConfigSet::may_read_all), this fails while
+    /// another set extends it.
     pub async fn delete(&self, by: &Author) -> Result<u64, ConfigError> {
+        let sees_children = ConfigSet::may_read_all(&self.client).await?;
         loop {
-            let sets = self.client.get(Get::prefix(set_key(""))).await?;
-            for kv in &sets.kvs {
-                let child = String::from_utf8_lossy(&kv.key[set_key("").len()..]).into_owned();
-                if parse(&child, &kv.value)
-                    .is_ok_and(|items| items.get(EXTENDS) == Some(&self.name.clone().into()))
-                {
-                    return Err(ConfigError::Extended { set: self.name.clone(), child });
-                }
-            }
+            let unchanged = if sees_children { self.while_not_extended().await? } else { Txn::new() };
             let stored = self.stored().await?;
             if stored.mod_revision == 0 {
                 return Err(ConfigError::NoSet(self.name.clone()));
             }
-            // No other set has begun to extend it.
-            let revision = sets.header.map_or(0, |header| header.revision);
-            let KeyRange { key, range_end } = KeyRange::prefix(set_key(""));
-            let unchanged = Txn::new().when(Compare::mod_revision(key).less(revision + 1).up_to(range_end));
             if let Some(version) = self.write(unchanged, &stored, None, by).await? {
                 return Ok(version);
             }
         }
+    }
+
+    /// Fails if another set extends this one. Returns a transaction that fails if one may have begun to.
+    async fn while_not_extended(&self) -> Result<Txn, ConfigError> {
+        let sets = self.client.get(Get::prefix(set_key(""))).await?;
+        for kv in &sets.kvs {
+            let child = String::from_utf8_lossy(&kv.key[set_key("").len()..]).into_owned();
+            if parse(&child, &kv.value)
+                .is_ok_and(|items| items.get(EXTENDS) == Some(&self.name.clone().into()))
+            {
+                return Err(ConfigError::Extended { set: self.name.clone(), child });
+            }
+        }
+        let revision = sets.header.map_or(0, |header| header.revision);
+        let KeyRange { key, range_end } = KeyRange::prefix(set_key(""));
+        Ok(Txn::new().when(Compare::mod_revision(key).less(revision + 1).up_to(range_end)))
     }
 
     /// All versions, the oldest first.
@@ -343,6 +350,9 @@ impl ConfigSet {
         names::check(parent).map_err(|why| invalid("set", parent, why))?;
         let parents = match Complete::read(&self.client, vec![parent.clone()]).await {
             Err(ConfigError::NoSet(parent)) => return Err(ConfigError::NoParent { set, parent }),
+            Err(ConfigError::Client(error)) if error.is_permission_denied() => {
+                return Err(ConfigError::ParentDenied { set, parent: parent.clone() });
+            }
             parents => parents?,
         };
         let names = parents.names();

@@ -38,6 +38,7 @@ mod status;
 pub use entry::{Runner, Stored};
 pub use error::CronError;
 pub use job::{Job, Missed};
+pub use keys::key_ranges;
 pub use listing::{Listed, Listing, history, list};
 pub use notice::JobNotice;
 pub use removal::remove;

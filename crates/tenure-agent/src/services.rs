@@ -55,7 +55,7 @@ use self::{
 pub use address::local_address;
 pub use check::{Check, CheckError, Kind, Target};
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
-pub use listing::Follower;
+pub use listing::{Follower, key_ranges};
 pub use registration::{Registration, Status};
 
 /// How many instances read and repair their keys at once. The requests of thousands would time out together, and delay renewals.

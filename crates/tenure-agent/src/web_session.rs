@@ -32,7 +32,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use tenure_client::{Client, ClientError, Get, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX};
+use tenure_client::{
+    Client, ClientError, Get, KeyRange, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX,
+};
 
 use self::{
     stored::{entries, parse},
@@ -278,6 +280,11 @@ fn merge(data: &mut Map<String, Value>, patch: Map<String, Value>) {
             value => drop(data.insert(name, value)),
         }
     }
+}
+
+/// The keys for which users of web sessions need permissions.
+pub fn key_ranges() -> Vec<KeyRange> {
+    vec![KeyRange::prefix(SESSIONS), KeyRange::prefix(BY_USER)]
 }
 
 fn key(id: SessionId) -> String {

@@ -179,6 +179,12 @@ impl ClientError {
             || matches!(self, ClientError::Server { message, .. } if message == "etcdserver: too many requests")
     }
 
+    /// The user lacks a permission for the request, or has lost it during a watch.
+    pub fn is_permission_denied(&self) -> bool {
+        self.code() == Some(Code::PermissionDenied)
+            || matches!(self, ClientError::WatchEnded { reason } if reason == "etcdserver: permission denied")
+    }
+
     /// The lease does not exist.
     pub fn is_lease_not_found(&self) -> bool {
         match self {

@@ -83,7 +83,7 @@ pub use lease_group::{GroupLease, LeaseGroup};
 pub use lease_watch::{LeaseChanges, LeaseWatcher};
 pub use lock::{Lock, LockError, LockRequest};
 pub use lock_break::BrokenLock;
-pub use queue::{LockQueue, claim_key, oldest_claim};
+pub use queue::{LockQueue, claim_key, lock_key_ranges, oldest_claim};
 pub use session::{Session, SessionOptions, SessionState};
 pub use tenure_proto::{authpb, etcdserverpb, health, mvccpb};
 pub use tls::{Pem, Tls};

@@ -17,7 +17,12 @@ use tenure_proto::{
     mvccpb::KeyValue,
 };
 
-use crate::{channel::Client, error::ClientError, kv::Get, lease::LeaseId};
+use crate::{
+    channel::Client,
+    error::ClientError,
+    kv::{Get, KeyRange},
+    lease::LeaseId,
+};
 
 /// Values of claims that matter to other waiters.
 pub(crate) const SHARED: &[u8] = b"\0shared";
@@ -126,6 +131,11 @@ pub fn claim_key(lock: &[u8], id: LeaseId) -> Bytes {
     // etcd's clients and the server write negative IDs with a sign.
     let sign = if id.0 < 0 { "-" } else { "" };
     Bytes::from([lock, format!("/{sign}{:x}", id.0.unsigned_abs()).as_bytes()].concat())
+}
+
+/// The keys for which users of a lock or an election need permissions. Those of `a` include the lock `a/b`, but not `ab`.
+pub fn lock_key_ranges(lock: &[u8]) -> Vec<KeyRange> {
+    vec![KeyRange::between(lock.to_vec(), [lock, b"\x01"].concat()), KeyRange::prefix(below(lock))]
 }
 
 /// Finds the oldest key below a lock, which etcd's clients treat as its holder. It can belong to a lock with a longer name:

@@ -15,7 +15,10 @@ use std::{ffi::OsString, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tenure_client::LeaseId;
 
-pub use auth::{Asking, Auth, AuthRecover, Role, RoleGrant, RoleRevoke, User, UserAdd, UserGet, UserPasswd};
+pub use auth::{
+    Asking, Auth, AuthRecover, Features, Listed, Role, RoleAllow, RoleGrant, RoleRevoke, User, UserAdd,
+    UserGet, UserPasswd,
+};
 pub use backup::{Check, Export, Restore, Save, Snapshot, SnapshotStatus};
 pub use cluster::{
     Alarm, Defrag, Endpoint, EndpointHashKv, EndpointHealth, EndpointStatus, Member, MemberAdd, MemberList,

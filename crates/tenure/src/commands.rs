@@ -14,6 +14,7 @@ mod kv;
 mod lease;
 mod lock;
 mod member;
+mod problem;
 mod program;
 mod recover;
 mod role;

@@ -3,8 +3,29 @@
 
 use tenure_client::ClientError;
 
+use crate::print;
+
+/// Prints a warning of a command that continues, with the hint about permissions if one is missing.
+pub fn warn(text: &str) {
+    print::warn(text);
+    if let Some(hint) = of_denial(text) {
+        print::note(&format!("hint: {hint}"));
+    }
+}
+
+/// The libraries wrap this error in many others, and background tasks report only its text.
+fn of_denial(text: &str) -> Option<&'static str> {
+    text.contains("etcdserver: permission denied").then_some(
+        "`tenure user get NAME --detail` shows what a user may do, and the server's log shows which permission is missing. \
+         `tenure role allow` grants what a service, set, job, lock or list needs. Changes to users, roles and members need the role root",
+    )
+}
+
 /// The last line that is printed after an error.
 pub fn of(error: &anyhow::Error) -> Option<&'static str> {
+    if let Some(hint) = of_denial(&format!("{error:#}")) {
+        return Some(hint);
+    }
     let error = error.downcast_ref::<ClientError>()?;
     if error.is_unknown() {
         return Some("check the result before you repeat the command");
@@ -61,10 +82,6 @@ pub fn of(error: &anyhow::Error) -> Option<&'static str> {
         }
         "invalid auth token" | "revision of auth store is old" => {
             "the token has expired, or users or roles have changed since it was issued; get a new one"
-        }
-        "permission denied" => {
-            "`tenure user get NAME --detail` shows what a user may do, and the server's log shows which permission is missing. \
-             Changes to users, roles and members need the role root"
         }
         "root user does not exist" => "create it first with `tenure user add root`",
         "invalid auth management" => {

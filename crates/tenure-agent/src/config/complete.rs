@@ -18,7 +18,7 @@ use super::{
 pub const EXTENDS: &str = "extends";
 
 /// A longer chain is a mistake. Its keys must also fit into one transaction.
-const CHAIN_LEN_MAX: usize = 32;
+pub const CHAIN_LEN_MAX: usize = 32;
 
 #[derive(Debug, Clone)]
 pub struct Complete {
@@ -64,11 +64,23 @@ impl Complete {
         mut names: Vec<String>,
         overrides: fn(&str) -> Get,
     ) -> Result<Complete, ConfigError> {
+        let mut is_remembered = names.len() > 1;
         loop {
             let read = names
                 .iter()
                 .fold(Txn::new(), |txn, name| txn.then(Get::key(set_key(name))).then(overrides(name)));
-            let response = client.txn(read).await?;
+            let response = match (client.txn(read).await, &names[..]) {
+                // The set may no longer extend the forbidden one. Otherwise, reading one more set at a time finds it.
+                (Err(error), _) if error.is_permission_denied() && is_remembered => {
+                    is_remembered = false;
+                    names.truncate(1);
+                    continue;
+                }
+                (Err(error), [.., set, parent]) if error.is_permission_denied() => {
+                    return Err(ConfigError::ParentDenied { set: set.clone(), parent: parent.clone() });
+                }
+                (response, _) => response?,
+            };
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
             let mut layers = Vec::<Layer>::new();
             let mut next = Some(names[0].clone());

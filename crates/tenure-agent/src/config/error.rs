@@ -35,6 +35,8 @@ pub enum ConfigError {
     Type { item: String, why: String },
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error("{set} extends {parent}, which this user may not read: etcdserver: permission denied")]
+    ParentDenied { set: String, parent: String },
 }
 
 fn range(versions: &[u64]) -> String {

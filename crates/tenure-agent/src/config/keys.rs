@@ -1,5 +1,8 @@
 //! The keys of configuration sets.
 
+/// The prefixes of all sets, versions and overrides.
+pub const PREFIXES: [&str; 3] = ["/config/", "/config-history/", "/config-overrides/"];
+
 /// The key of a set: a JSON object.
 pub fn set_key(set: &str) -> String {
     format!("/config/{set}")

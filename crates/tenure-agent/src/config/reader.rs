@@ -93,7 +93,7 @@ impl ConfigSet {
     pub async fn follow(&self, copy: Option<&Path>) -> Result<Reader, ConfigError> {
         let latest = match (self.read().await, copy) {
             (Ok(complete), _) => Latest::from(&complete),
-            (Err(error @ ConfigError::Client(_)), Some(file)) => {
+            (Err(error @ (ConfigError::Client(_) | ConfigError::ParentDenied { .. })), Some(file)) => {
                 let Ok((items, since)) = load(file) else { return Err(error) };
                 Latest { items: Arc::new(items), revision: 0, behind: Some((since, error.to_string())) }
             }

@@ -17,12 +17,11 @@ use super::{
     clock::Clock,
     entry::{Entry, Runner, Stored},
     error::CronError,
-    keys::{encode, job_key, parse, read, run_key},
+    keys::{check_name, encode, job_key, parse, read, run_key},
     notice::{JobNotice, Reporter},
     run::{Record, Run, lease_of},
     schedule::Schedule,
 };
-use crate::names;
 
 /// The entry and the wall clock can change while a job waits for its time.
 const CHECK_PAUSE_MS: i64 = 5000;
@@ -77,7 +76,7 @@ impl Job {
         missed: Missed,
         host: &str,
     ) -> Result<Job, CronError> {
-        names::check(name).map_err(|why| CronError::Name { name: name.to_owned(), why })?;
+        check_name(name)?;
         let header = client.get(Get::key(job_key(name)).count_only()).await?.header;
         let runner = Runner {
             host: host.to_owned(),

@@ -1,18 +1,31 @@
 //! The keys of jobs, and the encoding of their values.
 
 use serde::{Serialize, de::DeserializeOwned};
-use tenure_client::{Client, Get, mvccpb::KeyValue};
+use tenure_client::{Client, Get, KeyRange, mvccpb::KeyValue};
 
 use super::error::CronError;
+use crate::names;
 
 pub const JOBS: &str = "/cron-jobs/";
+const RUNS: &str = "/cron/";
+
+/// The keys for which users of a job need permissions, or those of all jobs.
+pub fn key_ranges(job: Option<&str>) -> Result<Vec<KeyRange>, CronError> {
+    let Some(job) = job else { return Ok(vec![KeyRange::prefix(JOBS), KeyRange::prefix(RUNS)]) };
+    check_name(job)?;
+    Ok(vec![KeyRange::one(job_key(job)), KeyRange::prefix(runs_prefix(job))])
+}
+
+pub fn check_name(job: &str) -> Result<(), CronError> {
+    names::check(job).map_err(|why| CronError::Name { name: job.to_owned(), why })
+}
 
 pub fn job_key(job: &str) -> String {
     format!("{JOBS}{job}")
 }
 
 pub fn runs_prefix(job: &str) -> String {
-    format!("/cron/{job}/")
+    format!("{RUNS}{job}/")
 }
 
 pub fn run_key(job: &str, scheduled: i64) -> String {

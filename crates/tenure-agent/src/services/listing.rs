@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tenure_client::{Answer, Cache, Client, ClientError, Get, mvccpb::KeyValue};
+use tenure_client::{Answer, Cache, Client, ClientError, Get, KeyRange, mvccpb::KeyValue};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
-    instance::{Health, INSTANCES, Instance, MAINTENANCE, Place, State},
+    instance::{Health, INSTANCES, Instance, MAINTENANCE, NameError, Place, State, check_name},
     late::{self, Late},
     value::Value,
 };
@@ -22,6 +22,13 @@ impl Prefixes {
         let rest = service.map(|service| format!("{service}/")).unwrap_or_default();
         Prefixes { instances: format!("{INSTANCES}{rest}"), maintenance: format!("{MAINTENANCE}{rest}") }
     }
+}
+
+/// The keys for which users of a service need permissions, or those of all services.
+pub fn key_ranges(service: Option<&str>) -> Result<Vec<KeyRange>, NameError> {
+    service.map(check_name).transpose()?;
+    let Prefixes { instances, maintenance } = Prefixes::of(service);
+    Ok(vec![KeyRange::prefix(instances), KeyRange::prefix(maintenance)])
 }
 
 /// The instances of a service, or of all.

@@ -1,11 +1,11 @@
 //! The command line of `user`, `role` and `auth`. The arguments are etcdctl's.
 
-use std::path::PathBuf;
+use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use tenure_client::authpb::permission::Type;
 
-use super::Keys;
+use super::{Keys, lease::resource};
 use crate::global::{Secret, switch};
 
 /// Add, delete and change users
@@ -43,6 +43,7 @@ pub struct Asking {
 Examples:
   tenure user add alice                    # asks for the password
   tenure user add alice --interactive=false < password.txt
+  tenure user add alice --role dev
   tenure user add node-7 --no-password     # logs in with a client certificate for node-7")]
 pub struct UserAdd {
     /// The name, or name:password. With --new-user-password or --no-password, the whole argument is the name
@@ -54,6 +55,9 @@ pub struct UserAdd {
     /// The password of the new user. (--password belongs to --user, the user who runs this command)
     #[arg(long, value_name = "PASSWORD")]
     pub new_user_password: Option<Secret>,
+    /// Grant this role to the new user. Can be repeated
+    #[arg(long, value_name = "ROLE")]
+    pub role: Vec<String>,
     #[command(flatten)]
     pub asking: Asking,
 }
@@ -136,6 +140,7 @@ pub struct UserRevokeRole {
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
+  tenure role allow shop --service web --config shop
   tenure role add dev
   tenure role grant-permission dev readwrite services/ --prefix
   tenure role get dev
@@ -146,6 +151,7 @@ pub enum Role {
     Get(RoleGet),
     #[command(visible_alias = "ls")]
     List(RoleList),
+    Allow(RoleAllow),
     GrantPermission(RoleGrant),
     RevokePermission(RoleRevoke),
 }
@@ -188,6 +194,63 @@ Examples:
   tenure role list
   tenure role list -o json")]
 pub struct RoleList {}
+
+/// Grant a role what services, configuration sets, jobs or locks need
+///
+/// Creates the role if it does not exist, and prints the permissions. It never removes a permission, so you can repeat it. Each option with a
+/// value can be repeated too.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure role allow shop --service web --job nightly --lock locks/orders
+  tenure role allow shop --read-only --service orders --config shop
+  tenure role allow operator --list service,job
+  tenure user add shop --no-password --role shop")]
+pub struct RoleAllow {
+    /// The name of the role
+    pub role: String,
+    #[command(flatten)]
+    pub features: Features,
+    /// Grant only reading: find instances, read and watch sets, show runs, observe locks and elections
+    #[arg(long)]
+    pub read_only: bool,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub struct Features {
+    /// Register, find and maintain the instances of this service
+    #[arg(long, value_name = "NAME")]
+    pub service: Vec<String>,
+    /// Read and change this configuration set, and read the sets that it extends now
+    #[arg(long, value_name = "SET")]
+    pub config: Vec<String>,
+    /// Run, show and remove this scheduled job
+    #[arg(long, value_name = "NAME")]
+    pub job: Vec<String>,
+    /// Hold, show and break this lock. This includes all locks and other keys below NAME/
+    #[arg(long, value_name = "NAME", value_parser = resource())]
+    pub lock: Vec<OsString>,
+    /// Take part in this election. It has the same keys as a lock
+    #[arg(long, value_name = "NAME", value_parser = resource())]
+    pub election: Vec<OsString>,
+    /// Create, read and end all web sessions
+    #[arg(long)]
+    pub sessions: bool,
+    /// List and read all services, sets or jobs
+    #[arg(long, value_name = "KIND", value_enum, value_delimiter = ',')]
+    pub list: Vec<Listed>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Listed {
+    #[value(alias = "services")]
+    Service,
+    #[value(alias = "configs")]
+    Config,
+    #[value(aliases = ["jobs", "cron"])]
+    Job,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Allowed {

@@ -9,7 +9,7 @@ use crate::{
     view,
 };
 
-const ROOT: &str = "root";
+pub const ROOT: &str = "root";
 
 pub async fn auth(client: &Client, command: &Auth, out: &mut Out) -> Result<()> {
     match command {
@@ -28,11 +28,7 @@ async fn enable(client: &Client, out: &mut Out) -> Result<()> {
         Err(ClientError::Server { message, .. })
             if message == "etcdserver: root user does not have root role" =>
         {
-            match client.role_add(ROOT).await {
-                Err(ClientError::Server { message, .. })
-                    if message == "etcdserver: role name already exists" => {}
-                added => drop(added?),
-            }
+            ensure_role(client, ROOT).await?;
             client.user_grant_role(ROOT, ROOT).await?;
             client.auth_enable().await
         }
@@ -42,9 +38,19 @@ async fn enable(client: &Client, out: &mut Out) -> Result<()> {
     out.flush()?;
     print::note(
         "From now on, the cluster refuses all requests without a login. Programs that do not log in lose their leases. \
-         Commands need --user, or TENURE_USER and TENURE_PASSWORD.",
+         Commands need --user, or TENURE_USER and TENURE_PASSWORD, or the client certificate of a user.",
     );
     Ok(())
+}
+
+/// Creates a role unless it exists. Returns whether it is new.
+pub async fn ensure_role(client: &Client, role: &str) -> Result<bool, ClientError> {
+    match client.role_add(role).await {
+        Err(ClientError::Server { message, .. }) if message == "etcdserver: role name already exists" => {
+            Ok(false)
+        }
+        added => added.map(|_| true),
+    }
 }
 
 async fn status(client: &Client, out: &mut Out) -> Result<()> {

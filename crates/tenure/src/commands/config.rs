@@ -261,7 +261,13 @@ async fn rm(client: &Client, args: cli::ConfigRm, out: &mut Out) -> Result<()> {
             version => published(&set, version?, out),
         },
         None => {
+            let is_checked = ConfigSet::may_read_all(client).await?;
             let version = set.delete(&author(by)).await?;
+            if !is_checked {
+                print::note(
+                    "did not check whether another set extends it, because you may not read all sets",
+                );
+            }
             match out.format() {
                 Format::Table if version > 1 => {
                     let (name, last) = (set.name(), version - 1);

@@ -4,6 +4,7 @@
 
 mod hold;
 mod nested;
+mod observe;
 mod progress;
 mod run;
 mod show;
@@ -21,8 +22,7 @@ use tenure_client::{
 use super::{bytes, while_read};
 use crate::{
     cli::{self, Lock},
-    print::{Format, Out, shown},
-    view,
+    print::Out,
 };
 
 use self::wait::Kind;
@@ -51,21 +51,7 @@ pub async fn elect(client: &Client, args: cli::Elect, out: &mut Out) -> Result<(
         let value = value.map(bytes).unwrap_or_default().into();
         return run::run(client, name, Kind::Exclusive { value }, hold, command).await;
     }
-    while_read(async {
-        let mut observer = client.observe(name);
-        loop {
-            let leader = observer.next().await?;
-            match out.format() {
-                Format::Json | Format::Yaml => out.event(&leader.map(view::KeyValue::from))?,
-                _ => {
-                    let text = leader.map_or("no leader".to_owned(), |leader| shown(&leader.value));
-                    out.line(&text)?;
-                }
-            }
-            out.flush()?;
-        }
-    })
-    .await
+    while_read(observe::observe(client, name, out)).await
 }
 
 fn claim<'a>(lease: &'a Lease, name: &Bytes) -> Option<&'a Claim> {

@@ -1,5 +1,7 @@
 //! `role`, and how permissions are shown.
 
+mod allow;
+
 use anyhow::Result;
 use bytes::Bytes;
 use tenure_client::{Client, KeyRange, authpb::Permission};
@@ -24,6 +26,7 @@ pub async fn role(client: &Client, command: Role, out: &mut Out) -> Result<()> {
         }
         Role::Get(args) => get(client, &args.name, out).await,
         Role::List(_) => list(client, out).await,
+        Role::Allow(args) => allow::allow(client, args, out).await,
         Role::GrantPermission(args) => grant(client, args, out).await,
         Role::RevokePermission(args) => revoke(client, args, out).await,
     }
@@ -77,15 +80,24 @@ fn in_words(keys: &KeyRange) -> String {
 
 async fn get(client: &Client, role: &str, out: &mut Out) -> Result<()> {
     let response = client.role_get(role).await?;
+    print_permissions(role, response.header.into(), response.perm, out)
+}
+
+fn print_permissions(
+    role: &str,
+    header: view::Header,
+    permissions: Vec<Permission>,
+    out: &mut Out,
+) -> Result<()> {
     match out.format() {
         Format::Table => {
-            let rows: Vec<_> = response.perm.iter().map(|permission| row(permission).to_vec()).collect();
+            let rows: Vec<_> = permissions.iter().map(|permission| row(permission).to_vec()).collect();
             out.table(&HEADING, &rows)?;
         }
-        Format::Name => response.perm.iter().try_for_each(|permission| out.line(&shown(&permission.key)))?,
+        Format::Name => permissions.iter().try_for_each(|permission| out.line(&shown(&permission.key)))?,
         Format::Json | Format::Yaml => {
-            let permissions = response.perm.into_iter().map(view::Permission::from).collect();
-            out.document(&view::Role { header: Some(response.header.into()), role, permissions })?;
+            let permissions = permissions.into_iter().map(view::Permission::from).collect();
+            out.document(&view::Role { header: Some(header), role, permissions })?;
         }
     }
     Ok(())

@@ -1,9 +1,13 @@
 //! `user`.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use tenure_client::{Client, etcdserverpb::ResponseHeader};
 
-use super::{auth::report, input::new_password, role};
+use super::{
+    auth::{ROOT, report},
+    input::new_password,
+    role,
+};
 use crate::{
     cli::{User, UserAdd, UserGet, UserPasswd},
     exit::Failure,
@@ -49,6 +53,10 @@ async fn add(client: &Client, args: &UserAdd, out: &mut Out) -> Result<()> {
     if name.is_empty() {
         return Err(Failure::Usage("the user name is empty".into()).into());
     }
+    // A mistyped role must not leave a user behind. The role root can be granted before it exists.
+    for role in args.role.iter().filter(|role| *role != ROOT) {
+        client.role_get(role).await.with_context(|| format!("cannot grant the role {role}"))?;
+    }
     let password = match (&args.new_user_password, password) {
         _ if args.no_password => None,
         (Some(Secret(password)), _) => Some(password.clone()),
@@ -60,7 +68,11 @@ async fn add(client: &Client, args: &UserAdd, out: &mut Out) -> Result<()> {
             "the password is empty; for a user that logs in with a client certificate, use --no-password";
         return Err(Failure::Usage(text.into()).into());
     }
-    let header = client.user_add(name, password.as_deref()).await?.header;
+    let mut header = client.user_add(name, password.as_deref()).await?.header;
+    for role in &args.role {
+        let failed = || format!("created the user, but `tenure user grant-role {name} {role}` failed");
+        header = client.user_grant_role(name, role).await.with_context(failed)?.header;
+    }
     report(&format!("User {name} created"), change(name, None, header), out)
 }
 

@@ -1,6 +1,8 @@
 //! Users, roles and logins: the commands `user`, `role` and `auth`, and other commands while the server requires a login.
 
 mod failover;
+mod features;
+mod hidden_leases;
 mod logins;
 mod recovery;
 mod users;
@@ -19,6 +21,10 @@ fn start_with_users(flags: &[&str], prefixes: &[&str]) -> Server {
     let server = start(flags);
     server.add_users(prefixes);
     server
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
 }
 
 /// Runs a command that must fail without output. Returns its exit code and standard error.

@@ -10,7 +10,9 @@
 //! | slow down or cut a connection | [`Proxy`] |
 //! | block the output of a command | [`Pipe`] |
 //! | run out of space | [`fill_store`], [`SmallDisk`] |
+//! | run tests with mutual TLS and a limited user | [`secured`] |
 
+mod certificates;
 mod cluster;
 mod endpoints;
 mod full_store;
@@ -21,6 +23,7 @@ mod process;
 mod program;
 mod proxy;
 mod random;
+mod secured;
 mod server;
 mod server_process;
 mod small_disk;
@@ -40,6 +43,7 @@ pub use self::{
     program::{TENURE, done, output_of, program, run, run_with_input, tenure},
     proxy::Proxy,
     random::Random,
+    secured::{SECURED, is_secured},
     server::Server,
     server_process::ServerProcess,
     small_disk::SmallDisk,

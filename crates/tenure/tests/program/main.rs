@@ -4,6 +4,7 @@
 //! test must not change the state of this process, such as its environment or its signal handlers.
 
 mod auth;
+mod basics;
 mod cli;
 mod cluster;
 mod config;
@@ -11,6 +12,7 @@ mod crash;
 mod harness;
 mod leases;
 mod locks;
+mod secured;
 mod serve;
 mod services;
 mod sessions;

@@ -19,11 +19,13 @@ use self::{
 use crate::harness::{Endpoints, Signal, fill_store, free_store, wait_for};
 
 /// No lease expires, so a key that disappears was deleted by its command.
-const LONG_TTL: Setup = Setup { member_count: 1, ttl: Duration::from_secs(600), wrapper: "" };
+const LONG_TTL: Setup = Setup { member_count: 1, ttl: Duration::from_secs(600), wrapper: "", user: None };
 /// For situations that last longer than the TTL.
 const SHORT_TTL: Setup = Setup { ttl: Duration::from_secs(12), ..LONG_TTL };
 const THREE_MEMBERS: Setup = Setup { member_count: 3, ..SHORT_TTL };
 const NOHUP: Setup = Setup { wrapper: "nohup", ..LONG_TTL };
+/// The commands log in, but the cluster does not require it yet.
+const AS_ANN: Setup = Setup { user: Some("ann"), ..SHORT_TTL };
 
 const ERROR: i32 = 1;
 const LEASE_LOST: i32 = 75;
@@ -47,6 +49,9 @@ situations! {
     a_backup_is_restored:                 SHORT_TTL,     restore;
     a_new_cluster_is_forced:              LONG_TTL,      force_new_cluster;
     the_keys_are_deleted:                 LONG_TTL,      delete_keys;
+    authentication_is_enabled:            AS_ANN,        enable_authentication;
+    a_second_user_takes_over:             AS_ANN,        change_user;
+    permissions_are_lost_for_a_while:     AS_ANN,        lose_permissions;
     output_is_blocked:                    SHORT_TTL,     |table| table.with_blocked_output(outlast_ttl);
     output_is_blocked_without_a_quorum:   THREE_MEMBERS, |table| table.with_blocked_output(lose_quorum);
     output_is_blocked_at_sigterm:         LONG_TTL,      |table| table.with_blocked_output(send(Signal::TERM, To::Process));
@@ -134,6 +139,34 @@ fn force_new_cluster(table: &mut Table) {
 fn delete_keys(table: &mut Table) {
     table.store.delete_all_but_rival();
     table.expect_exit(&[Holder], LEASE_LOST);
+}
+
+fn enable_authentication(table: &mut Table) {
+    table.cluster.done(&["auth", "enable"]);
+    outlast_ttl(table);
+}
+
+/// The second user has the same role, and finds the keys and leases that the first one has left.
+fn change_user(table: &mut Table) {
+    table.cluster.done(&["user", "add", "bob:bob", "--role=staff"]);
+    table.cluster.done(&["auth", "enable"]);
+    table.restart_commands(Setup { user: Some("bob"), ..AS_ANN });
+}
+
+/// The `lease` commands need only a login. All others must report the cause.
+fn lose_permissions(table: &mut Table) {
+    let root = table.cluster.user("root");
+    root.done(&["auth", "enable"]);
+    table.check(|cell| cell.works());
+    root.done(&["user", "revoke-role", "ann", "staff"]);
+    table.check(|cell| {
+        if !cell.row.line.starts_with("lease") {
+            cell.output.received().wait_for("permission denied");
+        }
+    });
+    table.expect_exit(&[Holder], LEASE_LOST);
+    table.expect_exit(&[Waiter, KeyWatch], ERROR);
+    root.done(&["user", "grant-role", "ann", "staff"]);
 }
 
 fn send(signal: Signal, to: To) -> impl Fn(&mut Table) {

@@ -1,7 +1,6 @@
 //! `config watch`: keeps a file and an application up to date with a set, or prints its changes.
 
 mod file;
-mod problem;
 mod reload;
 
 use std::{sync::Arc, time::Duration};
@@ -14,10 +13,11 @@ use tenure_agent::config::{
 use tenure_client::Client;
 use tokio::time::{sleep, timeout};
 
-use self::{file::ConfigFile, problem::Problem, reload::Reload};
+use self::{file::ConfigFile, reload::Reload};
 use super::{file_format, names, print_changes};
 use crate::{
     cli,
+    commands::problem::Problem,
     print::{self, Format, Out},
 };
 
@@ -72,12 +72,15 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
     }
 }
 
-/// Waits for a version that can be read. But an unreachable cluster or an unknown set at the very start is most likely a typing error.
+/// Waits for a version that can be read. But an unreachable cluster, an unknown set or a missing permission at the very start is most
+/// likely a mistake in the setup.
 async fn follow(set: &ConfigSet, unreadable: &mut Problem) -> Result<Reader, ConfigError> {
     loop {
         match set.follow(None).await {
             Ok(reader) => return Ok(reader),
-            Err(error @ (ConfigError::Client(_) | ConfigError::NoSet(_))) if !unreadable.exists() => {
+            Err(
+                error @ (ConfigError::Client(_) | ConfigError::NoSet(_) | ConfigError::ParentDenied { .. }),
+            ) if !unreadable.exists() => {
                 return Err(error);
             }
             Err(error) => unreadable.set(Some(format!("waiting for the next version ({error})"))),

@@ -16,6 +16,7 @@ use crate::{
     cli,
     commands::{user_and_host, watch::Outages},
     exit::{self, Failure},
+    hint,
     print::{self, date, shown},
 };
 
@@ -71,7 +72,7 @@ async fn report(name: String, mut outages: Outages, mut notices: Receiver<JobNot
             () = outages.changed() => {}
             notice = notices.recv() => match notice {
                 Ok(notice @ JobNotice::Accepted) => print::note(&format!("{name}: {notice}")),
-                Ok(notice) => print::warn(&format!("{name}: {notice}")),
+                Ok(notice) => hint::warn(&format!("{name}: {notice}")),
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             },

@@ -1,6 +1,6 @@
 //! `lease tree`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use anyhow::Result;
 use tenure_client::{
@@ -38,6 +38,7 @@ pub async fn tree(client: &Client, args: &cli::LeaseTree, out: &mut Out) -> Resu
     if args.id.is_none() {
         roots.retain(|root| children.contains_key(&root.id));
     }
+    roots.extend(take_orphans(&roots, &mut children));
     match out.format() {
         Format::Table => {
             let mut rows = Vec::new();
@@ -63,6 +64,14 @@ pub async fn tree(client: &Client, args: &cli::LeaseTree, out: &mut Out) -> Resu
         }
     }
     Ok(())
+}
+
+/// The leases whose parents the user may not see.
+fn take_orphans(roots: &[Lease], children: &mut Children) -> Vec<Lease> {
+    let listed: HashSet<i64> =
+        roots.iter().chain(children.values().flatten()).map(|lease| lease.id).collect();
+    let unlisted: Vec<i64> = children.keys().copied().filter(|parent| !listed.contains(parent)).collect();
+    unlisted.iter().filter_map(|parent| children.remove(parent)).flatten().collect()
 }
 
 /// `lines` are those that connect the leases above.

@@ -11,6 +11,7 @@ use super::nested;
 use crate::{
     child::{Child, Leftovers, Signals},
     exit::{self, Failure},
+    hint,
     print::{self, shown},
 };
 
@@ -108,7 +109,7 @@ fn warn_of_risk(session: &Session) {
         Some(refusal) => format!("refused: {refusal}"),
         None => "not answered".to_owned(),
     };
-    print::warn(&format!("the lock may be lost, because renewals are {why}; stopping the command"));
+    hint::warn(&format!("the lock may be lost, because renewals are {why}; stopping the command"));
 }
 
 async fn taken(name: &Bytes, lock: &Lock, loss: Loss) -> String {

@@ -15,6 +15,7 @@ use crate::{
     child::{Child, Event, Leftovers, Signals, is_stop},
     cli,
     exit::{self, Failure},
+    hint,
     print::{self, shown},
 };
 
@@ -143,7 +144,7 @@ impl Teller {
                 Status::Registering { error: Some(error) }
                     if self.warned.len() < WARNINGS_MAX && !self.warned.contains(&error) =>
                 {
-                    print::warn(&format!("{name} is not registered now: {error}; retrying"));
+                    hint::warn(&format!("{name} is not registered now: {error}; retrying"));
                     self.warned.push(error);
                 }
                 Status::Registering { .. } => {}

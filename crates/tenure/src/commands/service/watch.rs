@@ -3,13 +3,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
-use tenure_agent::services::{Instance, Services};
+use tenure_agent::services::{Instance, ServiceError, Services};
 use tokio::time::timeout;
 
 use super::{colour, failure, note};
 use crate::{
     cli,
     duration::show,
+    hint,
     print::{self, Format, Out, shown},
     view,
 };
@@ -17,6 +18,7 @@ use crate::{
 /// The cluster confirms the list more often than this.
 const STALE_AFTER: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const REASON_WAIT_MAX: Duration = Duration::from_secs(3);
 
 pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) -> Result<()> {
     let mut follower = services.follow(args.name.as_deref()).await.map_err(failure)?;
@@ -52,12 +54,22 @@ pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) 
                 let age = show(Duration::from_secs(age.as_secs()));
                 match is_stale {
                     true => {
-                        print::warn(&format!("the list is {age} old, because the cluster does not answer"))
+                        let why = why_stale(services, args.name.as_deref()).await;
+                        hint::warn(&format!("the list is {age} old, because {why}"));
                     }
                     false => print::note("the list is up to date again"),
                 }
             }
         }
+    }
+}
+
+async fn why_stale(services: &Services, name: Option<&str>) -> String {
+    match timeout(REASON_WAIT_MAX, services.list(name)).await {
+        Ok(Err(ServiceError::Client(error))) if !error.is_passing() => {
+            format!("the cluster refuses it: {error}")
+        }
+        _ => "the cluster does not answer".to_owned(),
     }
 }
 

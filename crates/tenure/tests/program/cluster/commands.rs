@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, Endpoints, QUICK, output_of};
+use crate::harness::{Cluster, Endpoints, QUICK, is_secured, output_of, wait_for};
 
 fn run(endpoints: &str, arguments: &[&str]) -> Output {
     output_of(endpoints.command(arguments))
@@ -123,7 +123,7 @@ fn a_first_endpoint_that_hangs_makes_no_command_fail() {
     let lease = patiently(&["lease", "grant", "60s", "-o", "name"]);
     patiently(&["lease", "keepalive", "--once", lease.trim()]);
     patiently(&["lease", "ls", "-o", "name"]);
-    patiently(&["put", "short", "v", "--ttl=60s"]);
+    patiently(&["put", "k2", "v", "--ttl=60s"]);
     patiently(&["snapshot", "save", file]);
     patiently(&["del", "k"]);
     patiently(&["move-leader", &second]);
@@ -212,4 +212,32 @@ fn status_shows_who_leads_after_a_leader_that_hangs() {
     assert_eq!(leads[0]["name"], *cluster.members[new].name, "{shown}");
     let rows = rows.as_array().expect("one for each endpoint");
     assert!(rows.iter().any(|one| one["status"]["is_leader"] == true), "{rows:?}");
+}
+
+/// In the secured pass, the members use mutual TLS, and the users must survive each step.
+#[test]
+fn a_cluster_is_restored_forced_and_extended() {
+    let mut cluster = Cluster::start(3, &[]);
+    let all_have = |cluster: &Cluster, value: &str| {
+        for member in &cluster.members {
+            wait_for("the member has the value", || {
+                member.run(&["get", "k", "--value-only"]).1.trim() == value
+            });
+            assert_eq!(member.json(&["auth", "status"])["enabled"], is_secured());
+        }
+    };
+    let backup = cluster.file("backup");
+    cluster.done(&["put", "k", "saved"]);
+    cluster.done(&["snapshot", "save", backup.to_str().expect("text")]);
+    cluster.done(&["put", "k", "lost"]);
+    cluster.restore(&backup, &[]);
+    all_have(&cluster, "saved");
+
+    cluster.members.truncate(1);
+    cluster.kill(0);
+    cluster.force(0).expect("it starts");
+    cluster.done(&["put", "k", "forced"]);
+    cluster.add();
+    cluster.add();
+    all_have(&cluster, "forced");
 }

@@ -84,6 +84,7 @@ fn an_outage_is_reported_once() {
 #[test]
 fn missed_times_run_once_or_are_skipped() {
     let server = Server::start();
+    server.allow(&["--list=job"]);
     // It has run long ago, and many times have been missed since then.
     let job = json!({"every": "0 0 1 1 *", "zone": "UTC", "last": 0}).to_string();
     server.done(&["put", "/cron-jobs/tick", &job]);

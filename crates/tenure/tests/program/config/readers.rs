@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use serde_json::json;
 use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
-use tenure_client::{Client, Options};
+use tenure_client::Options;
 use tokio::time::timeout;
 
 use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually};
@@ -106,7 +106,7 @@ fn the_last_copy_stays_while_there_is_no_server() {
 
         // A new process starts with the copy.
         let impatient = Options { request_timeout: Duration::from_millis(100), ..Options::default() };
-        let client = Client::new([server.endpoint.as_str()], impatient).expect("a URL");
+        let client = server.client_with(impatient);
         let set = ConfigSet::new(&client, "shop").expect("a name");
         assert!(set.follow(Some(&server.file("none.json"))).await.is_err());
         let mut second = set.follow(Some(&copy)).await.expect("there is a copy");

@@ -10,6 +10,7 @@ use crate::harness::{Endpoints, Server, block_on, wait_for};
 #[test]
 fn a_set_is_published_read_and_rolled_back() {
     let server = Server::start();
+    server.allow(&["--list=config"]);
     let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
     assert_eq!(config(&["set", "shop", "workers", "8"]), "published version 1 of shop\n");
     assert_eq!(config(&["set", "shop", "workers", "8"]), "shop has not changed\n");
@@ -63,6 +64,7 @@ fn a_set_is_published_read_and_rolled_back() {
 #[test]
 fn an_override_lasts_as_long_as_its_lease() {
     let server = Server::start();
+    server.allow(&["--config=none"]);
     let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
     config(&["set", "shop", "log.level", "info"]);
     let time = ["--for", "30m", "--author", "ann", "-m", "lost orders", "-o", "name"];
@@ -102,6 +104,7 @@ fn an_override_lasts_as_long_as_its_lease() {
 #[test]
 fn a_set_adds_to_the_one_that_it_extends() {
     let server = Server::start();
+    server.allow(&["--list=config"]);
     let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
     let file = server.file("common.yaml");
     fs::write(&file, "log:\n  level: info\n  colour: true\nworkers: 4\n").expect("a file");
@@ -134,6 +137,7 @@ fn a_set_adds_to_the_one_that_it_extends() {
 #[test]
 fn names_can_have_any_script_and_bad_input_is_refused() {
     let server = Server::start();
+    server.allow(&["--config=小店 2", "--config=a"]);
     let config = |arguments: &[&str]| server.done(&[&["config"], arguments].concat());
     config(&["set", "小店 2", "größe/größte", "XL"]);
     assert_eq!(config(&["get", "小店 2", "größe/größte"]), "XL\n");
@@ -185,6 +189,7 @@ fn two_publishes_at_once_lose_nothing() {
 #[test]
 fn sets_cannot_begin_to_extend_each_other_at_once() {
     let server = Server::start();
+    server.allow(&["--config=a", "--config=b"]);
     for set in ["a", "b"] {
         server.done(&["config", "set", set, "item", "x"]);
     }
@@ -260,7 +265,7 @@ fn a_secret_can_be_removed_from_the_history() {
     config(&["set", "shop", "workers", "1"]);
     config(&["set", "shop", "password", "new"]);
     assert_eq!(config(&["history", "shop", "--forget", "password"]), "removed password from 3 versions\n");
-    assert!(!server.done(&["get", "-p", "/config-history/"]).contains("secret"));
+    assert!(!server.admin().done(&["get", "-p", "/config-history/"]).contains("secret"));
     assert_eq!(server.fails(&["config", "history", "shop", "--forget", "password"]).0, 3);
     config(&["set", "shop", "workers", "2"]);
     // The password is unknown there, so the current one stays.

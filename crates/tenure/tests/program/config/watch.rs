@@ -130,6 +130,7 @@ fn a_mounted_file_is_written_in_place_and_loaded_at_each_start() {
 #[test]
 fn a_temporary_item_survives_other_changes_until_it_is_removed() {
     let server = start();
+    server.allow(&["--list=config"]);
     let _watcher = watch(&server, &[]);
     for value in ["soon", "sale"] {
         server.done(&["config", "set", "shop", "banner", value, "--for", "1h"]);

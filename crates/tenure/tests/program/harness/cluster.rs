@@ -14,10 +14,10 @@ use tenure_client::{Client, Options, Put, etcdserverpb as pb};
 use tonic::transport::Channel;
 
 use super::{
-    endpoints::Endpoints,
-    ports::free_address,
+    endpoints::{Endpoints, secure},
     program::{TENURE, done, program, tenure},
     proxy::Proxy,
+    secured::{free_url, tls_flags},
     server_process::ServerProcess,
     stall::Stall,
     wait::{block_aside, eventually},
@@ -51,6 +51,7 @@ impl Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let mut cluster = Cluster { created_count: members.len(), members, flags, dir };
         cluster.start_stopped(&[&cluster.initial_flag()]);
+        secure(&cluster);
         cluster
     }
 
@@ -81,6 +82,7 @@ impl Cluster {
         let mut flags = member.identity_flags().to_vec();
         flags.push(format!("--listen-client-urls={}", member.endpoint));
         flags.push(format!("--listen-peer-urls={}", member.listen_peer_url));
+        flags.extend(["--", "--peer-"].into_iter().flat_map(tls_flags));
         flags.extend(self.flags.iter().chain(&member.version.flags).cloned());
         flags.extend(more.iter().map(|flag| (*flag).to_owned()));
         ServerProcess::spawn_as(program(&member.version.program, &[]), dir, &flags)
@@ -227,10 +229,10 @@ impl Cluster {
         let is_done = |message: &str| message.contains("already exist") || message.contains("not found");
         let mut members = self.members.iter().cycle();
         let attempt = async || {
-            let channel = members.next().expect("there are members").channel();
+            let channel = members.next().expect("there are members").admin().client().open_channel().await?;
             match ask(pb::cluster_client::ClusterClient::new(channel)).await {
                 Err(status) if is_done(status.message()) => Ok(()),
-                other => other,
+                other => anyhow::Ok(other?),
             }
         };
         block_aside(|| eventually("the members are changed", attempt));
@@ -267,8 +269,8 @@ impl Cluster {
     pub fn move_leader(&self, from: usize, to: usize) {
         let request = pb::MoveLeaderRequest { target_id: self.members[to].id };
         block_aside(async || {
-            let mut maintenance =
-                pb::maintenance_client::MaintenanceClient::new(self.members[from].channel());
+            let Ok(channel) = self.members[from].admin().client().open_channel().await else { return };
+            let mut maintenance = pb::maintenance_client::MaintenanceClient::new(channel);
             let _ = tokio::time::timeout(Duration::from_secs(2), maintenance.move_leader(request)).await;
         });
     }
@@ -313,11 +315,11 @@ pub struct Member {
 
 impl Member {
     pub fn new(name: &str) -> Member {
-        let peer_url = format!("http://{}", free_address());
+        let peer_url = free_url();
         Member {
             name: name.to_owned(),
             id: 0,
-            endpoint: format!("http://{}", free_address()),
+            endpoint: free_url(),
             listen_peer_url: peer_url.clone(),
             peer_url,
             data_dir: name.into(),
@@ -343,10 +345,10 @@ impl Member {
 
     pub fn client_with_timeout(&self, request_timeout: Duration) -> Client {
         let options = Options { dial_timeout: Duration::from_millis(500), request_timeout };
-        Client::new([&self.endpoint], options).expect("a URL")
+        self.client_with(options)
     }
 
-    /// A new connection for plain gRPC clients. It needs a runtime.
+    /// A new connection for plain gRPC clients, without TLS. It needs a runtime.
     pub fn channel(&self) -> Channel {
         Channel::from_shared(self.endpoint.clone()).expect("a URL").connect_lazy()
     }

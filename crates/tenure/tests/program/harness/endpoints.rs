@@ -6,8 +6,10 @@ use serde_json::Value;
 use tenure_client::{Client, Login, Options};
 
 use super::{
+    certificates::{APP, Identity, ROOT},
     process::Process,
-    program::{done, run, tenure},
+    program::{done, run, run_with_input, tenure},
+    secured::{ALLOWED, PLAIN_KEYS, is_secured, needs_root},
     wait::PATIENCE,
 };
 
@@ -17,12 +19,16 @@ pub trait Endpoints {
 
     /// A client with a long timeout. Use it in only one runtime, because its connections end with that runtime.
     fn client(&self) -> Client {
-        let options = Options { request_timeout: PATIENCE, ..Options::default() };
-        Client::new(self.endpoints().split(','), options).expect("URLs")
+        self.client_with(Options { request_timeout: PATIENCE, ..Options::default() })
     }
 
+    fn client_with(&self, options: Options) -> Client {
+        client_of(APP, &self.endpoints(), options)
+    }
+
+    /// In the secured pass, only commands for administrators run as `root`.
     fn command(&self, arguments: &[&str]) -> Command {
-        tenure(&[&["--endpoints", &self.endpoints()], arguments].concat())
+        command_of(if needs_root(arguments) { ROOT } else { APP }, &self.endpoints(), arguments)
     }
 
     /// Starts a command without waiting for it.
@@ -63,10 +69,35 @@ pub trait Endpoints {
         for prefix in prefixes {
             self.done(&["role", "grant-permission", "staff", "readwrite", prefix, "--prefix"]);
         }
-        self.done(&["user", "add", "ann:ann"]);
-        self.done(&["user", "grant-role", "ann", "staff"]);
-        self.done(&["user", "add", "root:root"]);
-        self.done(&["auth", "enable"]);
+        self.done(&["user", "add", "ann:ann", "--role=staff"]);
+        if is_secured() {
+            assert_eq!(
+                run_with_input(self.command(&["user", "passwd", "root", "--interactive=false"]), "root").0,
+                Some(0)
+            );
+        } else {
+            self.done(&["user", "add", "root:root"]);
+            self.done(&["auth", "enable"]);
+        }
+    }
+
+    /// In the secured pass, gives the limited user what these options of `role allow` grant.
+    fn allow(&self, options: &[&str]) {
+        if is_secured() {
+            self.done(&[&["role", "allow", APP.0], options].concat());
+        }
+    }
+
+    /// In the secured pass, lets the limited user read and write the keys with this prefix.
+    fn allow_keys(&self, prefix: &str) {
+        if is_secured() {
+            self.done(&["role", "grant-permission", APP.0, "readwrite", prefix, "--prefix"]);
+        }
+    }
+
+    /// The same endpoints without the limits of the secured pass.
+    fn admin(&self) -> Admin {
+        Admin(self.endpoints())
     }
 
     /// The same endpoints for a user whose password is the name. With an empty name, commands do not log in.
@@ -75,9 +106,50 @@ pub trait Endpoints {
     }
 }
 
+/// In the secured pass, adds the users of a new cluster and requires logins.
+pub fn secure(cluster: &impl Endpoints) {
+    if is_secured() {
+        cluster.allow(&ALLOWED.split(' ').collect::<Vec<_>>());
+        cluster.allow_keys(PLAIN_KEYS);
+        cluster.done(&["user", "add", APP.0, "--no-password", "--role", APP.0]);
+        cluster.done(&["user", "add", ROOT.0, "--no-password"]);
+        cluster.done(&["auth", "enable"]);
+    }
+}
+
+fn client_of(identity: Identity, endpoints: &str, options: Options) -> Client {
+    let urls = endpoints.split(',');
+    if is_secured() { Client::with_tls(urls, options, identity.tls()) } else { Client::new(urls, options) }
+        .expect("URLs")
+}
+
+fn command_of(identity: Identity, endpoints: &str, arguments: &[&str]) -> Command {
+    let mut command = tenure(&[&["--endpoints", endpoints], arguments].concat());
+    if is_secured() {
+        command.envs(identity.variables());
+    }
+    command
+}
+
 impl Endpoints for str {
     fn endpoints(&self) -> String {
         self.to_owned()
+    }
+}
+
+pub struct Admin(String);
+
+impl Endpoints for Admin {
+    fn endpoints(&self) -> String {
+        self.0.clone()
+    }
+
+    fn client_with(&self, options: Options) -> Client {
+        client_of(ROOT, &self.0, options)
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        command_of(ROOT, &self.0, arguments)
     }
 }
 
@@ -91,8 +163,11 @@ impl Endpoints for User {
         self.endpoints.clone()
     }
 
-    fn client(&self) -> Client {
-        self.endpoints.client().with_login(Login::password(&self.name, &self.name)).expect("a login")
+    fn client_with(&self, options: Options) -> Client {
+        self.endpoints
+            .client_with(options)
+            .with_login(Login::password(&self.name, &self.name))
+            .expect("a login")
     }
 
     fn command(&self, arguments: &[&str]) -> Command {

@@ -8,13 +8,15 @@ pub const SMALL_QUOTA: &str = "--quota-backend-bytes=500000";
 /// Writes until the alarm NOSPACE is on.
 pub fn fill_store(store: &impl Endpoints) {
     let value = "v".repeat(100_000);
-    wait_for("the store is full", || store.run(&["put", "filler", &value]).2.contains("space exceeded"));
+    wait_for("the store is full", || {
+        store.admin().run(&["put", "filler", &value]).2.contains("space exceeded")
+    });
     wait_for("the alarm is on", || store.done(&["alarm", "list"]).contains("NOSPACE"));
 }
 
 /// Deletes what [`fill_store`] wrote, compacts all history, and disarms the alarm.
 pub fn free_store(store: &impl Endpoints) {
-    let revision = store.json(&["del", "filler"])["header"]["revision"].to_string();
+    let revision = store.admin().json(&["del", "filler"])["header"]["revision"].to_string();
     store.done(&["compact", &revision, "--physical"]);
     store.done(&["alarm", "disarm"]);
 }

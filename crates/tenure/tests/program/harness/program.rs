@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use super::process::Process;
+use super::{certificates::APP, process::Process, secured::is_secured};
 
 /// The path of the program that was built with these tests.
 pub const TENURE: &str = env!("CARGO_BIN_EXE_tenure");
@@ -18,7 +18,7 @@ pub fn tenure(arguments: &[&str]) -> Command {
 }
 
 /// A command without input, without our environment variables, and without ignored signals. Under `nohup` or in the
-/// background of a script, it would inherit some.
+/// background of a script, it would inherit some. In the secured pass, it has the certificate of the limited user.
 pub fn program(name: impl AsRef<OsStr>, arguments: &[&str]) -> Command {
     let mut command = Command::new("/usr/bin/env");
     command.arg("--default-signal").arg(name).args(arguments).stdin(Stdio::null()).env("USER", "tester");
@@ -26,6 +26,9 @@ pub fn program(name: impl AsRef<OsStr>, arguments: &[&str]) -> Command {
         if ["ETCD_", "ETCDCTL_", "TENURE_"].iter().any(|prefix| name.starts_with(prefix)) {
             command.env_remove(name);
         }
+    }
+    if is_secured() {
+        command.envs(APP.variables());
     }
     command
 }

@@ -17,6 +17,7 @@ const CHUNK_COUNT_MAX: usize = 16;
 
 /// Forwards connections until it is dropped.
 pub struct Proxy {
+    scheme: String,
     address: String,
     shared: Arc<Shared>,
 }
@@ -49,10 +50,11 @@ enum Direction {
 
 impl Proxy {
     pub fn to(url: &str) -> Proxy {
-        let target = url.trim_start_matches("http://").to_owned();
+        let (scheme, target) = url.split_once("://").unwrap_or(("http", url));
+        let (scheme, target) = (scheme.to_owned(), target.to_owned());
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound").to_string();
-        let proxy = Proxy { address, shared: Arc::default() };
+        let proxy = Proxy { scheme, address, shared: Arc::default() };
         let shared = Arc::clone(&proxy.shared);
         thread::spawn(move || shared.accept(&listener, &target));
         proxy
@@ -97,7 +99,7 @@ impl Proxy {
 
 impl Endpoints for Proxy {
     fn endpoints(&self) -> String {
-        format!("http://{}", self.address)
+        format!("{}://{}", self.scheme, self.address)
     }
 }
 

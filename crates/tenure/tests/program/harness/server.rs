@@ -4,7 +4,13 @@ use std::{env, ffi::OsString, path::PathBuf};
 
 use tempfile::TempDir;
 
-use super::{endpoints::Endpoints, ports::free_address, program::tenure, server_process::ServerProcess};
+use super::{
+    endpoints::{Endpoints, secure},
+    ports::free_address,
+    program::tenure,
+    secured::{free_url, tls_flags},
+    server_process::ServerProcess,
+};
 
 pub struct Server {
     pub endpoint: String,
@@ -29,10 +35,20 @@ impl Server {
         Server::start_as(env::var_os("TENURE_TEST_ETCD"), &[])
     }
 
+    /// A server without TLS and users even in the secured pass, to play the part of another program.
+    pub fn start_open() -> Server {
+        Server::start_at(format!("http://{}", free_address()), None, Vec::new())
+    }
+
     fn start_as(etcd: Option<OsString>, flags: &[&str]) -> Server {
-        let endpoint = format!("http://{}", free_address());
-        let flags =
-            [&["--listen-client-urls", &endpoint], flags].concat().into_iter().map(str::to_owned).collect();
+        let flags = flags.iter().map(|flag| (*flag).to_owned()).chain(tls_flags("--")).collect();
+        let server = Server::start_at(free_url(), etcd, flags);
+        secure(&server);
+        server
+    }
+
+    fn start_at(endpoint: String, etcd: Option<OsString>, mut flags: Vec<String>) -> Server {
+        flags.insert(0, format!("--listen-client-urls={endpoint}"));
         let dir = tempfile::tempdir().expect("a directory");
         let mut server = Server { endpoint, flags, etcd, process: None, dir };
         server.restart();

@@ -62,11 +62,11 @@ impl Lease for OnlyEtcd {
     }
 }
 
-/// Returns the address of a server in front of this one. It runs until the tests end.
+/// Returns the URL of a server in front of this one. It runs until the tests end.
 fn only_etcd(server: &Server) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     listener.set_nonblocking(true).expect("a socket can be told so");
-    let address = listener.local_addr().expect("it is bound").to_string();
+    let address = format!("http://{}", listener.local_addr().expect("it is bound"));
     let endpoint = Channel::from_shared(server.endpoint.clone()).expect("a URL");
     thread::spawn(move || {
         runtime().block_on(async {
@@ -81,7 +81,7 @@ fn only_etcd(server: &Server) -> String {
 
 #[test]
 fn lease_commands_fall_back_to_etcds_api() {
-    let mut server = Server::start();
+    let mut server = Server::start_open();
     server.endpoint = only_etcd(&server);
     let output = output_of(server.command(&["lease", "grant", "250ms", "-o", "json"]));
     let granted: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -122,8 +122,7 @@ fn lease_commands_fall_back_to_etcds_api() {
         &["lease", "revoke", "--holder", "x"],
     ] {
         let (code, why) = server.fails(arguments);
-        let begins =
-            format!("error: http://{} does not support this request: it runs etcd, or", server.endpoint);
+        let begins = format!("error: {} does not support this request: it runs etcd, or", server.endpoint);
         assert!(code == 1 && why.starts_with(&begins), "{arguments:?}: {code:?} {why}");
     }
 }

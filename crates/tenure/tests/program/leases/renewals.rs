@@ -71,12 +71,13 @@ fn keepalive_renews_and_exits_while_its_output_is_blocked() {
 #[test]
 fn a_watch_without_events_resumes_after_a_compaction() {
     let server = Server::start();
+    server.allow_keys("quiet");
     let proxy = Proxy::to(&server.endpoint);
     server.done(&["put", "quiet", "old"]);
     let watch = proxy.spawn(&["watch", "quiet", "--rev=1"]);
     watch.stdout.wait_for("quiet = old");
     for _ in 0..3 {
-        server.done(&["put", "busy", "v"]);
+        server.done(&["put", "k", "v"]);
     }
     server.done(&["compact", "5"]);
     for _ in 0..3 {

@@ -85,7 +85,7 @@ fn a_cache_answers_without_the_server_until_its_copy_is_too_old() {
     let server = Server::start_any();
     block_on(async {
         let options = Options { request_timeout: Duration::from_secs(2), ..Options::default() };
-        let client = Client::new([server.endpoint.as_str()], options).expect("a URL");
+        let client = server.client_with(options);
         put(&client, "a/1", "one").await;
         let patient = client.cache("a/").max_stale(LONG).open().await.expect("opened");
         let strict = client.cache("a/").max_stale(Duration::from_millis(500)).open().await.expect("opened");
@@ -166,7 +166,7 @@ fn if_a_caller_fails_gives_up_or_dies_another_one_fills() {
     // The end of its runtime is as sudden as that of a process.
     let runtime = runtime();
     runtime.spawn(async move {
-        let client = Client::new([endpoint], Options::default()).expect("a URL");
+        let client = endpoint.client_with(Options::default());
         let cache = client.cache("a/").open().await.expect("opened");
         let mut started = Some(started);
         let filled = cache.get_or_fill("a/1", LONG, || {

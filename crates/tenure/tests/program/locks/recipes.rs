@@ -19,6 +19,7 @@ fn no_increment_is_lost_and_tokens_grow_from_holder_to_holder() {
     const HOLDERS: i64 = 8;
     const EACH: i64 = 5;
     let server = Server::start_any();
+    server.allow_keys("count");
     block_on(async {
         let client = server.client();
         let shared = open(&client).await;

@@ -9,6 +9,7 @@ use crate::harness::{Endpoints, Server, block_on, eventually, in_time};
 #[test]
 fn names_in_any_script_and_values_of_other_clients_are_listed() {
     let server = Server::start_any();
+    server.allow(&["--list=service", "--service=支付 api"]);
     block_on(async {
         let services = Services::new(server.client());
         let named = Service { id: Some("узел 1".into()), ..Service::new("支付 api", "10.0.0.7") };

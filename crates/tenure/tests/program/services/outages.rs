@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_agent::services::{Service, Services, State, Status};
-use tenure_client::{Client, LeaseId, Options, Put};
+use tenure_client::{LeaseId, Options, Put};
 use tokio::{sync::watch::Receiver, time::timeout};
 
 use super::listed;
@@ -56,7 +56,7 @@ fn a_service_can_start_before_the_cluster_and_outlive_its_data() {
     block_on(async {
         let services = Services::new(server.client());
         // Its first attempt fails soon.
-        let client = Client::new([&server.endpoint], Options::default()).expect("a URL");
+        let client = server.client_with(Options::default());
         let registration = Services::new(client).register(web()).expect("valid");
         let mut status = registration.status();
         let is_told = |status: &Status| matches!(status, Status::Registering { error: Some(_) });
@@ -120,6 +120,7 @@ fn readers_keep_their_last_copy_and_its_age_while_the_cluster_is_unreachable() {
 #[test]
 fn an_instance_that_is_not_renewed_is_late_for_followers_too() {
     let server = Server::start();
+    server.allow(&["--list=service"]);
     // When its runtime ends, nothing renews the lease any more.
     block_on(async {
         let web = Service { grace: PATIENCE, ..web() };

@@ -50,6 +50,7 @@ fn checks_with_tls_verify_the_certificate_unless_told_otherwise() {
         ("misnamed", &http, &trusting[..2], "only for web.test"),
         ("untrusted", &http, &trusting[2..], " CA"),
     ] {
+        server.allow(&["--service", name]);
         let _web = server.spawn(&[&["service", "register", name, "--check", check], flags].concat());
         wait_for(&format!("{name} shows {output}"), || {
             let list = server.run(&["service", "get", name, "-o", "json"]).1;

@@ -60,7 +60,7 @@ fn the_cluster_stores_only_the_hash_of_a_token() {
     block_on(async {
         let sessions = WebSessions::new(server.client());
         let token = create(&sessions, "alice").await;
-        let stored = server.client().get(Get::prefix("")).await.expect("keys").kvs;
+        let stored = server.admin().client().get(Get::prefix("")).await.expect("keys").kvs;
         let keys: Vec<_> = stored.iter().map(|kv| kv.key.clone()).collect();
         let id = token.id();
         assert_eq!(keys, [format!("/sessions-by-user/alice/{id}"), format!("/sessions/{id}")]);

@@ -28,7 +28,7 @@ fn a_million_sessions_fit_on_a_server() {
         let data = data.as_object().expect("it is one").clone();
         let content = Content { user: "user-000000".to_owned(), data, ..Content::default() };
         let (token, _) = WebSessions::new(server.client()).create(content, None).await.expect("created");
-        let model = client.get(Get::prefix("")).await.expect("its keys").kvs;
+        let model = server.admin().client().get(Get::prefix("")).await.expect("its keys").kvs;
         let model: Vec<_> = model
             .into_iter()
             .map(|kv| {

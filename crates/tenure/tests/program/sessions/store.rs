@@ -22,6 +22,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// A website with one session, which has the entry `user`.
 struct Site {
     client: Client,
+    admin: Client,
     sessions: WebSessions,
     store: Arc<TowerStore>,
     id: Id,
@@ -34,7 +35,7 @@ impl Site {
         let store = Arc::new(TowerStore::new(sessions.clone()).user_in("user").lifetime(24 * HOUR));
         let first = Session::new(None, Arc::clone(&store), Some(idle(HOUR)));
         save(&first, "user", "ann").await;
-        Site { client, sessions, store, id: first.id().expect("it is saved") }
+        Site { client, admin: server.admin().client(), sessions, store, id: first.id().expect("it is saved") }
     }
 
     async fn request(&self) -> Session {
@@ -154,7 +155,7 @@ fn concurrent_requests_keep_their_changes_after_a_compaction() {
     with_site(async |site| {
         let (one, two) = (site.request().await, site.request().await);
         save(&one, "tea", 1).await;
-        site.client.compact(site.session().await.revision, true).await.expect("compacted");
+        site.admin.compact(site.session().await.revision, true).await.expect("compacted");
         save(&two, "cups", 2).await;
         assert_eq!(site.data().await, json!({"user": "ann", "tea": 1, "cups": 2}));
     });

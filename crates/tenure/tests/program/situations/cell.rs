@@ -47,6 +47,27 @@ pub enum Role {
     KeyWatch,
 }
 
+impl Row {
+    /// The value of `$NAME`.
+    pub fn name(&self, number: i64) -> String {
+        format!("{:?}-{number:03}", self.role).to_lowercase()
+    }
+
+    /// The option of `role allow` that the command needs.
+    pub fn feature(&self) -> &'static str {
+        match self.role {
+            Role::Job | Role::LongJob => "--job",
+            Role::Instance | Role::CheckedInstance | Role::Reader => "--service",
+            Role::ConfigReader => "--config",
+            Role::Holder | Role::Waiter | Role::Renewer | Role::ClusterWatch | Role::KeyWatch => "--lock",
+        }
+    }
+
+    pub fn only_reads(&self) -> bool {
+        matches!(self.role, Role::Reader | Role::ConfigReader | Role::ClusterWatch | Role::KeyWatch)
+    }
+}
+
 pub enum OnSignal {
     /// The script gets the signal. Once the script has exited, `tenure` exits with this code.
     Forwards(i32),
@@ -68,6 +89,8 @@ pub struct Setup {
     pub ttl: Duration,
     /// A command that starts `tenure`.
     pub wrapper: &'static str,
+    /// The user with whose password the commands log in.
+    pub user: Option<&'static str>,
 }
 
 pub struct Cell {
@@ -89,7 +112,7 @@ pub struct Cell {
 
 impl Cell {
     pub fn start(row: &'static Row, number: i64, setup: Setup, endpoints: &str, store: Store) -> Cell {
-        let name = format!("{:?}-{number:03}", row.role).to_lowercase();
+        let name = row.name(number);
         let lease = LeaseId(number << 16);
         match row.role {
             Role::Waiter => store.claim_for_rival(&name, ""),
@@ -106,6 +129,7 @@ impl Cell {
                 .env("TENURE_ENDPOINTS", endpoints)
                 .env("TENURE_DIAL_TIMEOUT", "10s")
                 .env("TENURE_COMMAND_TIMEOUT", "20s")
+                .envs(setup.user.map(|user| ("TENURE_USER", format!("{user}:{user}"))))
                 .env("NAME", &name)
                 .env("LEASE", lease.to_string())
                 .env("TTL", format!("{}s", setup.ttl.as_secs()))

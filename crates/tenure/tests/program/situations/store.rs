@@ -11,7 +11,7 @@ use tenure_agent::services::{Services, State};
 use tenure_client::{Client, ClientError, Delete, Get, LeaseId, Options, Put, mvccpb::KeyValue};
 use tokio::runtime::Runtime;
 
-use crate::harness::{runtime, wait_for};
+use crate::harness::{Endpoints, runtime, wait_for};
 
 /// The lease of another client, which holds the locks that commands wait for or observe.
 const RIVAL: LeaseId = LeaseId(1);
@@ -22,14 +22,25 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
 pub struct Store {
-    connection: Arc<Mutex<(Client, Runtime)>>,
+    admin: Client,
+    /// Acts as the user of the commands, who does not see all leases of others.
+    owner: Client,
+    runtime: Arc<Mutex<Runtime>>,
 }
 
 impl Store {
-    pub fn open(endpoint: &str) -> Store {
-        let client = Client::new([endpoint], Options::default()).expect("a URL");
-        let store = Store { connection: Arc::new(Mutex::new((client, runtime()))) };
-        store.grant(RIVAL, HOUR);
+    pub fn open(endpoint: &str, user: Option<&str>) -> Store {
+        let options = Options::default();
+        let (admin, owner) = match user {
+            Some(user) => {
+                (endpoint.user("root").client_with(options), endpoint.user(user).client_with(options))
+            }
+            None => (endpoint.admin().client_with(options), endpoint.client_with(options)),
+        };
+        let store = Store { admin, owner, runtime: Arc::new(Mutex::new(runtime())) };
+        store.grant_by(&store.admin, RIVAL, HOUR);
+        // Limited users may not read this key.
+        store.claim_for_rival("private", "");
         store
     }
 
@@ -63,11 +74,15 @@ impl Store {
     }
 
     pub fn grant(&self, lease: LeaseId, ttl: Duration) {
+        self.grant_by(&self.owner, lease, ttl);
+    }
+
+    fn grant_by(&self, user: &Client, lease: LeaseId, ttl: Duration) {
         self.ask(async |client| {
             if client.leases().await?.contains(&lease) {
                 client.revoke(lease).await?;
             }
-            client.grant_as(lease, ttl).await
+            user.grant_as(lease, ttl).await
         });
     }
 
@@ -94,9 +109,9 @@ impl Store {
 
     fn ask<T, E: Display>(&self, request: impl AsyncFn(Client) -> Result<T, E>) -> T {
         wait_for("the cluster answers the test", || {
-            let (client, runtime) = &*self.connection.lock().expect("no panic while it is locked");
+            let runtime = self.runtime.lock().expect("no panic while it is locked");
             thread::sleep(PAUSE);
-            runtime.block_on(request(client.clone()))
+            runtime.block_on(request(self.admin.clone()))
         })
     }
 }

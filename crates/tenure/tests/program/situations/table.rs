@@ -19,20 +19,36 @@ pub struct Table {
 
 impl Table {
     pub fn run(setup: Setup, situation: impl FnOnce(&mut Table)) {
-        let cluster = Cluster::start(setup.member_count, &[SMALL_QUOTA, "--checkpoint-interval=10s"]);
-        // The commands begin with the first member, which some situations pause.
-        let store = Store::open(&cluster.members[setup.member_count - 1].endpoint);
+        let flags = [SMALL_QUOTA, "--checkpoint-interval=10s", "--bcrypt-cost=4"];
+        let cluster = Cluster::start(setup.member_count, &flags);
+        prepare_users(&cluster, setup);
+        let store = open_store(&cluster, setup);
         let mut table = Table { cells: Vec::new(), failed: Vec::new(), store, cluster };
-        // One at a time, because commands exit if an overloaded server misses the time limit of their start.
-        for (row, number) in COMMANDS.iter().zip(1..) {
-            let mut cell = Cell::start(row, number, setup, &table.cluster.endpoints(), table.store.clone());
-            cell.works();
-            table.cells.push(cell);
-        }
+        table.start_commands(setup);
         situation(&mut table);
-        table.check(Cell::works);
-        table.check(|cell| cell.handles(Signal::TERM, To::Process));
+        table.stop_commands();
         assert!(table.failed.is_empty(), "these commands have failed: {:#?}", table.failed);
+    }
+
+    /// Stops all commands, and starts them again with the same names.
+    pub fn restart_commands(&mut self, setup: Setup) {
+        self.stop_commands();
+        self.store = open_store(&self.cluster, setup);
+        self.start_commands(setup);
+    }
+
+    /// One at a time, because commands exit if an overloaded server misses the time limit of their start.
+    fn start_commands(&mut self, setup: Setup) {
+        for (row, number) in COMMANDS.iter().zip(1..) {
+            let mut cell = Cell::start(row, number, setup, &self.cluster.endpoints(), self.store.clone());
+            cell.works();
+            self.cells.push(cell);
+        }
+    }
+
+    fn stop_commands(&mut self) {
+        self.check(Cell::works);
+        self.check(|cell| cell.handles(Signal::TERM, To::Process));
     }
 
     /// Checks all commands at once. Each has a thread with its name, so panic messages say which command failed.
@@ -77,5 +93,29 @@ impl Table {
         });
         situation(self);
         self.check(|cell| cell.output.unblock());
+    }
+}
+
+/// Uses the last member. The commands begin with the first one, which some situations pause.
+fn open_store(cluster: &Cluster, setup: Setup) -> Store {
+    Store::open(&cluster.members[setup.member_count - 1].endpoint, setup.user)
+}
+
+/// Grants each command only what it needs. If the commands have a password, the situation enables authentication.
+fn prepare_users(cluster: &Cluster, setup: Setup) {
+    if setup.user.is_some() {
+        cluster.add_users(&[]);
+        cluster.user("root").done(&["auth", "disable"]);
+    }
+    for only_reads in [false, true] {
+        let rows = COMMANDS.iter().zip(1..).filter(|(row, _)| row.only_reads() == only_reads);
+        let options: Vec<_> =
+            rows.map(|(row, number)| format!("{}={}", row.feature(), row.name(number))).collect();
+        let options: Vec<_> =
+            options.iter().map(String::as_str).chain(only_reads.then_some("--read-only")).collect();
+        match setup.user {
+            Some(_) => drop(cluster.done(&[&["role", "allow", "staff"], &options[..]].concat())),
+            None => cluster.allow(&options),
+        }
     }
 }

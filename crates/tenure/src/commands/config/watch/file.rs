@@ -11,8 +11,10 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tenure_agent::config::{files::Format, items::Items};
 
-use super::problem::Problem;
-use crate::{commands::whole::Whole, print};
+use crate::{
+    commands::{problem::Problem, whole::Whole},
+    print,
+};
 
 /// As in Linux. Links can form a cycle.
 const LINK_COUNT_MAX: usize = 40;

@@ -41,6 +41,7 @@ fn store(server: &Server, every: &str, last: i64) {
 }
 
 fn status(server: &Server) -> Value {
+    server.allow(&["--list=job"]);
     server.json(&["cron", "ls"])[0].clone()
 }
 
@@ -79,6 +80,7 @@ fn a_new_schedule_does_not_run_its_earlier_times() {
 #[test]
 fn the_schedule_of_the_latest_runner_applies_and_differences_are_reported() {
     let server = Server::start_any();
+    server.allow(&["--list=job"]);
     let first = start(&server, "a", EVERY_SECOND);
     let daily = daily_at(now() - 3600);
     let mut second = start(&server, "b", &daily);
@@ -95,6 +97,7 @@ fn the_schedule_of_the_latest_runner_applies_and_differences_are_reported() {
 #[test]
 fn the_list_shows_missed_times_and_jobs_that_nobody_runs() {
     let server = Server::start_any();
+    server.allow(&["--list=job"]);
     let latest = now() - 3600;
     let every = daily_at(latest);
     store(&server, &every, latest);
@@ -135,10 +138,11 @@ fn a_full_store_ends_no_runner() {
 #[test]
 fn deleted_and_damaged_keys_are_repaired_but_a_removed_job_ends() {
     let server = Server::start_any();
+    server.allow(&["--list=job"]);
     let mut job = start_job(&server, "a", &["--every", EVERY_SECOND], "echo $TENURE_SCHEDULED");
     wait_for_a_new_run(&server);
     for damage in [["del", "-p", "/cron"], ["put", "/cron-jobs/tick", "{"]] {
-        server.done(&damage);
+        server.admin().done(&damage);
         wait_for_a_new_run(&server);
     }
     job.stderr.wait_for("created it again");

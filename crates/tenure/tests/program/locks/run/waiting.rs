@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tenure_client::{Client, LockError, Options};
+use tenure_client::{LockError, Options};
 
 use crate::harness::{
     Endpoints, PATIENCE, Proxy, SMALL_QUOTA, Server, block_on, eventually, fill_store, free_store, in_time,
@@ -77,7 +77,7 @@ fn an_observer_continues_after_an_outage_and_a_compaction() {
     let proxy = Proxy::to(&server.endpoint);
     block_on(async {
         let options = Options { request_timeout: Duration::from_secs(3), ..Default::default() };
-        let mut observer = Client::new([proxy.endpoints()], options).expect("a URL").observe("a");
+        let mut observer = proxy.client_with(options).observe("a");
         eventually("it reports", async || observer.next().await).await;
         proxy.set_reachable(false);
         let during = tokio::time::timeout(Duration::from_secs(4), observer.next()).await;
@@ -85,7 +85,7 @@ fn an_observer_continues_after_an_outage_and_a_compaction() {
         let client = server.client();
         let leader = open(&client).await.lock("a").acquire().await.expect("it is free");
         leader.set_value("one").await.expect("it leads");
-        client.compact(leader.token() + 1, true).await.expect("compacted");
+        server.admin().client().compact(leader.token() + 1, true).await.expect("compacted");
         proxy.set_reachable(true);
         let mut next = async || in_time("it reports", observer.next()).await.expect("a report");
         assert_eq!(next().await.expect("a leader").value, "one");

@@ -1,6 +1,6 @@
 //! Reports a lasting problem when it begins, changes and ends, and not at each retry.
 
-use crate::print;
+use crate::{hint, print};
 
 pub struct Problem {
     warning: Option<String>,
@@ -20,7 +20,7 @@ impl Problem {
     pub fn set(&mut self, warning: Option<String>) {
         match &warning {
             _ if warning == self.warning => {}
-            Some(warning) => print::warn(warning),
+            Some(warning) => hint::warn(warning),
             None => print::note(self.solved),
         }
         self.warning = warning;
