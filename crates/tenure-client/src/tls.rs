@@ -4,20 +4,18 @@
 mod connect;
 mod explain;
 mod pem;
-mod verifier;
 
 use std::{io, sync::Arc};
 
+use tenure_text::pem::{certificates, private_key};
+use tenure_x509::{IdentityError, Trust, Unverified};
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, Error, InconsistentKeys, RootCertStore,
-    client::danger::ServerCertVerifier,
-    crypto::{CryptoProvider, ring},
+    ClientConfig,
+    client::{Resumption, danger::ServerCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
 pub use pem::Pem;
-
-use verifier::{Trusting, Unverified};
 
 /// Settings for connections with TLS. By default, the server's certificate must be signed by a CA that this machine trusts.
 ///
@@ -39,8 +37,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Trusts only these certificates: CAs, or those of single servers. Each of them can also sign certificates for other servers, even if
-    /// it is not marked as a CA.
+    /// Trusts only these certificates: CAs, or those of single servers. Only CAs can sign certificates for other servers.
     pub fn ca(self, ca: Pem) -> Tls {
         Tls { ca: Some(ca), ..self }
     }
@@ -62,76 +59,53 @@ impl Tls {
 
     /// Reads the files. An error says what is wrong with them.
     pub(crate) fn config(&self) -> Result<ClientConfig, String> {
-        let provider = Arc::new(provider());
-        let builder = ClientConfig::builder_with_provider(provider.clone())
+        let builder = ClientConfig::builder_with_provider(Arc::new(tenure_x509::provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports them")
             .dangerous()
-            .with_custom_certificate_verifier(self.verifier(&provider)?);
-        let config = match &self.identity {
+            .with_custom_certificate_verifier(self.verifier()?);
+        let mut config = match &self.identity {
             Some((certificate, key)) => {
-                let identity = identity(certificate, key, &provider)?;
+                let identity = identity(certificate, key)?;
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
             None => builder.with_no_client_auth(),
         };
+        // A resumed session would skip the verifier.
+        config.resumption = Resumption::disabled();
         Ok(config)
     }
 
-    fn verifier(&self, provider: &Arc<CryptoProvider>) -> Result<Arc<dyn ServerCertVerifier>, String> {
-        let mut roots = RootCertStore::empty();
-        let mut given = Vec::new();
-        if let Some(ca) = &self.ca {
-            given = ca.certificates()?;
-            for certificate in &given {
-                roots
-                    .add(certificate.clone())
-                    .map_err(|error| format!("{ca}: {}", explain::error(&error)))?;
-            }
-        }
-        if self.is_unverified {
-            return Ok(Arc::new(Unverified::new(provider)));
-        }
-        if self.ca.is_none() {
-            let found = rustls_native_certs::load_native_certs();
-            roots.add_parsable_certificates(found.certs);
-            if roots.is_empty() {
-                let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
-                return Err(format!("this machine has no list of trusted CAs{why}"));
-            }
-        }
-        Ok(Arc::new(Trusting::new(roots, given, provider)))
+    fn verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
+        Ok(match self.ca.as_ref().map(trust).transpose()? {
+            _ if self.is_unverified => Arc::new(Unverified),
+            Some(trust) => Arc::new(trust),
+            None => Arc::new(trust_of_machine()?),
+        })
     }
 }
 
-/// rustls only finds it by itself if the program uses no other one.
-#[expect(
-    deprecated,
-    reason = "it lacks post-quantum algorithms, but Tenure uses no second cryptographic library"
-)]
-fn provider() -> CryptoProvider {
-    ring::default_provider()
+fn trust(ca: &Pem) -> Result<Trust, String> {
+    Trust::new(ca.parse(certificates)?).map_err(|why| ca.error(format!("{ca}: {why}")))
 }
 
-fn identity(certificate: &Pem, key: &Pem, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
-    let chain = certificate.certificates()?;
-    let signs = provider
-        .key_provider
-        .load_private_key(key.private_key()?)
-        .map_err(|_| format!("{key}: this kind of key is not supported; use RSA, P-256, P-384 or Ed25519"))?;
-    let identity = CertifiedKey::new(chain, signs);
-    match identity.keys_match() {
-        // rustls cannot read certificates of version 1, which `openssl x509 -req` can create. etcd accepts them from clients.
-        Ok(())
-        | Err(
-            Error::InconsistentKeys(InconsistentKeys::Unknown)
-            | Error::InvalidCertificate(CertificateError::Other(_)),
-        ) => Ok(Arc::new(identity)),
-        Err(Error::InconsistentKeys(_)) => {
-            Err(format!("the key in {key} does not belong to the first certificate in {certificate}"))
+fn trust_of_machine() -> Result<Trust, String> {
+    let found = rustls_native_certs::load_native_certs();
+    Trust::of_usable(found.certs).ok_or_else(|| {
+        let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
+        format!("this machine has no list of trusted CAs{why}")
+    })
+}
+
+fn identity(certificate: &Pem, key: &Pem) -> Result<CertifiedKey, String> {
+    let chain = certificate.parse(certificates)?;
+    tenure_x509::identity(chain, &key.parse(private_key)?).map_err(|error| match error {
+        IdentityError::Certificate(why) => certificate.error(format!("{certificate}: {why}")),
+        IdentityError::Key(why) => key.error(format!("{key}: {why}")),
+        IdentityError::Mismatch => {
+            key.error(format!("the key in {key} does not belong to the first certificate in {certificate}"))
         }
-        Err(error) => Err(format!("{certificate}: {}", explain::error(&error))),
-    }
+    })
 }
 
 /// The error of a failed read, without the number that the system gives it.

@@ -29,7 +29,8 @@ pub use help::{Offer, help, offers, version};
 
 pub use crate::url::{Host, ListenUrl};
 #[cfg(test)]
-pub(crate) use tls::{CLIENTS, MEMBERS};
+pub(crate) use tls::CLIENTS;
+pub(crate) use tls::MEMBERS;
 pub use tls::{TlsConfig, TlsFlags, TlsVersion};
 
 /// The validated configuration of a server.

@@ -5,33 +5,33 @@
 //! have.
 
 mod certificate;
+mod ends;
 mod explain;
+mod sessions;
+mod suites;
 mod verifier;
 
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow};
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite};
+use rustls::sign::CertifiedKey;
+use tenure_x509::Certificate;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client};
 
-use self::certificate::{About, Pair};
+use self::ends::Ends;
 use self::explain::explained;
-use self::verifier::{ClientCertificates, Unverified};
 use crate::auth::CertifiedName;
-use crate::config::{TlsConfig, TlsVersion};
+use crate::config::TlsConfig;
 use crate::log_limiter::LogLimiter;
-use crate::pem::{self, Stamp};
+use crate::pem::Stamp;
 
 /// How often the files are checked for changes, at most. Only new connections cause a check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ const FAREWELL: Duration = Duration::from_secs(1);
 pub(crate) struct Tls {
     config: TlsConfig,
     /// With `--auto-tls`.
-    generated: Option<Pair>,
+    generated: Option<Arc<CertifiedKey>>,
     current: Mutex<Current>,
     log: LogLimiter,
 }
@@ -59,14 +59,6 @@ struct Current {
     /// Of the files from which they were made.
     stamps: Vec<Stamp>,
     checked: Instant,
-}
-
-/// What rustls needs for the two ends of a connection.
-#[derive(Clone)]
-struct Ends {
-    server: Arc<ServerConfig>,
-    /// `None` if this server only accepts connections of this kind.
-    client: Option<Arc<ClientConfig>>,
 }
 
 impl fmt::Debug for Tls {
@@ -84,7 +76,7 @@ impl Tls {
             None => Some(certificate::generate(&config.own_hostnames, config.self_signed_years)?),
         };
         let stamps = stamps(config);
-        let ends = load(config, generated.as_ref())?;
+        let ends = Ends::load(config, generated.as_ref())?;
         let current = Mutex::new(Current { ends, stamps, checked: Instant::now() });
         Ok(Tls { config: config.clone(), generated, current, log: LogLimiter::per_second() })
     }
@@ -96,7 +88,8 @@ impl Tls {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if first == [HANDSHAKE] {
-            return TlsAcceptor::from(self.ends().server).accept(stream).await.map_err(explained);
+            let server = self.current().ends.server();
+            return TlsAcceptor::from(server).accept(stream).await.map_err(explained);
         }
         stream.write_all(NO_TLS).await?;
         stream.shutdown().await?;
@@ -113,21 +106,21 @@ impl Tls {
         stream: TcpStream,
     ) -> io::Result<client::TlsStream<TcpStream>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidInput, why.to_owned());
-        let client = self.ends().client.ok_or_else(|| invalid("there are no settings for TLS"))?;
+        let client =
+            self.current().ends.client.clone().ok_or_else(|| invalid("there are no settings for TLS"))?;
         let host = ServerName::try_from(host.to_owned()).map_err(|_| invalid("the host name is invalid"))?;
         TlsConnector::from(client).connect(host, stream).await.map_err(explained)
     }
 
-    /// Logs a failed handshake, at most one in a second. Clients that connect and leave, as load balancers do, are not worth a line.
     /// The common name in the certificate of a client. It was verified in the handshake, which asks for one only if `--client-cert-auth` is
     /// on.
     pub(crate) fn name_of(stream: &TlsStream<TcpStream>) -> Option<CertifiedName> {
         let (_, connection) = stream.get_ref();
-        let about = About::of(connection.peer_certificates()?.first()?)?;
-        let name = about.common_names.first().filter(|name| !name.is_empty())?;
-        Some(CertifiedName(Arc::from(name.as_str())))
+        let certificate = Certificate::parse(connection.peer_certificates()?.first()?).ok()?;
+        Some(CertifiedName(certificate.common_name()?.into()))
     }
 
+    /// Logs a failed handshake, at most one in a second. Clients that connect and leave, as load balancers do, are not worth a line.
     pub(crate) fn log_failure(&self, client: Option<SocketAddr>, error: &io::Error) {
         use io::ErrorKind as K;
         // The log has a line for each refused certificate already.
@@ -141,7 +134,7 @@ impl Tls {
     }
 
     /// The settings for a new connection. If the changed files are invalid, the old ones stay in use.
-    fn ends(&self) -> Ends {
+    fn current(&self) -> MutexGuard<'_, Current> {
         // The content is replaced as a whole, so a panic cannot leave it inconsistent.
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.checked.elapsed() >= CHECK_INTERVAL {
@@ -149,7 +142,7 @@ impl Tls {
             let stamps = stamps(&self.config);
             if stamps != current.stamps {
                 current.stamps = stamps;
-                match load(&self.config, self.generated.as_ref()) {
+                match Ends::load(&self.config, self.generated.as_ref()) {
                     Ok(ends) => {
                         current.ends = ends;
                         tracing::info!("new connections use the changed TLS files");
@@ -158,7 +151,7 @@ impl Tls {
                 }
             }
         }
-        current.ends.clone()
+        current
     }
 }
 
@@ -166,136 +159,6 @@ fn stamps(config: &TlsConfig) -> Vec<Stamp> {
     let pairs = config.certificate.iter().chain(&config.own_client_certificate);
     let files = pairs.flat_map(|(certificate, key)| [certificate, key]).chain(&config.ca).chain(&config.crl);
     files.map(|path| Stamp::of(path)).collect()
-}
-
-fn load(config: &TlsConfig, generated: Option<&Pair>) -> anyhow::Result<Ends> {
-    let flags = config.flags;
-    let provider = Arc::new(CryptoProvider { cipher_suites: suites(config)?, ..provider() });
-    let versions: Vec<_> =
-        [(TlsVersion::V1_2, &rustls::version::TLS12), (TlsVersion::V1_3, &rustls::version::TLS13)]
-            .into_iter()
-            .filter(|(version, _)| (config.min_version..=config.max_version).contains(version))
-            .map(|(_, version)| version)
-            .collect();
-    let nothing_left = "--cipher-suites and --tls-min-version leave nothing that could be used";
-    let roots = match &config.ca {
-        None => None,
-        Some(ca) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in pem::certificates(flags.ca, ca)? {
-                roots.add(certificate).with_context(|| format!("--{} {}", flags.ca, ca.display()))?;
-            }
-            Some(Arc::new(roots))
-        }
-    };
-    let own = own(config, generated)?;
-
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&versions)
-        .context(nothing_left)?;
-    let builder = match &roots {
-        None => builder.with_no_client_auth(),
-        Some(roots) => {
-            let mut verifier =
-                WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(&provider));
-            if let Some(path) = &config.crl {
-                // As on etcd, the list only has to name revoked certificates. It need not cover every CA of a chain.
-                verifier = verifier
-                    .with_crls(pem::revocations(flags.crl, path)?)
-                    .only_check_end_entity_revocation()
-                    .allow_unknown_revocation_status();
-            }
-            let verifier =
-                verifier.build().context("the CA or the list of revoked certificates is invalid")?;
-            builder.with_client_cert_verifier(Arc::new(ClientCertificates::new(verifier, config)?))
-        }
-    };
-    let Pair { chain, key, origin } = own.clone();
-    let mut server = builder.with_single_cert(chain, key).map_err(|error| no_pair(error, &origin))?;
-    // Go's gRPC clients refuse servers without ALPN.
-    server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-
-    // Only members connect to others.
-    let mut client = None;
-    if !flags.own_client_certificate.is_empty() {
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions)
-            .context(nothing_left)?;
-        let builder = match roots {
-            Some(roots) => builder.with_root_certificates(roots),
-            // Generated certificates cannot be verified.
-            None => builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider))),
-        };
-        let Pair { chain, key, origin } = match &config.own_client_certificate {
-            Some(files) => Pair::read((flags.own_client_certificate, flags.own_client_key), files)?,
-            None => own,
-        };
-        let config = builder.with_client_auth_cert(chain, key).map_err(|error| no_pair(error, &origin))?;
-        client = Some(Arc::new(config));
-    }
-    Ok(Ends { server: Arc::new(server), client })
-}
-
-/// The certificate that this server shows.
-fn own(config: &TlsConfig, generated: Option<&Pair>) -> anyhow::Result<Pair> {
-    let pair = match (&config.certificate, generated) {
-        (Some(files), _) => Pair::read((config.flags.certificate, config.flags.key), files)?,
-        (None, Some(generated)) => generated.clone(),
-        (None, None) => return Err(anyhow!("there is no certificate")),
-    };
-    if let Some(about) = pair.chain.first().and_then(About::of)
-        && let Some(why) = about.invalid_now().or_else(|| about.nameless())
-    {
-        tracing::error!(subject = about.subject, "others will refuse the certificate of this server: {why}");
-    }
-    Ok(pair)
-}
-
-fn no_pair(error: rustls::Error, origin: &str) -> anyhow::Error {
-    match error {
-        rustls::Error::InconsistentKeys(_) => anyhow!("{origin} do not belong together"),
-        error => anyhow::Error::new(error).context(origin.to_owned()),
-    }
-}
-
-#[expect(
-    deprecated,
-    reason = "it has no post-quantum algorithms, but the other provider needs more than a C compiler"
-)]
-fn provider() -> CryptoProvider {
-    ring::default_provider()
-}
-
-/// The allowed cipher suites. Like Go, `--cipher-suites` only restricts those of TLS 1.2.
-fn suites(config: &TlsConfig) -> anyhow::Result<Vec<SupportedCipherSuite>> {
-    let name = |suite: &SupportedCipherSuite| format!("{:?}", suite.suite());
-    let (fixed, mut choice): (Vec<_>, Vec<_>) =
-        provider().cipher_suites.into_iter().partition(|suite| suite.tls13().is_some());
-    if !config.cipher_suites.is_empty() {
-        // Go has two names for each of the ChaCha20 suites.
-        let chosen: Vec<String> = config
-            .cipher_suites
-            .iter()
-            .map(|suite| {
-                suite.replace("_POLY1305_SHA256", "_POLY1305").replace("_POLY1305", "_POLY1305_SHA256")
-            })
-            .collect();
-        let is_unknown = |wanted: &&String| !choice.iter().chain(&fixed).any(|suite| is_named(suite, wanted));
-        if let Some(unknown) = chosen.iter().find(is_unknown) {
-            let all: Vec<_> = choice.iter().map(name).collect();
-            return Err(anyhow!(
-                "--cipher-suites: {unknown} is not supported. These are: {}",
-                all.join(", ")
-            ));
-        }
-        choice.retain(|suite| chosen.iter().any(|wanted| is_named(suite, wanted)));
-    }
-    Ok(fixed.into_iter().chain(choice).collect())
-}
-
-/// The names of TLS 1.3 suites differ: `TLS_AES_128_GCM_SHA256` is `TLS13_AES_128_GCM_SHA256` in rustls.
-fn is_named(suite: &SupportedCipherSuite, name: &str) -> bool {
-    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_") == name
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 mod decode;
 mod duration;
+pub mod pem;
 mod typed;
 
 pub use decode::decode;

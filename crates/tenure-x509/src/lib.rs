@@ -1,1 +1,21 @@
-//! Certificates and keys, for the server and the client.
+//! Certificates and keys, for the server and the client, so that both accept the same ones. webpki validates chains. This crate adds
+//! what etcd accepts or refuses beyond that (`docs/decisions/0024-certificates.md`). It takes DER, and reads no files.
+
+mod algorithms;
+mod certificate;
+mod handshake;
+mod key;
+mod names;
+mod refusal;
+mod revoked;
+mod stand_in;
+mod trust;
+
+pub use algorithms::provider;
+pub use certificate::Certificate;
+pub use handshake::{Unverified, signature_schemes, verify_tls12_signature, verify_tls13_signature};
+pub use key::{IdentityError, identity, pkcs8, signing_key};
+pub use names::AllowedNames;
+pub use refusal::{Refusal, Role};
+pub use revoked::Revoked;
+pub use trust::Trust;

@@ -118,7 +118,7 @@ fn of_tls(error: &ClientError) -> Option<&'static str> {
         ("is not valid for", "use a name of the certificate in --endpoints, or issue one that has this name"),
         (
             "client certificate",
-            "set --cert and --key to a client certificate that the server accepts, and its key",
+            "set --cert and --key to a client certificate that the server accepts, and its key; the server logs why it refuses one",
         ),
         ("port without TLS", "if the server has no TLS, write http:// before the host in --endpoints"),
         ("needs https", "if the server uses TLS, write https:// before the host in --endpoints"),

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tokio_rustls::rustls::{CertificateError, Error, pki_types::UnixTime};
+use tokio_rustls::rustls::{CertificateError, Error};
 
 use super::reason;
 
@@ -18,9 +18,11 @@ pub fn handshake(error: &io::Error) -> String {
     }
 }
 
-pub fn error(error: &Error) -> String {
+fn error(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(error) => certificate(error),
+        Error::InvalidCertificate(CertificateError::Other(refusal)) => {
+            format!("the server's certificate {refusal}")
+        }
         Error::InvalidMessage(_) => {
             "the server does not answer with TLS; is it a port without TLS?".to_owned()
         }
@@ -28,56 +30,6 @@ pub fn error(error: &Error) -> String {
             let text = error.to_string();
             alert(&text).map_or(text, str::to_owned)
         }
-    }
-}
-
-fn certificate(error: &CertificateError) -> String {
-    let what = match error {
-        CertificateError::ExpiredContext { time, not_after } => {
-            return format!("the server's certificate expired {} ago", span(*time, *not_after));
-        }
-        CertificateError::NotValidYetContext { time, not_before } => {
-            let span = span(*not_before, *time);
-            return format!(
-                "the server's certificate is valid only in {span}; is the clock of this machine right?"
-            );
-        }
-        CertificateError::NotValidForNameContext { expected, presented } => {
-            let expected = expected.to_str();
-            if presented.is_empty() {
-                return format!(
-                    "the server's certificate has no host names, so it is not valid for {expected}"
-                );
-            }
-            // As in `DnsName("localhost")` and `IpAddress(127.0.0.1)`.
-            let name = |text: &String| {
-                let name = text.split_once('(').map_or(text.as_str(), |(_, name)| name);
-                name.trim_end_matches(')').trim_matches('"').to_owned()
-            };
-            let names = presented.iter().map(name).collect::<Vec<_>>().join(", ");
-            return format!("the server's certificate is not valid for {expected}, only for {names}");
-        }
-        CertificateError::Expired => "the server's certificate expired",
-        CertificateError::UnknownIssuer => "the server's certificate is signed by an unknown CA",
-        CertificateError::BadSignature => {
-            "the server's certificate is signed by another CA with the same name as the trusted one"
-        }
-        CertificateError::BadEncoding => "the certificate is damaged",
-        CertificateError::InvalidPurposeContext { .. } => {
-            "the server's certificate must not be used by servers: its extendedKeyUsage lacks serverAuth"
-        }
-        other => return format!("the certificate is not valid: {other}"),
-    };
-    what.to_owned()
-}
-
-/// The time between two dates, roughly.
-fn span(later: UnixTime, earlier: UnixTime) -> String {
-    let seconds = later.as_secs().saturating_sub(earlier.as_secs());
-    match (seconds / 86_400, seconds / 3_600) {
-        (0, 0) => format!("{} min", seconds / 60),
-        (0, hours) => format!("{hours} h"),
-        (days, _) => format!("{days} days"),
     }
 }
 

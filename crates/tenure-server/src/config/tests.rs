@@ -248,6 +248,7 @@ fn invalid_flags_are_refused_by_name() {
         (&["--log-outputs=default,stdout"], "default cannot be combined"),
         (&[HTTPS, "--cert-file=x"], "--cert-file \"x\" is invalid: its key is missing; set --key-file"),
         (&[HTTPS, "--key-file=x"], "--key-file \"x\" is invalid: its certificate is missing"),
+        (&["--listen-metrics-urls=https://127.0.0.1:2381"], "--listen-metrics-urls \"https:"),
         (&[HTTPS, "--auto-tls", "--client-cert-auth"], "it needs --trusted-ca-file"),
         (&[HTTPS, "--auto-tls", "--client-crl-file=x"], "it needs --trusted-ca-file"),
         (

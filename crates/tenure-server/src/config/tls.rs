@@ -22,7 +22,7 @@ pub struct TlsConfig {
     pub ca: Option<PathBuf>,
     /// Revoked certificates.
     pub crl: Option<PathBuf>,
-    /// If there are any, whoever connects needs a certificate with one of these host names.
+    /// If there are any, the other end needs a certificate with one of these host names.
     pub hostnames: Vec<String>,
     /// The same for common names.
     pub common_names: Vec<String>,
@@ -42,6 +42,8 @@ pub enum TlsVersion {
 #[derive(Debug, PartialEq, Eq)]
 pub struct TlsFlags {
     pub listen: &'static str,
+    /// Other flags whose URLs can need TLS.
+    pub other_urls: [&'static str; 2],
     pub certificate: &'static str,
     pub key: &'static str,
     pub own_client_certificate: &'static str,
@@ -56,6 +58,7 @@ pub struct TlsFlags {
 
 pub(crate) static CLIENTS: TlsFlags = TlsFlags {
     listen: "listen-client-urls",
+    other_urls: ["listen-metrics-urls", "listen-client-http-urls"],
     certificate: "cert-file",
     key: "key-file",
     own_client_certificate: "",
@@ -70,6 +73,7 @@ pub(crate) static CLIENTS: TlsFlags = TlsFlags {
 
 pub(crate) static MEMBERS: TlsFlags = TlsFlags {
     listen: "listen-peer-urls",
+    other_urls: ["initial-advertise-peer-urls", "initial-cluster"],
     certificate: "peer-cert-file",
     key: "peer-key-file",
     own_client_certificate: "peer-client-cert-file",
@@ -137,7 +141,9 @@ impl Settings {
         if certificate.is_none() && !self.switch(flags.auto) && !is_alone {
             let TlsFlags { certificate, key, auto, .. } = flags;
             let why = format!("https:// needs a certificate; set --{certificate} and --{key}, or --{auto}");
-            self.refuse(flags.listen, &why);
+            let has_https = |name: &&str| self.text(name).to_ascii_lowercase().contains("https:");
+            let wrong = [flags.listen].into_iter().chain(flags.other_urls).find(has_https);
+            self.refuse(wrong.unwrap_or(flags.listen), &why);
         }
         let ca = self.file(flags.ca);
         if ca.is_none() {

@@ -8,13 +8,16 @@ use rcgen::{
     KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
 };
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::time_provider::TimeProvider;
+use rustls::{ClientConfig, HandshakeKind, RootCertStore};
 use tempfile::TempDir;
+use tenure_x509::{Unverified, provider};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::config::{CLIENTS, MEMBERS};
+use crate::config::{CLIENTS, MEMBERS, TlsVersion};
 
 /// A CA and its directory.
 struct Ca {
@@ -126,23 +129,172 @@ fn failure(config: &TlsConfig) -> String {
     Tls::new(config).map(|_| ()).map_or_else(|error| format!("{error:#}"), |()| panic!("it is accepted"))
 }
 
+fn check_files_next_time(tls: &Tls) {
+    let past = Instant::now().checked_sub(CHECK_INTERVAL).expect("the machine runs for a second");
+    tls.current().checked = past;
+}
+
+/// Connects two members.
+async fn connect(from: &Tls, to: &Tls, host: &str) -> io::Result<HandshakeKind> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let connecting = async {
+        let mut stream = from.connect(host, TcpStream::connect(listener.local_addr()?).await?).await?;
+        // This also receives the tickets for the session.
+        stream.read_to_end(&mut Vec::new()).await?;
+        Ok(stream.get_ref().1.handshake_kind().expect("it is done"))
+    };
+    let accepting = async { to.accept(listener.accept().await?.0).await?.shutdown().await };
+    tokio::join!(connecting, accepting).0
+}
+
+/// A file that OpenSSL has made.
+fn fixture(name: &str) -> PathBuf {
+    format!("{}/../tenure-x509/tests/files/{name}.pem", env!("CARGO_MANIFEST_DIR")).into()
+}
+
+fn member_with(name: &str) -> TlsConfig {
+    let ca = Ca::new();
+    TlsConfig {
+        flags: &MEMBERS,
+        certificate: Some((fixture(name), fixture(name))),
+        ca: Some(fixture("trusted")),
+        ..ca.config(&ca.sign("unused", 1, |_| ()))
+    }
+}
+
+/// Makes a member resume sessions, as other programs do.
+fn resuming(config: &TlsConfig) -> Arc<Tls> {
+    let tls = start(config);
+    Arc::make_mut(tls.current().ends.client.as_mut().expect("a member")).resumption = Default::default();
+    tls
+}
+
+#[tokio::test]
+async fn handshakes_work_with_all_kinds_of_keys_and_both_versions() {
+    for max_version in [TlsVersion::V1_2, TlsVersion::V1_3] {
+        for name in ["p521", "rsa2560", "ed25519", "without-public-part", "marked-as-ca"] {
+            let member = start(&TlsConfig { max_version, ..member_with(name) });
+            connect(&member, &member, "localhost").await.expect(name);
+        }
+        let old = start(&TlsConfig { max_version, ..member_with("version-1") });
+        connect(&old, &start(&member_with("plain")), "localhost").await.expect("clients need no host name");
+    }
+}
+
+#[tokio::test]
+async fn excluded_members_are_refused_whichever_side_connects() {
+    let open = member_with("plain");
+    for (config, other) in [
+        (TlsConfig { crl: Some(fixture("crl")), ..open.clone() }, "revoked"),
+        (TlsConfig { crl: Some(fixture("crl")), ..open.clone() }, "of-revoked-ca"),
+        (TlsConfig { hostnames: vec!["member.test".to_owned()], ..open.clone() }, "plain"),
+        (TlsConfig { common_names: vec!["Users".to_owned()], ..open.clone() }, "two-names"),
+    ] {
+        let (strict, other) = (start(&config), start(&member_with(other)));
+        connect(&start(&open), &other, "localhost").await.expect("nobody is excluded");
+        connect(&strict, &other, "localhost").await.expect_err("it accepts");
+        connect(&other, &strict, "localhost").await.expect_err("it connects");
+    }
+}
+
+#[tokio::test]
+async fn a_replaced_file_with_the_same_size_and_date_also_applies_to_sessions() {
+    let ca = Ca::new();
+    let write = |name: &str| {
+        let mut content = fs::read(fixture(name)).expect("a fixture");
+        content.resize(50_000, b'\n');
+        let path = ca.write("trusted.pem", content);
+        fs::File::open(&path).and_then(|file| file.set_modified(std::time::UNIX_EPOCH)).expect("it is ours");
+        path
+    };
+    let server = start(&TlsConfig { ca: Some(write("trusted")), ..member_with("plain") });
+    let client = resuming(&member_with("plain"));
+    for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
+        assert_eq!(connect(&client, &server, "localhost").await.expect("it is trusted"), kind);
+    }
+    write("p521");
+    check_files_next_time(&server);
+    connect(&client, &server, "localhost").await.expect_err("its CA is gone");
+}
+
+#[tokio::test]
+async fn sessions_end_when_their_certificate_expires() {
+    /// A day on which the fixtures `expired` and `of-expired-ca` were valid.
+    #[derive(Debug)]
+    struct Past;
+    impl TimeProvider for Past {
+        fn current_time(&self) -> Option<UnixTime> {
+            Some(UnixTime::since_unix_epoch(Duration::from_secs(1_600_000_000)))
+        }
+    }
+    for (name, max_version) in [("expired", TlsVersion::V1_3), ("of-expired-ca", TlsVersion::V1_2)] {
+        let server = start(&TlsConfig { max_version, ..member_with("plain") });
+        let client = resuming(&member_with(name));
+        let mut past = Arc::unwrap_or_clone(server.current().ends.server());
+        past.time_provider = Arc::new(Past);
+        let acceptor = TlsAcceptor::from(Arc::new(past));
+        let connector = TlsConnector::from(client.current().ends.client.clone().expect("a member"));
+        let host = ServerName::try_from("localhost").expect("a name");
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (mut near, mut far) =
+            tokio::try_join!(connector.connect(host, near), acceptor.accept(far)).expect("it was valid");
+        far.shutdown().await.expect("it is open");
+        near.read_to_end(&mut Vec::new()).await.expect("the tickets");
+
+        connect(&client, &server, "localhost").await.expect_err(name);
+        let other = resuming(&member_with("plain"));
+        for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
+            assert_eq!(connect(&other, &server, "localhost").await.expect("it is valid"), kind);
+        }
+    }
+}
+
+#[tokio::test]
+async fn members_verify_each_connection_that_they_open() {
+    let member = start(&member_with("plain"));
+    for _ in 0..2 {
+        assert_eq!(connect(&member, &member, "localhost").await.expect("it is valid"), HandshakeKind::Full);
+    }
+}
+
+#[test]
+fn errors_start_with_the_flag_that_is_wrong() {
+    let (ca, good) = (Ca::new(), member_with("plain"));
+    let junk = |label: &str| ca.write(label, format!("-----BEGIN {label}-----\nAAAA\n-----END {label}-----"));
+    let with_key = |key| Some((fixture("plain"), key));
+    let cipher_suites = vec!["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned()];
+    for (config, flag) in [
+        (TlsConfig { crl: Some(junk("X509 CRL")), ..good.clone() }, "--peer-crl-file"),
+        (TlsConfig { ca: Some(junk("CERTIFICATE")), ..good.clone() }, "--peer-trusted-ca-file"),
+        (
+            TlsConfig { certificate: Some((junk("CERTIFICATE"), fixture("plain"))), ..good.clone() },
+            "--peer-cert-file",
+        ),
+        (
+            TlsConfig { own_client_certificate: with_key(junk("PRIVATE KEY")), ..good.clone() },
+            "--peer-client-key-file",
+        ),
+        (member_with("rsa1024"), "--peer-key-file"),
+        (TlsConfig { cipher_suites, max_version: TlsVersion::V1_2, ..good.clone() }, "--cipher-suites"),
+    ] {
+        let error = failure(&config);
+        assert!(error.starts_with(flag), "{error}");
+    }
+}
+
 #[tokio::test]
 async fn changed_files_are_used_for_new_connections_and_invalid_ones_are_not() {
     let ca = Ca::new();
     let [first, second] = [1, 2].map(|serial| ca.sign("localhost", serial, |_| ()));
     let config = ca.config(&first);
     let tls = start(&config);
-    let expire = || {
-        let past = Instant::now().checked_sub(CHECK_INTERVAL).expect("the machine runs for a second");
-        tls.current.lock().expect("no panic").checked = past;
-    };
     let old = ca.connect(&tls, None).await.expect("it works");
     // The certificate comes first, and does not belong to the key yet.
     ca.write("server.pem", format!("{}\n", second.certificate));
-    expire();
+    check_files_next_time(&tls);
     assert_eq!(ca.connect(&tls, None).await.expect("the old files are in use"), old);
     ca.write("server.key", format!("{}\n", second.key));
-    expire();
+    check_files_next_time(&tls);
     assert_ne!(ca.connect(&tls, None).await.expect("the new files are in use"), old);
 }
 
@@ -202,18 +354,12 @@ async fn members_verify_each_other() {
     };
     let member = |name: &str| start(&config(name, &ca.sign(name, 1, |_| ())));
     let [a, b, c] = ["a.example", "b.example", "c.example"].map(member);
-    let connect = async |from: &Arc<Tls>, to: &Arc<Tls>, host: &str| {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let stream = TcpStream::connect(listener.local_addr()?).await?;
-        let to = Arc::clone(to);
-        let accepting = tokio::spawn(async move { to.accept(listener.accept().await?.0).await.map(|_| ()) });
-        from.connect(host, stream).await?;
-        accepting.await.expect("no panic")
-    };
     connect(&a, &b, "b.example").await.expect("they trust each other");
     let error = connect(&a, &b, "127.0.0.1").await.expect_err("the certificate is for a name");
-    assert!(error.to_string().contains("not valid for name"), "{error}");
+    assert!(error.to_string().contains("not valid for 127.0.0.1"), "{error}");
     connect(&c, &a, "a.example").await.expect_err("its common name is not allowed");
+    let error = connect(&a, &c, "c.example").await.expect_err("nor if the other one connects");
+    assert!(error.to_string().contains("\"c.example\", which is not allowed"), "{error}");
     let auto = config("d", &ca.sign("d", 2, |_| ()));
     let auto = TlsConfig { certificate: None, ca: None, common_names: Vec::new(), ..auto };
     let [d, e] = [start(&auto), start(&auto)];
@@ -276,16 +422,12 @@ fn files_that_cannot_work_are_named_without_their_content() {
     let protected = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIC\n-----END ENCRYPTED PRIVATE KEY-----\n";
     let half = &pair.key[..pair.key.len() / 2];
     for (file, content, wanted) in [
-        ("server.pem", der.to_vec(), "Convert it with `openssl x509 -inform der -in "),
-        ("server.pem", Vec::new(), "no line `-----BEGIN CERTIFICATE-----`"),
-        ("server.pem", pair.key.clone().into_bytes(), "no line `-----BEGIN CERTIFICATE-----`"),
-        ("server.key", pair.certificate.clone().into_bytes(), "no line `-----BEGIN PRIVATE KEY-----`"),
-        (
-            "server.key",
-            protected.into(),
-            "the key is protected with a password. Remove it with `openssl pkey",
-        ),
-        ("server.key", half.into(), "the file is damaged or incomplete"),
+        ("server.pem", der.to_vec(), "convert it: openssl x509 -inform der -in "),
+        ("server.pem", Vec::new(), "is empty"),
+        ("server.pem", pair.key.clone().into_bytes(), "contains no certificate"),
+        ("server.key", pair.certificate.clone().into_bytes(), "contains no private key"),
+        ("server.key", protected.into(), "is protected with a password; remove it: openssl pkey"),
+        ("server.key", half.into(), "is damaged"),
         ("server.key", other.key.clone().into_bytes(), "do not belong together"),
     ] {
         let config = ca.config(&pair);
@@ -314,8 +456,10 @@ fn cipher_suites_have_the_names_of_go() {
         "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
         "TLS_AES_128_GCM_SHA256",
     ] {
-        config.cipher_suites = vec![suite.to_owned()];
+        config.cipher_suites = vec![suite.to_owned(), "TLS_RSA_WITH_AES_256_GCM_SHA384".to_owned()];
         start(&config);
+        config.cipher_suites.push("TLS_TYPO".to_owned());
+        assert!(failure(&config).starts_with("--cipher-suites: TLS_TYPO is not supported"));
     }
     config.cipher_suites = vec!["TLS_RSA_WITH_RC4_128_SHA".to_owned()];
     let error = failure(&config);
@@ -326,9 +470,7 @@ fn cipher_suites_have_the_names_of_go() {
 pub(crate) fn trusting() -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("versions").dangerous();
-    let mut config = builder
-        .with_custom_certificate_verifier(Arc::new(Unverified(Arc::new(provider()))))
-        .with_no_client_auth();
+    let mut config = builder.with_custom_certificate_verifier(Arc::new(Unverified)).with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     Arc::new(config)
 }

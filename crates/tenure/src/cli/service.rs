@@ -117,7 +117,7 @@ impl CheckTls {
     pub fn settings(self) -> Result<Tls, ClientError> {
         let mut tls = Tls::default();
         if let Some(file) = self.check_cacert {
-            tls = tls.ca(Pem::file(file));
+            tls = tls.ca(Pem::file(file).set_by("--check-cacert"));
             tls.validate()?;
         }
         if let Some(name) = self.check_server_name {

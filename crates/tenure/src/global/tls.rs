@@ -39,9 +39,9 @@ pub struct TlsOptions {
 impl TlsOptions {
     /// `None` if no option asks for TLS.
     pub fn settings(&self) -> Result<Option<Tls>, String> {
-        let ca = file(self.cacert.as_ref(), ["TENURE_CACERT", "ETCDCTL_CACERT"]);
-        let certificate = file(self.cert.as_ref(), ["TENURE_CERT", "ETCDCTL_CERT"]);
-        let key = file(self.key.as_ref(), ["TENURE_CERT_KEY", "ETCDCTL_KEY"]);
+        let ca = file("--cacert", self.cacert.as_ref(), ["TENURE_CACERT", "ETCDCTL_CACERT"]);
+        let certificate = file("--cert", self.cert.as_ref(), ["TENURE_CERT", "ETCDCTL_CERT"]);
+        let key = file("--key", self.key.as_ref(), ["TENURE_CERT_KEY", "ETCDCTL_KEY"]);
         let is_unverified = is_set(self.insecure_skip_tls_verify, "INSECURE_SKIP_TLS_VERIFY", false)?;
         let is_plain = is_set(self.insecure_transport, "INSECURE_TRANSPORT", true)?;
         if is_plain && !is_unverified && ca.is_none() && certificate.is_none() && key.is_none() {
@@ -62,12 +62,15 @@ impl TlsOptions {
 }
 
 /// An empty name means that there is no file. Scripts pass `--cacert "$CA"`.
-fn file(flag: Option<&OsString>, variables: [&str; 2]) -> Option<Pem> {
-    let path = match flag {
-        Some(path) => path.clone(),
-        None => tenure_text::value(&first_set(variables)?.1).into(),
+fn file(flag: &str, value: Option<&OsString>, variables: [&str; 2]) -> Option<Pem> {
+    let (setting, path) = match value {
+        Some(path) => (flag.to_owned(), path.clone()),
+        None => {
+            let (variable, text) = first_set(variables)?;
+            (format!("{variable} ({flag})"), tenure_text::value(&text).into())
+        }
     };
-    (!path.is_empty()).then(|| Pem::file(path))
+    (!path.is_empty()).then(|| Pem::file(path).set_by(&setting))
 }
 
 fn is_set(flag: Option<bool>, variable: &str, default: bool) -> Result<bool, String> {
@@ -117,6 +120,13 @@ mod tests {
         ] {
             assert!(settings(line).expect(line).is_none(), "{line}");
         }
+    }
+
+    #[test]
+    fn an_error_about_a_file_names_its_flag() {
+        let tls = settings("tenure --cacert missing.pem").expect("valid options").expect("with TLS");
+        let error = tls.validate().expect_err("no file").to_string();
+        assert!(error.contains("--cacert: cannot read missing.pem"), "{error}");
     }
 
     #[test]

@@ -4,15 +4,15 @@ use std::iter;
 use std::path::Path;
 
 use anyhow::anyhow;
-use ring::hmac;
-use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::hmac;
+use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::SignatureScheme as Scheme;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{AlgorithmIdentifier, alg_id};
 use rustls::sign::{Signer, public_key_to_spki};
+use tenure_x509::{Certificate, signing_key};
 use x509_parser::asn1_rs::Integer;
 use x509_parser::prelude::FromDer as _;
-use x509_parser::public_key::PublicKey;
+use x509_parser::public_key::{PublicKey, RSAPublicKey};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::config::JwtConfig;
@@ -24,7 +24,7 @@ const PRIVATE: &str = "auth-token priv-key";
 
 pub(super) enum Key {
     /// Whoever verifies tokens can sign them, too.
-    Secret(hmac::Key),
+    Secret(Box<hmac::Key>),
     Pair {
         public: UnparsedPublicKey<Vec<u8>>,
         private: Option<Box<dyn Signer>>,
@@ -43,13 +43,14 @@ struct Kind {
     name: &'static str,
 }
 
-static RSA: Kind = Kind { id: alg_id::RSA_ENCRYPTION, name: "an RSA key with 2048 to 4096 bits" };
+static RSA: Kind = Kind { id: alg_id::RSA_ENCRYPTION, name: "an RSA key with 2048 to 8192 bits" };
 static P256: Kind = Kind { id: alg_id::ECDSA_P256, name: "a P-256 key" };
 static P384: Kind = Kind { id: alg_id::ECDSA_P384, name: "a P-384 key" };
+static P521: Kind = Kind { id: alg_id::ECDSA_P521, name: "a P-521 key" };
 static ED25519: Kind = Kind { id: alg_id::ED25519, name: "an Ed25519 key" };
 
-/// Those of etcd, without ES512, which ring does not have.
-static METHODS: [(&str, Method); 12] = {
+/// Those of etcd.
+static METHODS: [(&str, Method); 13] = {
     use Method::{Pair, Secret};
     [
         ("RS256", Pair(Scheme::RSA_PKCS1_SHA256, &signature::RSA_PKCS1_2048_8192_SHA256, &RSA)),
@@ -60,6 +61,7 @@ static METHODS: [(&str, Method); 12] = {
         ("PS512", Pair(Scheme::RSA_PSS_SHA512, &signature::RSA_PSS_2048_8192_SHA512, &RSA)),
         ("ES256", Pair(Scheme::ECDSA_NISTP256_SHA256, &signature::ECDSA_P256_SHA256_FIXED, &P256)),
         ("ES384", Pair(Scheme::ECDSA_NISTP384_SHA384, &signature::ECDSA_P384_SHA384_FIXED, &P384)),
+        ("ES512", Pair(Scheme::ECDSA_NISTP521_SHA512, &signature::ECDSA_P521_SHA512_FIXED, &P521)),
         ("EdDSA", Pair(Scheme::ED25519, &signature::ED25519, &ED25519)),
         ("HS256", Secret(&hmac::HMAC_SHA256)),
         ("HS384", Secret(&hmac::HMAC_SHA384)),
@@ -76,7 +78,9 @@ pub(super) fn read(config: &JwtConfig) -> anyhow::Result<(&'static str, Key)> {
         return Err(anyhow!("--auth-token: sign-method {sign_method} is not supported. These are: {all}"));
     };
     let (scheme, verifier, kind) = match (method, private_key) {
-        (Method::Secret(algorithm), Some(path)) => return Ok((name, Key::Secret(secret(algorithm, path)?))),
+        (Method::Secret(algorithm), Some(path)) => {
+            return Ok((name, Key::Secret(secret(algorithm, path)?.into())));
+        }
         (Method::Secret(_), None) => {
             return Err(anyhow!("--auth-token: {name} needs priv-key with a secret"));
         }
@@ -85,12 +89,12 @@ pub(super) fn read(config: &JwtConfig) -> anyhow::Result<(&'static str, Key)> {
 
     let unfit = |flag: &str, path: &Path| anyhow!("--{flag} {}: {name} needs {}", path.display(), kind.name);
     let read_private = |path| {
-        let key = any_supported_type(&pem::key(PRIVATE, path)?).ok();
+        let key = signing_key(&pem::parse(PRIVATE, path, tenure_text::pem::private_key)?);
         let usable =
             key.and_then(|key| Some((bare(&key.public_key()?, kind)?, key.choose_scheme(&[scheme])?)));
         usable.ok_or_else(|| unfit(PRIVATE, path))
     };
-    let read_public = |path| bare(&pem::public_key(PUBLIC, path)?, kind).ok_or_else(|| unfit(PUBLIC, path));
+    let read_public = |path| bare(&public_key_info(path)?, kind).ok_or_else(|| unfit(PUBLIC, path));
     let (public, private) = match (public_key, private_key) {
         (None, None) => {
             return Err(anyhow!("--auth-token: {name} needs priv-key, or pub-key to only accept tokens"));
@@ -121,7 +125,17 @@ fn secret(algorithm: &hmac::Algorithm, path: &Path) -> anyhow::Result<hmac::Key>
     Ok(hmac::Key::new(*algorithm, &secret))
 }
 
-/// A public key without the name of its kind, as ring needs it. `None` if it is of another kind, or too short to be secure.
+/// Reads a public key as a SubjectPublicKeyInfo. As on etcd, it can come from a certificate.
+fn public_key_info(path: &Path) -> anyhow::Result<Vec<u8>> {
+    let der = pem::parse(PUBLIC, path, tenure_text::pem::public_key)?;
+    if let Ok(certificate) = Certificate::parse(&der) {
+        return Ok(certificate.public_key().to_vec());
+    }
+    let is_pkcs1 = RSAPublicKey::from_der(&der).is_ok();
+    Ok(if is_pkcs1 { public_key_to_spki(&RSA.id, der).to_vec() } else { der })
+}
+
+/// A public key without the name of its kind. `None` if it is of another kind, or too short to be secure.
 fn bare(key: &[u8], kind: &Kind) -> Option<Vec<u8>> {
     let (_, parsed) = SubjectPublicKeyInfo::from_der(key).ok()?;
     let is_short = matches!(parsed.parsed(), Ok(PublicKey::RSA(rsa)) if rsa.key_size() < 2048);
@@ -147,6 +161,7 @@ impl Key {
         match private.scheme() {
             Scheme::ECDSA_NISTP256_SHA256 => fixed(&signature, 32),
             Scheme::ECDSA_NISTP384_SHA384 => fixed(&signature, 48),
+            Scheme::ECDSA_NISTP521_SHA512 => fixed(&signature, 66),
             _ => Some(signature),
         }
     }

@@ -5,18 +5,16 @@ use std::path::PathBuf;
 
 use base64::prelude::BASE64_STANDARD;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
-use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject as _;
 use tempfile::TempDir;
 
 use super::*;
 
 const RSA_KEY: &str = include_str!("rsa.pem");
+const P521_KEY: &str = include_str!("../../../../tenure-x509/tests/files/p521.pem");
 
-const METHODS: [&str; 12] = [
-    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA", "HS256", "HS384",
-    "HS512",
+const METHODS: [&str; 13] = [
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256",
+    "HS384", "HS512",
 ];
 
 /// A directory with keys.
@@ -44,6 +42,7 @@ fn key(method: &str) -> String {
     let algorithm = match method {
         "ES256" => &PKCS_ECDSA_P256_SHA256,
         "ES384" => &PKCS_ECDSA_P384_SHA384,
+        "ES512" => return P521_KEY.to_owned(),
         "EdDSA" => &PKCS_ED25519,
         _ => return RSA_KEY.to_owned(),
     };
@@ -51,8 +50,8 @@ fn key(method: &str) -> String {
 }
 
 fn public(key: &str) -> String {
-    let der = PrivateKeyDer::from_pem_slice(key.as_bytes()).expect("a key");
-    let key = any_supported_type(&der).expect("a key");
+    let der = tenure_text::pem::private_key(key.as_bytes()).expect("a key");
+    let key = tenure_x509::signing_key(&der).expect("a key");
     let public = BASE64_STANDARD.encode(key.public_key().expect("it has one"));
     format!("-----BEGIN PUBLIC KEY-----\n{public}\n-----END PUBLIC KEY-----\n")
 }
@@ -172,12 +171,12 @@ fn keys_that_cannot_work_are_named_without_their_content() {
     let empty = files.write("empty.pem", "");
     let missing = Some(files.0.path().join("missing.pem"));
     for (method, private, public, wanted) in [
-        ("ES512", &private, &None, "--auth-token: sign-method ES512 is not supported. These are: RS256, "),
+        ("ES256K", &private, &None, "--auth-token: sign-method ES256K is not supported. These are: RS256, "),
         ("none", &private, &None, "sign-method none is not supported"),
         ("RS256", &missing, &None, "missing.pem: cannot read the file"),
-        ("RS256", &public, &None, "public.pem: there is no line `-----BEGIN PRIVATE KEY-----`"),
-        ("RS256", &None, &private, "private.pem: there is no line `-----BEGIN PUBLIC KEY-----`"),
-        ("RS256", &other, &None, "other.pem: RS256 needs an RSA key with 2048 to 4096 bits"),
+        ("RS256", &public, &None, "public.pem contains no private key"),
+        ("RS256", &None, &private, "private.pem contains no public key"),
+        ("RS256", &other, &None, "other.pem: RS256 needs an RSA key with 2048 to 8192 bits"),
         ("ES384", &other, &None, "other.pem: ES384 needs a P-384 key"),
         ("EdDSA", &None, &public, "--auth-token pub-key "),
         ("ES384", &None, &other_public, "other-public.pem: ES384 needs a P-384 key"),
