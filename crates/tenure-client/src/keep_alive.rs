@@ -24,7 +24,7 @@ use crate::{
     cluster_check::ClusterCheck,
     error::ClientError,
     lease::{Grant, LeaseId, Renewed, answered},
-    leases::{Granted, State, ttl_ms},
+    leases::{Granted, State, check_permitted, ttl_ms},
     renewal_stream::RenewalStream,
 };
 
@@ -267,13 +267,21 @@ impl Api {
             Api::Etcd(stream) => stream,
             Api::Tenure(precise) => return precise.renew(id, patience).await,
         };
-        let (sent_at, answer) = stream.ask(pb::LeaseKeepAliveRequest { id: id.0 }, patience).await?;
+        let request = pb::LeaseKeepAliveRequest { id: id.0 };
+        let (sent_at, answer) = stream.ask(request, patience).await?;
         if answer.id != id.0 {
             stream.leave();
             return Err(OTHER_LEASE);
         }
-        let remaining = answered(answer.ttl);
-        Ok(remaining.map(|remaining| Renewed { sent_at, remaining }).ok_or(Loss::Gone { id }))
+        if let Some(remaining) = answered(answer.ttl) {
+            return Ok(Ok(Renewed { sent_at, remaining }));
+        }
+        // Tenure also answers a refused renewal like this, unless it is the first one of its stream.
+        stream.close();
+        match stream.ask(request, patience.saturating_sub(sent_at.until(Moment::now()))).await {
+            Err(error) if error.is_permission_denied() => Err(error),
+            _ => Ok(Err(Loss::Gone { id })),
+        }
     }
 
     fn can_fail_over(&self) -> bool {
@@ -314,6 +322,7 @@ impl Precise {
         let answered = self.stream.ask(KeepAliveRequest { ids: vec![id.0], ttl_ms }, patience).await;
         self.has_stray_ttl |= ttl_ms != 0 && !self.stream.is_settled();
         let (sent_at, answer) = answered?;
+        check_permitted(&answer)?;
         self.is_ttl_sure = true;
         let remaining = match answer.exceptions.first() {
             None => self.ttl,
@@ -323,7 +332,9 @@ impl Precise {
             }
             Some(lease) => match lease.state() {
                 State::Unspecified => return Ok(Err(Loss::Gone { id })),
-                State::Pending if lease.claims.is_empty() => return Ok(Err(Loss::Unclaimed { id })),
+                State::Pending if lease.claims.is_empty() && !lease.hidden => {
+                    return Ok(Err(Loss::Unclaimed { id }));
+                }
                 _ => Duration::from_millis(lease.remaining_ms),
             },
         };

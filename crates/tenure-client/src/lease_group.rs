@@ -95,9 +95,14 @@ impl LeaseGroup {
         ids: &[LeaseId],
     ) -> Result<(), ClientError> {
         for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
-            let exceptions = renewals.renew(ids, None).await?.exceptions;
-            let gone = exceptions.iter().filter(|lease| lease.state() == State::Unspecified);
-            self.lose(ttl, &gone.map(|lease| LeaseId(lease.id)).collect::<Vec<_>>());
+            // A refused lease exists until it expires, and the permission may come back.
+            let renewed = match renewals.renew(ids, None).await {
+                Err(error) if error.is_permission_denied() => continue,
+                renewed => renewed?,
+            };
+            let gone = renewed.exceptions.iter().filter(|lease| lease.state() == State::Unspecified);
+            let gone = gone.map(|lease| LeaseId(lease.id)).filter(|id| !renewed.refused.contains(id));
+            self.lose(ttl, &gone.collect::<Vec<_>>());
         }
         Ok(())
     }

@@ -74,12 +74,13 @@ impl Client {
     }
 
     /// Grants a lease on any server. If it has an ID and exists already, it is the result. On etcd, its TTL is rounded up to whole seconds, and
-    /// it has nothing else.
+    /// it has nothing else. A reserved lease fails there.
     pub async fn grant_anywhere(&self, lease: NewLease) -> Result<LeaseId, ClientError> {
         let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));
+        let is_reserved = lease.reserved;
         match self.grant_lease(lease).await {
             Ok(granted) => Ok(granted.id()),
-            Err(error) if error.needs_upgrade() => match self.grant_as(id, ttl).await {
+            Err(error) if error.needs_upgrade() && !is_reserved => match self.grant_as(id, ttl).await {
                 Err(ClientError::Server { message, .. }) if message == "etcdserver: lease already exists" => {
                     Ok(id)
                 }
@@ -99,12 +100,19 @@ impl Client {
             lease.id = rand::random_range(1 << 60..=i64::MAX);
         }
         let count = leases.len();
+        // Older servers would ignore the field.
+        let reserves = leases.iter().any(|lease| lease.reserved);
         let request = pb::GrantRequest { leases };
         let (sent_at, response) = self
             .unary(Repeat::Idempotent, |channel| {
                 let (sent_at, request) = (Moment::now(), request.clone());
                 async move {
-                    let response = self::leases(channel).grant(request).await?;
+                    let mut service = self::leases(channel);
+                    let response = if reserves {
+                        service.grant_reserved(request).await?
+                    } else {
+                        service.grant(request).await?
+                    };
                     Ok(response.map(|response| (sent_at, response)))
                 }
             })
@@ -122,7 +130,7 @@ impl Client {
     }
 
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases of which only the IDs are known, and returns what they are. Those that do not
-    /// exist are missing.
+    /// exist are missing. If the user may not renew one, it renews the others and fails.
     pub async fn renew_leases(&self, ids: &[LeaseId]) -> Result<Vec<Granted>, ClientError> {
         if ids.is_empty() {
             return Ok(Vec::new());
@@ -139,6 +147,7 @@ impl Client {
                 }
             })
             .await?;
+        check_permitted(&answer)?;
         // The answer has no TTLs.
         let sent_at = Moment::now();
         let listed = self.list_leases(ListRequest { ids, ..ListRequest::default() }).await?;
@@ -192,8 +201,10 @@ pub struct Renewals {
 /// The answer to the renewal of many leases.
 #[derive(Debug, Clone)]
 pub struct Renewed {
-    /// The leases that did not get their full TTL, that lost their claim, or that do not exist: then, only their ID is set.
+    /// The leases that did not get their full TTL, that lost their claim, or that were not renewed: then, only their ID is set.
     pub exceptions: Vec<Lease>,
+    /// The exceptions that exist, but that the user may not renew.
+    pub refused: HashSet<LeaseId>,
     sent_at: Moment,
 }
 
@@ -218,18 +229,33 @@ impl Renewals {
     }
 
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases. With `ttl`, that is their TTL from now on. After an error, the next call uses
-    /// another member.
+    /// another member. A refused renewal is an error only if `ids` has no other lease.
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {
-        let ids = ids.iter().map(|id| id.0).collect();
-        let request = pb::KeepAliveRequest { ids, ttl_ms: ttl.map_or(0, ttl_ms) };
+        let request =
+            pb::KeepAliveRequest { ids: ids.iter().map(|id| id.0).collect(), ttl_ms: ttl.map_or(0, ttl_ms) };
         let (sent_at, answer) = self.stream.ask(request, self.patience).await?;
-        Ok(Renewed { exceptions: answer.exceptions, sent_at })
+        if ids.len() == 1 {
+            check_permitted(&answer)?;
+        }
+        let refused = answer.refused.into_iter().map(LeaseId).collect();
+        Ok(Renewed { exceptions: answer.exceptions, refused, sent_at })
     }
 
     /// Whether all endpoints that answer belong to another cluster.
     pub(crate) fn is_nowhere(&self) -> bool {
         self.stream.is_nowhere()
     }
+}
+
+/// Fails if the user may not renew one of the leases.
+pub(crate) fn check_permitted(answer: &pb::KeepAliveResponse) -> Result<(), ClientError> {
+    if answer.refused.is_empty() {
+        return Ok(());
+    }
+    Err(ClientError::Server {
+        code: Code::PermissionDenied,
+        message: "etcdserver: permission denied".to_owned(),
+    })
 }
 
 /// Fractions of a millisecond are rounded up, and 0 would mean that the TTL does not change.

@@ -106,6 +106,11 @@ impl<R: Renewal> RenewalStream<R> {
         self.is_settled
     }
 
+    /// Closes the stream. The next renewal opens a new one.
+    pub(crate) fn close(&mut self) {
+        self.open = None;
+    }
+
     /// Closes the stream. The next renewal uses another member.
     pub(crate) fn leave(&mut self) {
         if let Some(open) = self.open.take() {

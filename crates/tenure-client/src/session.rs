@@ -49,6 +49,7 @@ pub struct SessionOptions {
     limits: Option<RangeInclusive<Duration>>,
     check: Option<Check>,
     forget: bool,
+    reserved: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,7 +71,15 @@ impl Client {
     /// With etcd, the TTL is rounded up to whole seconds, and `holder` is ignored.
     pub fn session(&self, holder: impl Into<String>) -> SessionOptions {
         let holder = holder.into();
-        SessionOptions { client: self.clone(), holder, ttl: TTL, limits: None, check: None, forget: false }
+        SessionOptions {
+            client: self.clone(),
+            holder,
+            ttl: TTL,
+            limits: None,
+            check: None,
+            forget: false,
+            reserved: false,
+        }
     }
 }
 
@@ -103,12 +112,19 @@ impl SessionOptions {
         self
     }
 
+    /// Lets only this user and the role `root` renew or revoke the session. `open` then fails with etcd, with older versions of Tenure, and
+    /// while authentication is disabled.
+    pub fn reserved(mut self) -> SessionOptions {
+        self.reserved = true;
+        self
+    }
+
     pub async fn open(self) -> Result<Session, ClientError> {
-        let (holder, forget) = (self.holder.clone(), self.forget);
-        let lease = NewLease { ttl_ms: ttl_ms(self.ttl), holder, forget, ..NewLease::default() };
+        let (holder, forget, reserved) = (self.holder.clone(), self.forget, self.reserved);
+        let lease = NewLease { ttl_ms: ttl_ms(self.ttl), holder, forget, reserved, ..NewLease::default() };
         match self.client.grant_lease(lease).await {
             Ok(granted) => Ok(self.hold(&granted)),
-            Err(error) if error.needs_upgrade() => {
+            Err(error) if error.needs_upgrade() && !reserved => {
                 let grant = self.client.grant(self.ttl).await?;
                 let alive = self.client.keep_alive_while(&grant, self.check.clone());
                 Ok(self.session(alive))

@@ -165,6 +165,7 @@ pub enum Answer {
 /// The answers to [`crate::input::AuthRead`].
 #[derive(Debug)]
 pub enum AuthAnswer {
+    Unrenewable(BTreeSet<LeaseId>),
     Permitted,
     Settings(AuthSettings),
     User(User),
@@ -222,6 +223,8 @@ pub struct LeasePage {
     pub live: Vec<LeaseInfo>,
     /// Newest first.
     pub ended: Vec<Arc<EndedLease>>,
+    /// The leases of the page that the user may not see. All leases have only the keys and claims that the user may see.
+    pub hidden: BTreeSet<LeaseId>,
     /// Where the next page continues, for [`crate::input::LeaseQuery::after`]. `None` on the last page.
     pub next: Option<i64>,
 }
@@ -266,6 +269,8 @@ pub struct LeaseChanges {
     pub clock: Nanos,
     pub live: BTreeSet<LeaseId>,
     pub ended: Vec<Arc<EndedLease>>,
+    /// Like [`LeasePage::hidden`], for the ended leases.
+    pub hidden: BTreeSet<LeaseId>,
     /// Changes are missing, because the cursor was too old.
     pub is_lost: bool,
 }

@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 3)     1  kind of command
+//! 0  format version (1 to 4)     1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -20,7 +20,8 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, MemberChange, Stamp, Write,
+    AUTH_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, MemberChange, RESERVED_FORMAT, Stamp,
+    Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use thiserror::Error;
@@ -34,6 +35,8 @@ use crate::ids::ProposalId;
 const PLAIN: u8 = 1;
 const DATED: u8 = 2;
 const NAMED: u8 = 3;
+/// The same header as [`NAMED`]. It stops older versions at entries that they could decode, but would apply differently.
+const RESERVING: u8 = 4;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -84,7 +87,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {NAMED}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {RESERVING}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -265,10 +268,19 @@ impl Proposal {
         }
     }
 
+    fn needs_reserved_format(&self) -> bool {
+        match &self.command {
+            Command::Write(write) => format_of_write(write, None) >= RESERVED_FORMAT,
+            Command::UseFormat { format } => *format >= RESERVED_FORMAT,
+            _ => false,
+        }
+    }
+
     fn frame(&self, kind: Kind, command: &impl Message) -> Bytes {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match () {
+            () if self.needs_reserved_format() => RESERVING,
             () if !user.is_empty() => NAMED,
             () if date > 0 => DATED.max(kind.version()),
             () => kind.version(),
@@ -299,7 +311,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED | NAMED => 8,
+            DATED | NAMED | RESERVING => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -427,6 +439,9 @@ pub(crate) fn adds(data: &Bytes) -> bool {
 /// The format of entries since which members can apply this write of this user.
 pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
     match write {
+        Write::GrantAll(leases) if leases.iter().any(|lease| lease.terms.details().reserved) => {
+            RESERVED_FORMAT
+        }
         _ if user.is_some() => AUTH_FORMAT,
         Write::Auth(_) => AUTH_FORMAT,
         Write::GrantAll(_) | Write::Renew(_) | Write::RevokeAll { .. } => LEASES_FORMAT,
@@ -436,7 +451,11 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 
 /// The same for an encoded entry.
 pub(crate) fn format_of(data: &Bytes) -> u32 {
-    if data.first() == Some(&NAMED) { AUTH_FORMAT } else { Kind::of(data).map_or(OLDEST, Kind::format) }
+    match data.first() {
+        Some(&RESERVING) => RESERVED_FORMAT,
+        Some(&NAMED) => AUTH_FORMAT,
+        _ => Kind::of(data).map_or(OLDEST, Kind::format),
+    }
 }
 
 /// Checks an entry that another member wants the leader to propose. Only a [`Write`] is allowed. Returns the ID of the proposal.

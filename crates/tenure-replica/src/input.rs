@@ -190,6 +190,8 @@ pub enum Read {
 /// A question about users, roles and tokens.
 #[derive(Clone, Debug)]
 pub enum AuthRead {
+    /// Which of these leases the user may not renew.
+    Unrenewable(Vec<LeaseId>),
     /// Whether the user who asks may call what reads no keys and leases.
     Permission(Rank),
     /// Whether users must log in.

@@ -13,6 +13,7 @@ use tenure_state::State;
 use tenure_state::applied::{Applied, Change, EndedLease, Reply};
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::refusal::Refusal;
 
 use self::late::LateLeases;
 use self::queues::Queues;
@@ -46,7 +47,7 @@ pub(crate) struct LeaseWatch {
 /// A watcher that waits for changes.
 #[derive(Debug)]
 struct Waiting {
-    /// Only leases that this user may see count.
+    /// Hidden leases count only if this user names them or may read one of their keys.
     user: Option<Arc<str>>,
     cursor: LeaseCursor,
     ids: Arc<BTreeSet<LeaseId>>,
@@ -94,6 +95,15 @@ impl LeaseWatch {
     /// Returns whether this ticket has waited.
     pub(crate) fn forget(&mut self, ticket: Ticket) -> bool {
         self.waiting.remove(&ticket).is_some()
+    }
+
+    /// Users or roles have changed. Removes and returns the watchers that have not logged in but must, or whose user was deleted.
+    pub(crate) fn permissions_changed(&mut self, state: &State) -> Vec<(Ticket, Refusal)> {
+        let mut refused = Vec::new();
+        self.waiting.retain(|ticket, waiting| {
+            state.may_connect(waiting.user.as_deref()).map_err(|why| refused.push((*ticket, why))).is_ok()
+        });
+        refused
     }
 
     /// Another state took the place of the one that was watched.
@@ -225,14 +235,25 @@ impl Recent {
         let is_lost = known.is_none() || !state.reaches_ended(ended_after);
 
         let is_asked = |id: &LeaseId| ids.is_empty() || ids.contains(id);
-        let is_wanted = |id: &LeaseId| is_asked(id) && state.sees(user.as_deref(), *id);
-        let was_wanted =
-            |lease: &&Arc<EndedLease>| is_asked(&lease.terms.id) && state.sees_ended(user.as_deref(), lease);
-        let (mut live, mut ended) = (BTreeSet::new(), Vec::new());
+        let (user, is_named) = (user.as_deref(), !ids.is_empty());
+        let is_wanted = |id: &LeaseId| {
+            is_asked(id) && (is_named || state.sees(user, *id) || state.sees_key_with(user, *id, &[]))
+        };
+        let (mut live, mut ended, mut hidden) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+        let mut add_ended = |lease: &Arc<EndedLease>| {
+            if !is_asked(&lease.terms.id) {
+                return;
+            }
+            let (is_hidden, lease) = (!state.sees_ended(user, lease), state.with_seen_keys(user, lease));
+            if !is_hidden || is_named || !lease.keys.is_empty() {
+                hidden.extend(is_hidden.then_some(lease.terms.id));
+                ended.push(lease);
+            }
+        };
         let change = known.unwrap_or(self.last);
         *cursor = LeaseCursor { change: Some(change), ended: end.ended };
         for (count, lease) in (1..).zip(state.ended_after(ended_after)) {
-            ended.extend(Some(lease).filter(was_wanted).cloned());
+            add_ended(lease);
             if count == ANSWER_MAX {
                 cursor.ended = lease.number;
                 break;
@@ -245,15 +266,13 @@ impl Recent {
             for changed in changes {
                 match changed {
                     Changed::Live(id) => live.extend(Some(*id).filter(is_wanted)),
-                    Changed::Forgotten(lease) => {
-                        ended.extend(Some(lease).filter(was_wanted).cloned());
-                    }
+                    Changed::Forgotten(lease) => add_ended(lease),
                 }
             }
         }
         // If there is more, the caller asks again.
         let is_answer = is_new || is_lost || !live.is_empty() || !ended.is_empty() || *cursor != end;
-        is_answer.then(|| LeaseChanges { cursor: *cursor, clock, live, ended, is_lost })
+        is_answer.then(|| LeaseChanges { cursor: *cursor, clock, live, ended, hidden, is_lost })
     }
 }
 

@@ -159,7 +159,7 @@ fn lease_weight(row: &LeaseRow) -> u64 {
 fn terms_weight(terms: &LeaseTerms) -> u64 {
     let LeaseTerms { id: _, ttl: _, parent: _, details } = terms;
     details.as_deref().map_or(0, |details| {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _ } = details;
+        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = details;
         ROW_BYTES + (holder.len() + user.len() + resource.len()) as u64
     })
 }

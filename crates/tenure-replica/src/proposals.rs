@@ -372,7 +372,7 @@ fn weight(write: &Write) -> usize {
 fn terms_weight(terms: &LeaseTerms) -> usize {
     let LeaseTerms { id: _, ttl: _, parent: _, details } = terms;
     details.as_deref().map_or(0, |details| {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _ } = details;
+        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = details;
         holder.len() + user.len() + resource.len()
     })
 }

@@ -374,10 +374,10 @@ impl Reads {
             },
             Read::Txn(txn) => self.start(ticket, LongRead::Txn(Box::new(TxnRead::new(txn, state, now)))),
             Read::TimeToLive { id, keys: true } if state.lease_key_count(id) > PAGE.records => {
-                self.start(ticket, LongRead::List(ListRead::keys(id, clock)));
+                self.start(ticket, LongRead::List(ListRead::keys(user, id, clock)));
             }
             Read::TimeToLive { id, keys } => {
-                out(ticket, Ok(Answer::TimeToLive(time_to_live(state, id, keys, clock))))
+                out(ticket, Ok(Answer::TimeToLive(time_to_live(state, user.as_deref(), id, keys, clock))))
             }
             Read::Leases => self.start(ticket, LongRead::List(ListRead::leases(user))),
             Read::LeaseTable(query) if query.ended => {
@@ -392,7 +392,10 @@ impl Reads {
             }
             Read::Fingerprint => self.start(ticket, LongRead::Fingerprint),
             Read::Auth(read) => {
-                out(ticket, auth::answer(state, read).map(Answer::Auth).map_err(Failure::from));
+                out(
+                    ticket,
+                    auth::answer(state, user.as_deref(), read).map(Answer::Auth).map_err(Failure::from),
+                );
             }
             Read::Barrier => out(ticket, Ok(Answer::Barrier)),
             Read::Status | Read::LeaseChanges { .. } => unreachable!("the replica answers these itself"),
@@ -536,13 +539,24 @@ fn one(state: &State, range: &Range, at: Revision) -> Option<RangePage> {
     Some(RangePage { records, at, count: Some(count) })
 }
 
-fn time_to_live(state: &State, id: LeaseId, keys: bool, clock: Nanos) -> Option<TimeToLive> {
+fn time_to_live(
+    state: &State,
+    user: Option<&str>,
+    id: LeaseId,
+    keys: bool,
+    clock: Nanos,
+) -> Option<TimeToLive> {
     let row = state.lease_timing(id)?;
     Some(TimeToLive {
         ttl: row.terms.ttl,
         remaining: remaining(&row, clock),
         keys: if keys {
-            state.lease_keys(id).into_iter().map(|key| (key, ())).collect()
+            state
+                .lease_keys(id)
+                .into_iter()
+                .filter(|key| state.sees_key(user, key))
+                .map(|key| (key, ()))
+                .collect()
         } else {
             Listed::default()
         },

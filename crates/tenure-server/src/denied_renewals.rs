@@ -20,7 +20,7 @@ pub(crate) struct Denied {
     pub(crate) first: Instant,
     pub(crate) last: Instant,
     /// `None`: the client has not logged in.
-    user: Option<Arc<str>>,
+    pub(crate) user: Option<Arc<str>>,
 }
 
 impl Denied {

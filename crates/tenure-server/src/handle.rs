@@ -1,10 +1,11 @@
 //! [`Handle`]: how services send requests to the replica and await the responses.
 
+mod renew;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::future::join_all;
 use tenure_mailbox::Sender;
 use tenure_replica::effect::{
     Answer, AuthAnswer, Failure, Header, LeaseChanges, LeasePage, Listed, RangePage, Status, TimeToLive,
@@ -13,18 +14,17 @@ use tenure_replica::effect::{
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{AuthRead, Consistency, Input, LeaseCursor, LeaseQuery, Rank, Read, WatchInput};
 use tenure_state::HashKv;
-use tenure_state::applied::{
-    AuthSettings, DeleteReply, Granted, PutReply, Renewed, Reply, Role, TxnReply, User,
-};
+use tenure_state::applied::{AuthSettings, DeleteReply, Granted, PutReply, Reply, Role, TxnReply, User};
 use tenure_state::command::{
     Alarm, AlarmAction, AuthChange, DeleteRange, LeaseTerms, MemberChange, NewLease, PasswordHash, Put,
-    Range, Renewal, TokenHash, Txn, Write,
+    Range, TokenHash, Txn, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
 use tenure_state::refusal::Refusal;
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use self::renew::Renewals;
 use crate::denied_renewals::DeniedRenewals;
 use crate::to_loop::{Answered, Home, ToLoop, post};
 
@@ -37,11 +37,7 @@ macro_rules! only {
         }
     };
 }
-
-/// Whether a login or a permission is missing.
-fn is_denied<T>(answered: &Answered<T>) -> bool {
-    matches!(answered, Err(Failure::Refused(Refusal::PermissionDenied | Refusal::UserEmpty)))
-}
+use only;
 
 /// Sends requests to the replica, each with a response of its own type. Cheap to clone.
 #[derive(Clone)]
@@ -154,17 +150,6 @@ impl Handle {
         self.write(Write::GrantAll(leases), response).await
     }
 
-    /// Renews leases for another time than their TTL. The responses are in the order of the IDs.
-    pub(crate) async fn renew_as(&self, renewal: Renewal) -> Answered<Vec<Renewed>> {
-        let response = only!(Reply::Renewed { renewed, revision } => (revision, renewed));
-        let ids = renewal.ids.clone();
-        let answered = self.write(Write::Renew(renewal), response).await;
-        if is_denied(&answered) {
-            self.denied_renewals.note(&ids, self.user.as_ref());
-        }
-        answered
-    }
-
     /// Returns the leases that do not exist.
     pub(crate) async fn revoke_all(&self, ids: Vec<LeaseId>, reason: String) -> Answered<Vec<LeaseId>> {
         let response = only!(Reply::RevokeAll { not_found, revision } => (revision, not_found));
@@ -192,64 +177,6 @@ impl Handle {
     pub(crate) async fn move_leader(&self, to: MemberId) -> Answered<()> {
         let ticket = self.ticket();
         self.ask(ticket, Input::MoveLeader { ticket, to }, only!(Answer::Moved => ())).await
-    }
-
-    /// Renews leases. The responses are in the order of `ids`. `flowing`: the caller sends more without waiting for the responses.
-    pub(crate) async fn renew(&self, ids: Vec<LeaseId>, flowing: bool) -> Answered<Vec<Renewed>> {
-        self.renew_permitted(ids, flowing, false).await
-    }
-
-    /// Renews many leases. Returns only those that are not whole.
-    pub(crate) async fn renew_batch(&self, ids: Vec<LeaseId>) -> Answered<Vec<Renewed>> {
-        self.renew_permitted(ids, true, true).await
-    }
-
-    /// If the user may renew only some of the leases, the others count as leases that do not exist. Otherwise, a client that loses a
-    /// permission would lose all leases that it renews together.
-    async fn renew_permitted(
-        &self,
-        ids: Vec<LeaseId>,
-        flowing: bool,
-        only_exceptions: bool,
-    ) -> Answered<Vec<Renewed>> {
-        let (first, several) = (ids.first().copied(), if ids.len() > 1 { ids.clone() } else { Vec::new() });
-        let answered = self.renew_all(ids, flowing, only_exceptions).await;
-        if !is_denied(&answered) {
-            return answered;
-        }
-        if several.is_empty() || self.user.is_none() {
-            let denied = if several.is_empty() { first.as_slice() } else { &several };
-            self.denied_renewals.note(denied, self.user.as_ref());
-            return answered;
-        }
-        let one = async |id| match self.renew_all(vec![id], true, only_exceptions).await {
-            Err(Failure::Refused(Refusal::PermissionDenied)) => {
-                self.denied_renewals.note(&[id], self.user.as_ref());
-                let header = Header { revision: Revision::ZERO, term: self.term() };
-                Ok((header, vec![Renewed { id, remaining: None, is_whole: false }]))
-            }
-            answered => answered,
-        };
-        // At the same time, so that they share a log entry.
-        let each = join_all(several.into_iter().map(one)).await;
-        let mut all = (Header { revision: Revision::ZERO, term: self.term() }, Vec::new());
-        for answered in each {
-            let (header, renewed) = answered?;
-            all.0.revision = all.0.revision.max(header.revision);
-            all.1.extend(renewed);
-        }
-        Ok(all)
-    }
-
-    async fn renew_all(
-        &self,
-        ids: Vec<LeaseId>,
-        flowing: bool,
-        only_exceptions: bool,
-    ) -> Answered<Vec<Renewed>> {
-        let ticket = self.ticket();
-        let input = Input::Renew { ticket, ids, flowing, only_exceptions };
-        self.ask(ticket, input, only!(Answer::Renewed(renewed) => renewed)).await
     }
 
     /// Changes users, roles, or whether users must log in.

@@ -5,6 +5,7 @@
 
 mod a1_permissions;
 mod a2_tokens;
+mod a3_reserved;
 #[cfg(test)]
 mod example;
 mod k1_serializable;
@@ -177,6 +178,7 @@ pub fn check(history: &History) -> Report {
         s5_agreement::check,
         a1_permissions::check,
         a2_tokens::check,
+        a3_reserved::check,
     ] {
         check(&evidence, &mut report);
     }

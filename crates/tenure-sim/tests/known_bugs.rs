@@ -226,6 +226,11 @@ fn finds_transactions_without_permission() {
 }
 
 #[test]
+fn finds_a_reserved_lease_that_another_user_changes() {
+    finds_in(Workload::Users, Bug::ReservationIgnored, 1, &["A3"]);
+}
+
+#[test]
 fn finds_a_jump_that_is_lost_with_the_first_leader() {
     finds_in(Workload::Locks, Bug::JumpInFirstTermOnly, 37, &["M3"]);
 }

@@ -95,6 +95,8 @@ pub struct EndedLease {
     /// The revision that deleted its keys, or the current one if it had none.
     pub revision: Revision,
     pub cause: EndCause,
+    /// The user who revoked it or the lease above it, if that is known.
+    pub revoked_by: Option<Arc<str>>,
     /// When the leader at its end had taken over.
     pub led_since: Nanos,
     pub key_count: u64,
@@ -347,6 +349,6 @@ pub struct Renewed {
     pub id: LeaseId,
     /// How long the holder can rely on the lease, at most its TTL. `None` if there is no such lease.
     pub remaining: Option<Nanos>,
-    /// Whether it has its whole TTL, and still its claim if it was granted with a resource.
+    /// Whether it has the whole TTL that was asked for, and still its claim if it was granted with a resource.
     pub is_whole: bool,
 }

@@ -17,7 +17,7 @@ use crate::bugs::Bug;
 use crate::claim::{claim_key, queue_of};
 use crate::command::{
     Command, DeleteRange, Entry, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Put, PutLease,
-    Renewal, Write,
+    RESERVED_FORMAT, Renewal, Write,
 };
 use crate::ids::{LeaseId, Nanos};
 use crate::key::KeyRange;
@@ -130,6 +130,9 @@ impl State {
         let at = self.obey_clock(entry)?;
         self.authorize(entry)?;
         self.admit(entry)?;
+        if self.format >= RESERVED_FORMAT {
+            draft.revoked_by.clone_from(&entry.user);
+        }
         Ok(match &entry.command {
             Command::Nothing => Begun::Done(Reply::Nothing),
             Command::Write(write) => self.begin_write(write, entry.user.as_deref(), at, draft)?,
@@ -177,7 +180,7 @@ impl State {
                 let results = leases.iter().map(grant).collect();
                 Reply::GrantAll { results, revision: draft.revision() }
             }
-            Write::Renew(renewal) => self.apply_renewal(renewal, at, draft),
+            Write::Renew(renewal) => self.apply_renewal(renewal, user, at, draft),
             Write::Revoke { id } => return self.begin_revoke(*id, draft),
             Write::RevokeAll { ids, reason } => return Ok(self.begin_revoke_all(ids, reason, draft)),
             Write::Alarm { action, member, alarm } => {
@@ -250,6 +253,9 @@ impl State {
         draft: &mut Draft,
     ) -> Result<Granted, Refusal> {
         let NewLease { terms, claim, only_if_free, keys } = lease;
+        if terms.details().reserved && !self.auth.is_enabled() {
+            return Err(Refusal::AuthNotEnabled);
+        }
         let terms = granted_to(user, terms);
         let LeaseTerms { id, ttl, .. } = terms;
         if let Some(row) = self.leases.get(id) {
@@ -289,9 +295,16 @@ impl State {
         self.mvcc.living_in(&queue_of(resource), draft.revision()).next().is_some()
     }
 
-    fn apply_renewal(&mut self, renewal: &Renewal, at: Nanos, draft: &mut Draft) -> Reply {
+    fn apply_renewal(
+        &mut self,
+        renewal: &Renewal,
+        user: Option<&str>,
+        at: Nanos,
+        draft: &mut Draft,
+    ) -> Reply {
         let mut rows = Vec::new();
-        let renewed = self.leases.renew_as(renewal, at, &mut rows);
+        let protected = self.protected_from(user, renewal);
+        let renewed = self.leases.renew_protecting(renewal, &protected, at, &mut rows);
         draft.changes.extend(rows.into_iter().map(Change::Lease));
         Reply::Renewed { renewed, revision: draft.revision() }
     }
@@ -433,6 +446,7 @@ impl State {
         let mut lease = EndedLease::describe(row, cause);
         lease.ended_at = self.leases.clock();
         lease.unix_ms = draft.unix_ms;
+        lease.revoked_by.clone_from(&draft.revoked_by);
         lease.led_since = self.led_since;
         lease.revision = if key_count > 0 { draft.upcoming() } else { draft.revision() };
         lease.key_count = key_count as u64;

@@ -286,6 +286,12 @@ impl Auth {
         roles.filter_map(|role| if access.writes() { &role.write } else { &role.read }.reach(key)).max()
     }
 
+    /// The first key that a user may read after `key`, which the user may not read.
+    pub(crate) fn readable_after(&self, user: &User, key: &[u8]) -> Option<&[u8]> {
+        let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
+        roles.filter_map(|role| role.read.start_after(key)).min().map(|start| &start[..])
+    }
+
     /// Whether the roles of a user together allow access to all keys of a range. As in etcd, an empty range needs access to its start.
     pub(crate) fn covers(&self, user: &User, access: Access, range: &KeyRange) -> bool {
         let mut end = self.reach(user, access, range.start());

@@ -79,12 +79,14 @@ pub enum Bug {
     TokenFromHeader,
     /// A1: transactions are executed without a look at the permissions of the user.
     TxnUnchecked,
+    /// A3: a reserved lease needs only the permissions for its keys.
+    ReservationIgnored,
     /// M3: only the leader of the first term after a restore proposes the jump of the revision.
     JumpInFirstTermOnly,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 36] = [
+    pub const ALL: [Bug; 37] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -120,6 +122,7 @@ impl Bug {
         Bug::DeadlineFromResponse,
         Bug::TokenFromHeader,
         Bug::TxnUnchecked,
+        Bug::ReservationIgnored,
         Bug::JumpInFirstTermOnly,
     ];
 }

@@ -72,6 +72,9 @@ pub const LEASES_FORMAT: u32 = 3;
 /// The format of entries since which members know users, roles and tokens, and check permissions. Members that announce format 4 know only
 /// some of it, so nothing is written in that format.
 pub const AUTH_FORMAT: u32 = 5;
+/// The format of entries since which members know reserved leases, note who revoked a lease, and protect a parent from users who may not
+/// revoke it.
+pub const RESERVED_FORMAT: u32 = 6;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {
@@ -290,6 +293,8 @@ pub struct LeaseDetails {
     pub lifetime: Nanos,
     /// It is not kept after its end.
     pub forget: bool,
+    /// Only `user` and the role `root` may renew it, revoke it, and attach keys.
+    pub reserved: bool,
 }
 
 static NO_DETAILS: LeaseDetails = LeaseDetails {
@@ -299,6 +304,7 @@ static NO_DETAILS: LeaseDetails = LeaseDetails {
     grace: Nanos::ZERO,
     lifetime: Nanos::ZERO,
     forget: false,
+    reserved: false,
 };
 
 impl LeaseTerms {

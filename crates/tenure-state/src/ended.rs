@@ -49,6 +49,7 @@ impl EndedLease {
             unix_ms: 0,
             revision: Revision::ZERO,
             cause: if is_lifetime_over { EndCause::LifetimeOver } else { cause },
+            revoked_by: None,
             led_since: Nanos::ZERO,
             key_count: 0,
             keys: Vec::new(),
@@ -101,6 +102,7 @@ impl EndedLease {
             unix_ms,
             revision,
             cause,
+            revoked_by,
             led_since,
             key_count,
             keys,
@@ -134,6 +136,9 @@ impl EndedLease {
             feed(&(key.len() as u64).to_le_bytes());
             feed(&token.0.to_le_bytes());
             feed(key);
+        }
+        if let Some(user) = revoked_by {
+            feed(user.as_bytes());
         }
     }
 }
@@ -293,6 +298,7 @@ mod tests {
             EndedLease { unix_ms: 9, ..same() },
             EndedLease { revision: Revision(9), ..same() },
             EndedLease { led_since: Nanos(9), ..same() },
+            EndedLease { revoked_by: Some("ann".into()), ..same() },
             EndedLease { key_count: 9, ..same() },
             EndedLease { cause: EndCause::LifetimeOver, ..same() },
             EndedLease { cause: EndCause::ParentExpired, ..same() },

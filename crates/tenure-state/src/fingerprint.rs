@@ -124,8 +124,8 @@ pub(crate) fn feed_terms(terms: &LeaseTerms, feed: &mut impl FnMut(&[u8])) {
 }
 
 fn feed_details(details: &LeaseDetails, feed: &mut dyn FnMut(&[u8])) {
-    let LeaseDetails { holder, user, resource, grace, lifetime, forget } = details;
-    for number in [grace.0, lifetime.0, u64::from(*forget)] {
+    let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = details;
+    for number in [grace.0, lifetime.0, u64::from(*forget) | (u64::from(*reserved) << 1)] {
         feed(&number.to_le_bytes());
     }
     for text in [holder.as_bytes(), user.as_bytes(), resource] {

@@ -421,8 +421,8 @@ impl LeaseTable {
         self.find(id)?.keys.first_from(start)
     }
 
-    pub(crate) fn has_key_with(&self, id: LeaseId, prefix: &[u8]) -> bool {
-        self.find(id).is_some_and(|lease| lease.keys.has_prefix(prefix))
+    pub(crate) fn terms(&self, id: LeaseId) -> Option<&LeaseTerms> {
+        self.find(id).map(|lease| &lease.terms)
     }
 
     pub(crate) fn key_count(&self, id: LeaseId) -> usize {

@@ -248,11 +248,6 @@ impl State {
         self.leases.is_below(id, ancestor)
     }
 
-    /// Whether a lease has a key with this prefix.
-    pub fn has_lease_key_with(&self, id: LeaseId, prefix: &[u8]) -> bool {
-        self.leases.has_key_with(id, prefix)
-    }
-
     /// The current version of a key.
     pub fn key(&self, key: &[u8]) -> Option<&Arc<Record>> {
         self.mvcc.get(key, self.mvcc.revision())

@@ -6,18 +6,21 @@
 //! Once users must log in, an entry without a user is refused, unless members propose such entries themselves. Clients that had not logged
 //! in can have proposed the others before that, or through a member that did not know it yet.
 
+mod visibility;
+
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::fmt;
 
 use crate::State;
-use crate::applied::{EndedLease, User};
+use crate::applied::User;
 use crate::auth::End;
 use crate::bugs::Bug;
 use crate::claim::queue_of;
 use crate::command::{
     Access, Alarm, AlarmAction, Command, DeleteRange, Entry, LeaseTerms, MemberChange, NewLease, Op, Put,
-    PutLease, Renewal, Txn, Write,
+    PutLease, RESERVED_FORMAT, Renewal, Txn, Write,
 };
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
@@ -37,10 +40,13 @@ pub enum Need {
     Root,
     Read(KeyRange),
     Write(KeyRange),
-    /// Write permission for all keys of a lease.
+    /// Write permission for all keys of a lease. A reserved lease must also belong to the user.
     Lease(LeaseId),
     /// The same for a lease and all leases below it.
     Tree(LeaseId),
+    /// A new key blocks the renewals of all who may not write it. So all but the user of the lease need [`Need::Tree`]. Otherwise, each put
+    /// of that user would look at all children.
+    Attach(LeaseId),
     /// Only the user who was granted a lease may add children.
     Parent(LeaseId),
     /// Being granted a lease, or read permission for all its keys.
@@ -53,8 +59,13 @@ impl fmt::Display for Need {
             Need::Root => write!(f, "the role root"),
             Need::Read(range) => write!(f, "read permission for {range}"),
             Need::Write(range) => write!(f, "write permission for {range}"),
-            Need::Lease(id) => write!(f, "write permission for all keys of lease {id}"),
-            Need::Tree(id) => write!(f, "write permission for all keys of lease {id} and its children"),
+            Need::Lease(id) => {
+                write!(f, "write permission for all keys of lease {id}, and its reservation if it has one")
+            }
+            Need::Tree(id) | Need::Attach(id) => write!(
+                f,
+                "write permission for all keys of lease {id} and its children, and their reservations"
+            ),
             Need::Parent(id) => write!(f, "ownership of parent lease {id}"),
             Need::See(id) => write!(f, "ownership of lease {id}, or read permission for all its keys"),
         }
@@ -86,9 +97,8 @@ pub(crate) fn needs(write: &Write) -> Vec<Need> {
 fn add_put(put: &Put, needs: &mut Vec<Need>) {
     let Put { key, value: _, lease, prev } = put;
     needs.push(Need::Write(KeyRange::One(key.clone())));
-    // Whoever attaches a key to a lease decides with its owner how long its keys live.
     match lease {
-        PutLease::Set(id) => needs.push(Need::Lease(*id)),
+        PutLease::Set(id) => needs.push(Need::Attach(*id)),
         PutLease::Keep => {}
     }
     if *prev {
@@ -194,31 +204,21 @@ impl State {
         self.may(user, || Vec::from([Need::Lease(lease)]))
     }
 
-    /// Whether a user may see a lease with its keys: their own, and those whose keys they may read.
-    ///
-    /// A lease without keys is shown only to its user, if that is known. Whoever knows its ID could attach a key that its user may not write,
-    /// and the user could no longer renew it.
-    pub fn may_see(&self, user: Option<&str>, lease: LeaseId) -> Result<(), Refusal> {
-        self.may(user, || Vec::from([Need::See(lease)]))
+    /// The leases of `ids` that a user may not renew. Records no denial.
+    pub fn unrenewable(&self, user: Option<&str>, ids: &[LeaseId]) -> BTreeSet<LeaseId> {
+        ids.iter().copied().filter(|id| !self.has(user, Need::Lease(*id))).collect()
     }
 
-    /// Like [`State::may_see`], but records no denial. For lists, which omit leases that the user may not see.
-    pub fn sees(&self, user: Option<&str>, lease: LeaseId) -> bool {
-        self.check(user, || Vec::from([Need::See(lease)])).is_ok()
-    }
-
-    /// The same for a lease that has ended. Only some of its keys may be known.
-    pub fn sees_ended(&self, user: Option<&str>, lease: &EndedLease) -> bool {
-        if user == Some(&lease.terms.details().user) {
-            return self.check(user, Vec::new).is_ok();
-        }
-        let needs = || {
-            let is_bare = lease.key_count == 0 && !lease.terms.details().user.is_empty();
-            let is_known = lease.key_count == lease.keys.len() as u64 && !is_bare;
-            let names = lease.keys.iter().map(|key| Need::Read(KeyRange::One(key.key.clone())));
-            if is_known { names.collect() } else { Vec::from([Need::Root]) }
+    /// The leases that keep their TTL in a renewal, in ascending order. A shorter TTL would end them before their holder's next renewal, so it
+    /// needs the permission to revoke them. Refusing the renewal instead would let a key on a child block the renewals of its parent.
+    pub(crate) fn protected_from(&self, user: Option<&str>, renewal: &Renewal) -> Vec<LeaseId> {
+        let Some(ttl) = renewal.ttl.filter(|_| self.format >= RESERVED_FORMAT && self.auth.is_enabled())
+        else {
+            return Vec::new();
         };
-        self.check(user, needs).is_ok()
+        let is_longer = |id: &LeaseId| self.leases.terms(*id).is_some_and(|terms| terms.ttl > ttl);
+        let longer: BTreeSet<LeaseId> = renewal.ids.iter().copied().filter(is_longer).collect();
+        longer.into_iter().filter(|id| !self.has(user, Need::Tree(*id))).collect()
     }
 
     /// Whether somebody has logged in. That is enough for what tells nothing about keys, leases and users.
@@ -253,6 +253,10 @@ impl State {
         Err(Refusal::PermissionDenied)
     }
 
+    fn has(&self, user: Option<&str>, need: Need) -> bool {
+        self.check(user, || Vec::from([need])).is_ok()
+    }
+
     /// Fails with what is missing. `None`: nobody has logged in, or the user does not exist.
     fn check(&self, user: Option<&str>, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Option<Need>> {
         if !self.auth.is_enabled() {
@@ -272,16 +276,21 @@ impl State {
             Need::Root => false,
             Need::Read(range) => self.auth.covers(user, Access::Read, range),
             Need::Write(range) => self.auth.covers(user, Access::Write, range),
-            Need::Lease(id) => self.covers_keys_of(user, Access::Write, *id),
-            Need::Tree(id) => {
+            Need::Lease(id) => {
+                !self.is_reserved_for_other(user, *id) && self.covers_keys_of(user, Access::Write, *id)
+            }
+            Need::Attach(id) if self.format < RESERVED_FORMAT || self.is_granted_to(user, *id) => {
+                self.allows(user, &Need::Lease(*id))
+            }
+            Need::Tree(id) | Need::Attach(id) => {
                 let tree = if self.leases.contains(*id) { self.leases.subtree(*id) } else { Vec::new() };
-                tree.into_iter().all(|lease| self.covers_keys_of(user, Access::Write, lease))
+                tree.into_iter().all(|lease| self.allows(user, &Need::Lease(lease)))
             }
             // If the same entry grants the parent, so does the same user.
             Need::Parent(id) => !self.leases.contains(*id) || self.is_granted_to(user, *id),
             Need::See(id) => {
                 let is_bare = self.leases.key_from(*id, &[]).is_none();
-                let is_owned = self.leases.get(*id).is_some_and(|row| !row.terms.details().user.is_empty());
+                let is_owned = self.leases.terms(*id).is_some_and(|terms| !terms.details().user.is_empty());
                 self.is_granted_to(user, *id)
                     || !(is_bare && is_owned) && self.covers_keys_of(user, Access::Read, *id)
             }
@@ -289,7 +298,13 @@ impl State {
     }
 
     fn is_granted_to(&self, user: &User, lease: LeaseId) -> bool {
-        self.leases.get(lease).is_some_and(|row| row.terms.details().user == user.name)
+        self.leases.terms(lease).is_some_and(|terms| terms.details().user == user.name)
+    }
+
+    fn is_reserved_for_other(&self, user: &User, lease: LeaseId) -> bool {
+        let details = self.leases.terms(lease).map(LeaseTerms::details);
+        details.is_some_and(|details| details.reserved && details.user != user.name)
+            && !self.bugs.has(Bug::ReservationIgnored)
     }
 
     /// Skips keys that one permission covers, because a lease may have very many.

@@ -27,7 +27,7 @@ const AUTH_OVERHEAD_BYTES: u64 = 192;
 pub(crate) fn lease_bytes(terms: &LeaseTerms) -> u64 {
     let LeaseTerms { id: _, ttl: _, parent: _, details } = terms;
     150 + details.as_deref().map_or(0, |details| {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _ } = details;
+        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = details;
         100 + (holder.len() + user.len() + resource.len()) as u64
     })
 }

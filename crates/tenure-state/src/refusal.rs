@@ -83,7 +83,7 @@ pub enum Refusal {
     /// Nobody could administer the cluster any more, or the range of a permission is empty.
     #[error("invalid auth management")]
     InvalidAuthManagement,
-    /// Nobody needs a token.
+    /// Nobody needs a token, and no lease can be reserved.
     #[error("authentication is not enabled")]
     AuthNotEnabled,
     /// The user does not exist, or has another password.

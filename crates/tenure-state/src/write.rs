@@ -24,12 +24,14 @@ pub(crate) struct Draft {
     pub ended: Vec<EndedLease>,
     /// The date of the entry.
     pub unix_ms: u64,
+    /// The user to name in the leases that the entry ends.
+    pub revoked_by: Option<Arc<str>>,
 }
 
 impl Draft {
     pub fn new(current: Revision, unix_ms: u64) -> Draft {
         let (events, changes, ended) = (Vec::new(), Vec::new(), Vec::new());
-        Draft { main: current.next(), sub: 0, events, changes, ended, unix_ms }
+        Draft { main: current.next(), sub: 0, events, changes, ended, unix_ms, revoked_by: None }
     }
 
     /// The current revision as the entry itself sees it. Its first change increases it.

@@ -37,7 +37,7 @@ pub(super) fn grants_to_log(leases: &[NewLease], stamp: Stamp) -> log::GrantAll 
 fn new_lease_to_log(lease: &NewLease) -> log::NewLease {
     let NewLease { terms, claim, only_if_free, keys } = lease;
     let LeaseTerms { id, ttl, parent, details: _ } = terms;
-    let LeaseDetails { holder, user, resource, grace, lifetime, forget } = terms.details();
+    let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = terms.details();
     log::NewLease {
         id: id.0,
         ttl: ttl.0,
@@ -48,6 +48,7 @@ fn new_lease_to_log(lease: &NewLease) -> log::NewLease {
         grace: grace.0,
         lifetime: lifetime.0,
         forget: *forget,
+        reserved: *reserved,
         claim: claim.clone(),
         only_if_free: *only_if_free,
         keys: keys.iter().cloned().map(|(key, value)| log::KeyValue { key, value }).collect(),
@@ -68,6 +69,7 @@ fn new_lease_from_log(lease: log::NewLease) -> NewLease {
         grace: Nanos(lease.grace),
         lifetime: Nanos(lease.lifetime),
         forget: lease.forget,
+        reserved: lease.reserved,
     };
     let terms = LeaseTerms::new(LeaseId(lease.id), Nanos(lease.ttl)).with(details);
     NewLease {

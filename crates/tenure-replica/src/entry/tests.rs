@@ -155,17 +155,17 @@ fn ids() -> impl Strategy<Value = Vec<LeaseId>> {
 fn new_lease() -> impl Strategy<Value = NewLease> {
     let texts = (any::<[String; 2]>(), bytes());
     let keys = prop::collection::vec((bytes(), bytes()), 0..3);
-    (any::<[i64; 2]>(), any::<[u64; 3]>(), texts, any::<[bool; 2]>(), bytes(), keys).prop_map(
+    (any::<[i64; 2]>(), any::<[u64; 3]>(), texts, any::<[bool; 3]>(), bytes(), keys).prop_map(
         |(
             [id, parent],
             [ttl, grace, lifetime],
             ([holder, user], resource),
-            [forget, only_if_free],
+            [forget, reserved, only_if_free],
             claim,
             keys,
         )| {
             let (grace, lifetime) = (Nanos(grace), Nanos(lifetime));
-            let details = LeaseDetails { holder, user, resource, grace, lifetime, forget };
+            let details = LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved };
             let terms = LeaseTerms { parent: LeaseId(parent), ..LeaseTerms::new(LeaseId(id), Nanos(ttl)) };
             NewLease { terms: terms.with(details), claim, only_if_free, keys }
         },
@@ -207,7 +207,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => any::<u32>().prop_map(|format| Command::UseFormat { format }),
+        1 => (0..9_u32).prop_map(|format| Command::UseFormat { format }),
         1 => any::<bool>().prop_map(|forced| Command::Jump { forced }),
     ]
 }
@@ -215,6 +215,7 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
+        Command::UseFormat { format: RESERVED_FORMAT.. } => RESERVED_FORMAT,
         Command::UseFormat { .. } => LEASES_FORMAT,
         Command::Write(write) => format_of_write(write, user),
         _ => OLDEST,
@@ -256,12 +257,13 @@ proptest! {
         let batches = if matches!(command, Command::LeaseStep(_)) { batches } else { Vec::new() };
         let ends_leases = matches!(command, Command::Write(Write::Revoke { .. }) | Command::LeaseStep(_));
         let jumps = matches!(command, Command::Jump { .. });
-        let is_dated = ends_leases || jumps || format_of_command(&command, None) == LEASES_FORMAT;
+        let is_dated = ends_leases || jumps || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
         let unix_ms = if is_dated { unix_ms } else { 0 };
         let format = format_of_command(&command, user.as_ref());
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches };
         let data = proposal.encode();
         let version = match format {
+            RESERVED_FORMAT => RESERVING,
             AUTH_FORMAT => NAMED,
             LEASES_FORMAT => DATED,
             _ => if unix_ms > 0 { DATED } else { PLAIN },

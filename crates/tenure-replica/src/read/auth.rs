@@ -26,7 +26,7 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
             AuthRead::Users | AuthRead::Roles | AuthRead::Permission(Rank::Root) => {
                 state.may_administer(user)
             }
-            AuthRead::Permission(Rank::User) => state.may_connect(user),
+            AuthRead::Permission(Rank::User) | AuthRead::Unrenewable(_) => state.may_connect(user),
             // As on etcd, all may ask whether they must log in. The server needs the others to find out who asks.
             AuthRead::Settings | AuthRead::Password { .. } | AuthRead::Token(_) => Ok(()),
         },
@@ -35,9 +35,10 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
     }
 }
 
-pub(super) fn answer(state: &State, read: AuthRead) -> Result<AuthAnswer, Refusal> {
+pub(super) fn answer(state: &State, user: Option<&str>, read: AuthRead) -> Result<AuthAnswer, Refusal> {
     let auth = state.auth();
     Ok(match read {
+        AuthRead::Unrenewable(ids) => AuthAnswer::Unrenewable(state.unrenewable(user, &ids)),
         AuthRead::Permission(_) => AuthAnswer::Permitted,
         AuthRead::Settings => AuthAnswer::Settings(auth.settings()),
         AuthRead::User(name) => AuthAnswer::User(auth.user(&name).ok_or(Refusal::UserNotFound)?.clone()),

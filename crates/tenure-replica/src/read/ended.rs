@@ -16,7 +16,7 @@ use crate::input::LeaseQuery;
 
 pub(super) struct EndedRead {
     query: LeaseQuery,
-    /// Leases that this user may not see are left out.
+    /// Hidden leases are left out, unless this user names them or may read one of their keys.
     user: Option<Arc<str>>,
     ids: BTreeSet<LeaseId>,
     clock: Nanos,
@@ -27,6 +27,7 @@ pub(super) struct EndedRead {
     /// The leases before this number are missing.
     before: u64,
     found: Vec<Arc<EndedLease>>,
+    hidden: BTreeSet<LeaseId>,
 }
 
 impl EndedRead {
@@ -39,6 +40,7 @@ impl EndedRead {
             parents_after: (!query.parent.is_none()).then_some(0),
             before: query.after.map_or(u64::MAX, i64::cast_unsigned),
             found: Vec::new(),
+            hidden: BTreeSet::new(),
             query,
         }
     }
@@ -59,14 +61,20 @@ impl EndedRead {
             for lease in state.ended_before(self.before).take(PAGE.records) {
                 is_last = false;
                 self.before = lease.number;
-                if !self.is_wanted(state, lease) {
+                if !self.ids.is_empty() && !self.ids.contains(&lease.terms.id) {
+                    continue;
+                }
+                let is_hidden = !state.sees_ended(self.user.as_deref(), lease);
+                let lease = state.with_seen_keys(self.user.as_deref(), lease);
+                if !self.is_wanted(state, &lease, is_hidden) {
                     continue;
                 }
                 if self.found.len() == self.query.limit {
                     let next = self.found.last().map(|last| last.number.cast_signed());
                     return Some(self.page(state, next));
                 }
-                self.found.push(Arc::clone(lease));
+                self.hidden.extend(is_hidden.then_some(lease.terms.id));
+                self.found.push(lease);
             }
             if is_last {
                 return Some(self.page(state, None));
@@ -76,22 +84,25 @@ impl EndedRead {
     }
 
     fn page(&mut self, state: &State, next: Option<i64>) -> LeasePage {
-        let ended = std::mem::take(&mut self.found);
-        LeasePage { clock: self.clock.max(state.clock()), live: Vec::new(), ended, next }
+        let (ended, hidden) = (std::mem::take(&mut self.found), std::mem::take(&mut self.hidden));
+        LeasePage { clock: self.clock.max(state.clock()), live: Vec::new(), ended, hidden, next }
     }
 
-    fn is_wanted(&self, state: &State, lease: &EndedLease) -> bool {
+    fn is_wanted(&self, state: &State, lease: &EndedLease, is_hidden: bool) -> bool {
         let LeaseQuery { resource, holder, key_prefix, parent, .. } = &self.query;
         let EndedLease { terms, keys, .. } = lease;
         let mut names = keys.iter().map(|key| &key.key);
-        (self.ids.is_empty() || self.ids.contains(&terms.id))
+        // A match would reveal the holder or the parent of a hidden lease.
+        let is_found_if_hidden =
+            holder.is_empty() && parent.is_none() && !(self.ids.is_empty() && keys.is_empty());
+        (!is_hidden || is_found_if_hidden)
             && (holder.is_empty() || terms.details().holder == *holder)
             && (parent.is_none() || self.is_below(state, terms.parent, *parent))
             && (resource.is_empty()
-                || terms.details().resource == *resource
+                || (terms.details().resource == *resource
+                    && state.sees_claim(self.user.as_deref(), terms, resource))
                 || names.clone().any(|key| resource_of(key, terms.id).as_ref() == Some(resource)))
             && (key_prefix.is_empty() || names.any(|key| key.starts_with(key_prefix)))
-            && state.sees_ended(self.user.as_deref(), lease)
     }
 
     /// Whether a lease with this parent was below `ancestor`. The leases between them may have ended or not.

@@ -16,7 +16,7 @@ pub(super) enum ListRead {
     /// The leases of the pages before `end` are missing, and those that the user may not see.
     Leases { user: Option<Arc<str>>, end: usize, list: Listed<LeaseId, Nanos> },
     /// The keys behind `last` are missing. `clock` is the lease clock when they were asked for.
-    Keys { id: LeaseId, clock: Nanos, last: Option<Bytes>, list: Listed<Bytes, ()> },
+    Keys { user: Option<Arc<str>>, id: LeaseId, clock: Nanos, last: Option<Bytes>, list: Listed<Bytes, ()> },
 }
 
 impl ListRead {
@@ -24,15 +24,15 @@ impl ListRead {
         ListRead::Leases { user, end: usize::MAX, list: Listed::default() }
     }
 
-    pub(super) fn keys(id: LeaseId, clock: Nanos) -> ListRead {
-        ListRead::Keys { id, clock, last: None, list: Listed::default() }
+    pub(super) fn keys(user: Option<Arc<str>>, id: LeaseId, clock: Nanos) -> ListRead {
+        ListRead::Keys { user, id, clock, last: None, list: Listed::default() }
     }
 
     /// Another state took the place of the one that was read.
     pub(super) fn restart(&mut self) {
         *self = match self {
             ListRead::Leases { user, .. } => ListRead::leases(user.take()),
-            ListRead::Keys { id, clock, .. } => ListRead::keys(*id, *clock),
+            ListRead::Keys { user, id, clock, .. } => ListRead::keys(user.take(), *id, *clock),
         };
     }
 
@@ -74,15 +74,17 @@ impl ListRead {
                     Answer::Leases(std::mem::take(list))
                 })
             }
-            ListRead::Keys { id, clock, last, list } => {
+            ListRead::Keys { user, id, clock, last, list } => {
+                let is_visible = |key: &Bytes| state.sees_key(user.as_deref(), key);
                 list.found.reserve(if list.found.is_empty() { state.lease_key_count(*id) } else { 0 });
                 let page = state.lease_keys_page(*id, last.as_ref(), PAGE.records);
                 if let Some(key) = page.last() {
                     *last = Some(key.clone());
-                    list.found.extend(page.into_iter().map(|key| (key, ())));
+                    list.found.extend(page.into_iter().filter(is_visible).map(|key| (key, ())));
                     return None;
                 }
                 (!state.is_in_entry()).then(|| {
+                    list.changes.retain(|(key, _)| is_visible(key));
                     let keys = std::mem::take(list);
                     let lease = state.lease_timing(*id);
                     Answer::TimeToLive(lease.map(|row| TimeToLive {

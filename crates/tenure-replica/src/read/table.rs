@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_state::State;
 use tenure_state::claim::{queue_of, resource_of};
-use tenure_state::command::LeaseTerms;
+use tenure_state::command::{LeaseDetails, LeaseTerms};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
@@ -21,7 +21,7 @@ use crate::input::LeaseQuery;
 /// A page that is being read: first its leases are found, then their keys are read, then their places in queues are counted.
 pub(super) struct TableRead {
     query: LeaseQuery,
-    /// Leases that this user may not see are left out.
+    /// Hidden leases are left out, unless this user names them or may read one of their keys.
     user: Option<Arc<str>>,
     ids: BTreeSet<LeaseId>,
     clock: Nanos,
@@ -114,6 +114,9 @@ impl TableRead {
             } else {
                 // Renewals that were applied meanwhile may be later than the request.
                 self.page.clock = self.clock.max(state.clock());
+                for lease in &mut self.page.live {
+                    hide_claims(state, self.user.as_deref(), lease);
+                }
                 return Some(std::mem::take(&mut self.page));
             };
             if read.is_err() {
@@ -151,6 +154,7 @@ impl TableRead {
                 for record in page.records {
                     if resource_of(&record.key, record.lease).as_ref() == Some(&resource)
                         && let Some(row) = state.lease(record.lease)
+                        && state.sees_claim(self.user.as_deref(), &row.terms, &resource)
                     {
                         self.consider(state, record.create.0, &row.terms);
                     }
@@ -168,15 +172,21 @@ impl TableRead {
     /// Notes a lease for the page if it fulfils all conditions.
     fn consider(&mut self, state: &State, place: i64, terms: &LeaseTerms) {
         let LeaseQuery { holder, key_prefix, parent, limit, after, .. } = &self.query;
-        let id = terms.id;
+        let (id, user) = (terms.id, self.user.as_deref());
+        // A match would reveal the holder or the parent of a hidden lease.
+        let is_found_if_hidden = || {
+            holder.is_empty()
+                && parent.is_none()
+                && (!self.ids.is_empty() || state.sees_key_with(user, id, &[]))
+        };
         let is_full = self.found.len() > *limit;
         let is_wanted = after.is_none_or(|after| place > after)
             && !(is_full && self.found.last().is_some_and(|last| *last < (place, id)))
             && (self.ids.is_empty() || self.ids.contains(&id))
             && (holder.is_empty() || terms.details().holder == *holder)
             && (parent.is_none() || state.is_lease_below(id, *parent))
-            && (key_prefix.is_empty() || state.has_lease_key_with(id, key_prefix))
-            && state.sees(self.user.as_deref(), id);
+            && (key_prefix.is_empty() || state.sees_key_with(user, id, key_prefix))
+            && (state.sees(user, id) || is_found_if_hidden());
         if is_wanted && self.found.insert((place, id)) && is_full {
             self.found.pop_last();
         }
@@ -186,10 +196,15 @@ impl TableRead {
     fn describe(&mut self, state: &State, id: LeaseId, looks: &mut usize) {
         if self.last_key.is_none() {
             // It may have ended since it was found.
-            let (Some(row), Some(timing)) = (state.lease(id), state.lease_timing(id)) else {
+            let (Some(mut row), Some(timing)) = (state.lease(id), state.lease_timing(id)) else {
                 self.found.pop_first();
                 return;
             };
+            if !state.sees(self.user.as_deref(), id) {
+                self.page.hidden.insert(id);
+                // Its parent is not shown, so it has the TTL that counts for it, as in etcd's API.
+                row.terms.ttl = timing.terms.ttl;
+            }
             let (usable_until, key_count) = (timing.usable_until(), state.lease_key_count(id));
             let (claims, keys) = (Vec::new(), Vec::new());
             self.page.live.push(LeaseInfo { row, usable_until, claims, key_count, keys });
@@ -209,7 +224,7 @@ impl TableRead {
         }
         self.last_key = keys.last().filter(|_| keys.len() == PAGE.records).cloned();
         if self.query.keys {
-            shown.extend(keys);
+            shown.extend(keys.into_iter().filter(|key| state.sees_key(self.user.as_deref(), key)));
         }
         if self.last_key.is_none() {
             self.found.pop_first();
@@ -242,5 +257,15 @@ impl TableRead {
             }
         }
         Ok(())
+    }
+}
+
+/// Removes the claims that a user may not see. Whether the lease is pending does not change.
+fn hide_claims(state: &State, user: Option<&str>, lease: &mut LeaseInfo) {
+    let was_pending = lease.is_pending();
+    lease.claims.retain(|claim| state.sees_claim(user, &lease.row.terms, &claim.resource));
+    if !was_pending && lease.is_pending() {
+        let terms = &mut lease.row.terms;
+        *terms = terms.clone().with(LeaseDetails { resource: Bytes::new(), ..terms.details().clone() });
     }
 }

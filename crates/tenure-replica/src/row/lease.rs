@@ -7,6 +7,16 @@ use tenure_state::ids::{LeaseId, Nanos, Revision};
 
 use super::parts::{Content, put_bytes, put_i64, put_text, put_u32, put_u64};
 
+/// The flags in the details of a lease.
+const FORGET: u8 = 1;
+const RESERVED: u8 = 2;
+/// A flag in the cause of an end: the name of a user follows the reason.
+const BY_USER: u8 = 0x80;
+
+fn flag_if(is_set: bool, flag: u8) -> u8 {
+    if is_set { flag } else { 0 }
+}
+
 pub(super) fn put_lease(out: &mut Vec<u8>, row: &LeaseRow) {
     let LeaseRow { terms, deadline, base, granted_at, depth } = row;
     let LeaseTerms { id: _, ttl, parent, details } = terms;
@@ -22,10 +32,10 @@ pub(super) fn put_lease(out: &mut Vec<u8>, row: &LeaseRow) {
 }
 
 fn put_details(out: &mut Vec<u8>, details: &LeaseDetails) {
-    let LeaseDetails { holder, user, resource, grace, lifetime, forget } = details;
+    let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = details;
     put_u64(out, grace.0);
     put_u64(out, lifetime.0);
-    out.push(u8::from(*forget));
+    out.push(flag_if(*forget, FORGET) | flag_if(*reserved, RESERVED));
     put_text(out, holder);
     put_text(out, user);
     put_bytes(out, resource);
@@ -42,6 +52,7 @@ pub(super) fn put_ended(out: &mut Vec<u8>, lease: &EndedLease) {
         unix_ms,
         revision,
         cause,
+        revoked_by,
         led_since,
         key_count,
         keys,
@@ -63,8 +74,11 @@ pub(super) fn put_ended(out: &mut Vec<u8>, lease: &EndedLease) {
         EndCause::ParentExpired => (4, ""),
         EndCause::ParentRevoked => (5, ""),
     };
-    out.push(cause);
+    out.push(cause | flag_if(revoked_by.is_some(), BY_USER));
     put_text(out, reason);
+    if let Some(user) = revoked_by {
+        put_text(out, user);
+    }
     for EndedKey { key, token } in keys {
         put_bytes(out, key);
         put_i64(out, token.0);
@@ -84,10 +98,13 @@ impl Content<'_> {
     }
 
     fn details(&mut self) -> Option<LeaseDetails> {
+        let [grace, lifetime] = [self.u64()?, self.u64()?].map(Nanos);
+        let [flags] = self.number::<1>().filter(|[flags]| flags & !(FORGET | RESERVED) == 0)?;
         Some(LeaseDetails {
-            grace: Nanos(self.u64()?),
-            lifetime: Nanos(self.u64()?),
-            forget: self.flag()?,
+            grace,
+            lifetime,
+            forget: flags & FORGET != 0,
+            reserved: flags & RESERVED != 0,
             holder: self.text()?,
             user: self.text()?,
             resource: Bytes::copy_from_slice(self.bytes()?),
@@ -102,15 +119,16 @@ impl Content<'_> {
         let [id, parent] = [self.i64()?, self.i64()?].map(LeaseId);
         let revision = Revision(self.signed_count()?);
         let details = self.details()?;
-        let cause = self.take(1)?;
+        let [cause] = self.number()?;
         let reason = self.text()?;
-        let cause = match cause {
-            [3] => EndCause::Revoked { reason: reason.into() },
+        let revoked_by = if cause & BY_USER == 0 { None } else { Some(self.text()?.into()) };
+        let cause = match cause & !BY_USER {
+            3 => EndCause::Revoked { reason: reason.into() },
             _ if !reason.is_empty() => return None,
-            [1] => EndCause::NotRenewed,
-            [2] => EndCause::LifetimeOver,
-            [4] => EndCause::ParentExpired,
-            [5] => EndCause::ParentRevoked,
+            1 => EndCause::NotRenewed,
+            2 => EndCause::LifetimeOver,
+            4 => EndCause::ParentExpired,
+            5 => EndCause::ParentRevoked,
             _ => return None,
         };
         let mut keys = Vec::new();
@@ -130,6 +148,7 @@ impl Content<'_> {
             unix_ms,
             revision,
             cause,
+            revoked_by,
             led_since,
             key_count,
             keys,

@@ -44,10 +44,10 @@ prop_compose! {
 
 prop_compose! {
     fn details()(
-        texts: [String; 2], resource in bytes(0..20), times: [u64; 2], forget: bool, any: bool,
+        texts: [String; 2], resource in bytes(0..20), times: [u64; 2], forget: bool, reserved: bool, any: bool,
     ) -> LeaseDetails {
         let ([holder, user], [grace, lifetime]) = (texts, times.map(Nanos));
-        if any { LeaseDetails { holder, user, resource, grace, lifetime, forget } } else { LeaseDetails::default() }
+        if any { LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } } else { LeaseDetails::default() }
     }
 }
 
@@ -74,6 +74,7 @@ prop_compose! {
             unix_ms: numbers[0],
             revision: Revision(revision),
             cause: causes[cause].clone(),
+            revoked_by: (numbers[1] > numbers[0]).then(|| "ann".into()),
             led_since: Nanos(numbers[1]),
             key_count: numbers[2],
             keys: keys.into_iter().map(|(key, token)| EndedKey { key, token: Revision(token) }).collect(),
@@ -269,6 +270,7 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 3 * 9 + 4, 3));
     meta.pending_jump = Some(Jump { compact: true });
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 4 * 9 + 4, 4));
+    assert_eq!(format_of(&Meta { format: RESERVED_FORMAT, ..meta }), 5);
 }
 
 fn lease_of(details: LeaseDetails) -> LeaseRow {

@@ -136,12 +136,15 @@ impl Replica {
         self.effects.extend(self.state.take_denial().map(Effect::Denied));
     }
 
-    /// Returns whether users or roles have changed.
+    /// Tells the server and the watchers of leases if users or roles have changed. Returns whether they have.
     pub(crate) fn tell_auth(&mut self) -> bool {
         let settings = self.state.auth().settings();
         let has_changed = self.auth.replace(settings) != Some(settings);
         if has_changed {
             self.effects.push(Effect::Auth(settings));
+            for (ticket, why) in self.lease_changes.permissions_changed(&self.state) {
+                self.answer(ticket, Err(why.into()));
+            }
         }
         has_changed
     }

@@ -165,6 +165,13 @@ impl leases_server::Leases for Leases {
         self.ctx.timed("Leases.Grant", request_bytes, pin!(self.grant_all(request, request_bytes))).await
     }
 
+    async fn grant_reserved(
+        &self,
+        request: Request<pb::GrantRequest>,
+    ) -> Result<Response<pb::GrantResponse>, Status> {
+        self.grant(request).await
+    }
+
     async fn keep_alive(
         &self,
         request: Request<Streaming<pb::KeepAliveRequest>>,

@@ -33,7 +33,7 @@ impl Kind {
 }
 
 /// All methods, with their kinds. Calls of other methods are not counted, so that clients cannot add metrics with invented names.
-pub(crate) const METHODS: [(&str, Kind); 56] = {
+pub(crate) const METHODS: [(&str, Kind); 57] = {
     use Kind::{BidiStream, ServerStream, Unary};
     [
         ("/etcdserverpb.KV/Range", Unary),
@@ -86,6 +86,7 @@ pub(crate) const METHODS: [(&str, Kind); 56] = {
         ("/v3electionpb.Election/Observe", ServerStream),
         ("/v3electionpb.Election/Resign", Unary),
         ("/tenure.v1.Leases/Grant", Unary),
+        ("/tenure.v1.Leases/GrantReserved", Unary),
         ("/tenure.v1.Leases/KeepAlive", BidiStream),
         ("/tenure.v1.Leases/Revoke", Unary),
         ("/tenure.v1.Leases/List", Unary),

@@ -32,6 +32,12 @@ impl Spans {
         Spans(spans)
     }
 
+    /// The start of the first span after `key`.
+    pub fn start_after(&self, key: &[u8]) -> Option<&Bytes> {
+        let after = self.0.partition_point(|(start, _)| start.as_ref() <= key);
+        self.0.get(after).map(|(start, _)| start)
+    }
+
     /// The end of the span that contains `key`.
     pub fn reach(&self, key: &[u8]) -> Option<&End> {
         let after = self.0.partition_point(|(start, _)| start.as_ref() <= key);

@@ -16,9 +16,11 @@ const BLOCK: usize = 32;
 
 /// How long a renewal lasts. By default as long as the TTL of the lease.
 #[derive(Clone, Copy, Default)]
-struct Span {
+struct Span<'a> {
     /// The new TTL of the lease.
     ttl: Option<Nanos>,
+    /// The leases that keep their TTL instead, in ascending order.
+    protected: &'a [LeaseId],
     at_least: Nanos,
 }
 
@@ -31,14 +33,25 @@ impl LeaseTable {
     /// deadline := max(deadline, at + ttl + grace period) for each lease, and base accordingly, both capped by the parent's deadline and the
     /// end of the lifetime. Renews parents before children. Returns results in the order of the IDs, and adds new rows to `changed`.
     pub fn renew_as(&mut self, renewal: &Renewal, at: Nanos, changed: &mut Vec<LeaseRow>) -> Vec<Renewed> {
+        self.renew_protecting(renewal, &[], at, changed)
+    }
+
+    /// The same, but the `protected` leases keep their TTL. They are in ascending order.
+    pub(crate) fn renew_protecting(
+        &mut self,
+        renewal: &Renewal,
+        protected: &[LeaseId],
+        at: Nanos,
+        changed: &mut Vec<LeaseRow>,
+    ) -> Vec<Renewed> {
         let Renewal { ids, ttl, at_least } = renewal;
-        self.renew_all(ids, Span { ttl: *ttl, at_least: *at_least }, at, changed)
+        self.renew_all(ids, Span { ttl: *ttl, protected, at_least: *at_least }, at, changed)
     }
 
     fn renew_all(
         &mut self,
         ids: &[LeaseId],
-        span: Span,
+        span: Span<'_>,
         at: Nanos,
         changed: &mut Vec<LeaseRow>,
     ) -> Vec<Renewed> {
@@ -95,13 +108,15 @@ impl LeaseTable {
         &mut self,
         slot: u32,
         end_above: Nanos,
-        span: Span,
+        span: Span<'_>,
         at: Nanos,
         changed: &mut Vec<LeaseRow>,
     ) -> Renewed {
         let now = self.clock.max(at);
         let lease = self.slab.get_mut(slot);
-        let (id, ttl) = (lease.terms.id, span.ttl.unwrap_or(lease.terms.ttl));
+        let id = lease.terms.id;
+        let is_protected = span.protected.binary_search(&id).is_ok();
+        let ttl = span.ttl.filter(|_| !is_protected).unwrap_or(lease.terms.ttl);
         // Nearly all leases have no details, so they are looked at only once.
         let (grace, cap, has_claim) = match &lease.terms.details {
             None => (Nanos::ZERO, end_above, true),
@@ -118,7 +133,8 @@ impl LeaseTable {
         let deadline = lease.deadline.max((usable + grace).min(cap));
         let base = lease.base.max(usable.min(cap)).max(deadline.saturating_sub(grace));
         let remaining = base.saturating_sub(now).min(lasting);
-        let renewed = Renewed { id, remaining: Some(remaining), is_whole: remaining >= ttl && has_claim };
+        let is_whole = remaining >= ttl && has_claim && !is_protected;
+        let renewed = Renewed { id, remaining: Some(remaining), is_whole };
         if (deadline, base, ttl) == (lease.deadline, lease.base, lease.terms.ttl) {
             return renewed;
         }

@@ -51,11 +51,6 @@ impl Keys {
         }
     }
 
-    /// Whether any key starts with `prefix`.
-    pub fn has_prefix(&self, prefix: &[u8]) -> bool {
-        self.first_from(prefix).is_some_and(|key| key.starts_with(prefix))
-    }
-
     /// The first key that is `start` or after it.
     pub fn first_from(&self, start: &[u8]) -> Option<&Bytes> {
         match self.0.as_deref()? {

@@ -370,7 +370,7 @@ fn compare_leases(state: &State, model: &Model) {
         }
         for prefix in ["a", "a/", "c"].map(str::as_bytes) {
             let has_key = keys.iter().any(|key| key.starts_with(prefix));
-            assert_eq!(state.has_lease_key_with(*id, prefix), has_key);
+            assert_eq!(state.sees_key_with(Some("root"), *id, prefix), has_key);
         }
     }
 }
@@ -524,6 +524,7 @@ fn terms() -> impl Strategy<Value = LeaseTerms> {
                 grace: grace.unwrap_or(Nanos::ZERO),
                 lifetime: lifetime.unwrap_or(Nanos::ZERO),
                 forget,
+                reserved: false,
             };
             // Only a child can have no TTL.
             let ttl = ttl.unwrap_or(if parent.is_none() { Nanos::from_secs(2) } else { Nanos::ZERO });

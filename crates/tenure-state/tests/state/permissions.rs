@@ -5,8 +5,8 @@ use tenure_state::State;
 use tenure_state::applied::{Applied, Progress, Reply};
 use tenure_state::command::{
     Access, Alarm, AlarmAction, AuthChange, Command, Compare, CompareResult, CompareTarget, DeleteRange,
-    Entry, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease, Range, Renewal,
-    Stamp, Txn, Write,
+    Entry, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease, RESERVED_FORMAT,
+    Range, Renewal, Stamp, Txn, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
@@ -367,4 +367,77 @@ fn everything_is_allowed_while_authentication_is_disabled() {
         assert!(apply(&mut state, user, Write::Put(put("k"))).reply.is_ok());
         assert_eq!(state.may_read(user, &one("k")), Ok(()));
     }
+}
+
+fn upgraded(mut state: State) -> State {
+    apply(&mut state, None, Command::UseFormat { format: RESERVED_FORMAT });
+    state
+}
+
+#[test]
+fn a_parent_is_protected_from_users_who_may_not_revoke_it() {
+    let (weak, strong) = ([(one("k"), Access::Write)], [(span("b", "u"), Access::Write)]);
+    // Entries of the older format keep their result.
+    for (mut state, is_allowed) in
+        [(upgraded(store(&weak)), false), (upgraded(store(&strong)), true), (store(&weak), true)]
+    {
+        let ttl = Nanos::from_millis(100);
+        let shorten = Renewal { ids: vec![OWN, ABOVE], ttl: Some(ttl), at_least: Nanos::ZERO };
+        let Reply::Renewed { renewed, .. } = done(&mut state, "ann", Write::Renew(shorten)) else {
+            panic!("a renewal")
+        };
+        assert_eq!([renewed[0].is_whole, renewed[1].is_whole], [true, is_allowed]);
+        let is_short = |id| state.lease(id).expect("it exists").terms.ttl == ttl;
+        assert_eq!([OWN, ABOVE].map(is_short), [true, is_allowed]);
+
+        let txn = Txn { success: vec![Op::Put(put_on("k", ABOVE))], ..Txn::default() };
+        for attach in [Write::Put(put_on("k", ABOVE)), Write::Txn(txn)] {
+            assert_eq!(apply(&mut state, Some("ann"), attach).reply.is_ok(), is_allowed);
+        }
+    }
+}
+
+fn reserve(parent: LeaseId, id: LeaseId) -> Write {
+    let details = LeaseDetails { reserved: true, ..LeaseDetails::default() };
+    Write::GrantAll(vec![NewLease::new(child_of(parent, id.0).with(details))])
+}
+
+#[test]
+fn only_its_user_and_root_change_a_reserved_lease() {
+    let id = LeaseId(20);
+    for write in [
+        renewal(&[id]),
+        Write::Put(put_on("k", id)),
+        Write::Grant(child_of(id, 21)),
+        Write::Revoke { id },
+        Write::RevokeAll { ids: vec![OWN], reason: String::new() },
+    ] {
+        for (owner, user, refusal) in
+            [("ann", "ann", None), ("ann", "root", None), ("root", "ann", Some(Refusal::PermissionDenied))]
+        {
+            let mut state = upgraded(store(&[(span("a", "z"), Access::ReadWrite)]));
+            done(&mut state, owner, reserve(OWN, id));
+            assert_eq!(state.may_renew(Some(user), id).err(), refusal);
+            assert_eq!(
+                apply(&mut state, Some(user), write.clone()).reply.err(),
+                refusal,
+                "{user}: {write:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn ended_leases_name_the_user_who_revoked_them_once_all_members_can() {
+    for (mut state, expected) in [(store(&[]), None), (upgraded(store(&[])), Some("root"))] {
+        let ended = apply(&mut state, Some("root"), Write::Revoke { id: ABOVE }).ended;
+        assert_eq!(ended.iter().map(|lease| lease.revoked_by.as_deref()).collect::<Vec<_>>(), [expected; 2]);
+    }
+}
+
+#[test]
+fn a_prefix_matches_only_keys_that_the_user_may_read() {
+    let state = store(&[(one("a"), Access::Read), (one("c"), Access::Read), (one("theirs"), Access::Read)]);
+    let matches = |prefix: &str| state.sees_key_with(Some("ann"), THEIRS, prefix.as_bytes());
+    assert_eq!(["", "th", "b", "bound", "c"].map(matches), [true, true, false, false, false]);
 }

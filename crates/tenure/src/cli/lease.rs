@@ -60,6 +60,7 @@ Examples:
   tenure lease grant 10s --on locks/nightly             # waits in the queue if it is held
   tenure lease grant 10s --on locks/nightly --if-free   # fails with exit code 4 if it is held
   tenure lease grant 250ms --grace 30s     # keeps its keys for 30 more seconds
+  tenure lease grant 10s --reserved        # other users cannot renew or revoke it
   tenure lease grant --parent $id          # ends with its parent")]
 pub struct Grant {
     /// 250ms, 10s, 2h, or a number of seconds. At least 100ms. With --parent, it can be omitted. The lease then needs no renewals
@@ -86,6 +87,9 @@ pub struct Grant {
     /// End the lease after this time, even if it is renewed
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
     pub lifetime: Option<Duration>,
+    /// Let only your user and the role root renew the lease, revoke it, and attach keys. Authentication must be enabled
+    #[arg(long)]
+    pub reserved: bool,
 }
 
 /// List the leases: who holds them, what for, and how much time is left

@@ -48,6 +48,10 @@ pub struct LeaseDetails {
     pub granted_at: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub renewed_from: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reserved_for: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hidden: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<End>,
 }
@@ -84,6 +88,8 @@ pub struct End {
     pub cause: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub revoked_by: String,
     pub revision: i64,
     pub at: String,
 }
@@ -150,11 +156,14 @@ impl From<leases::Lease> for LeaseDetails {
             key_count: lease.key_count,
             granted_at: print::date(lease.granted_at_unix_ms),
             renewed_from: lease.renewed_from,
+            reserved_for: lease.reserved_for,
+            hidden: lease.hidden,
             end: lease.end.map(|end| End {
                 cause: cause(&end),
                 revision: end.revision,
                 at: print::date(end.at_unix_ms),
                 reason: end.reason,
+                revoked_by: end.revoked_by,
             }),
         }
     }

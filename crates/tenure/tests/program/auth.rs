@@ -3,6 +3,7 @@
 mod failover;
 mod features;
 mod hidden_leases;
+mod leases;
 mod logins;
 mod recovery;
 mod users;

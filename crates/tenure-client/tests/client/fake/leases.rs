@@ -72,7 +72,7 @@ impl Leases for Member {
                 };
                 tokio::time::sleep(delay).await;
                 let exceptions = member.script().table.exceptions.clone();
-                Ok(pb::KeepAliveResponse { header: member.header(), exceptions })
+                Ok(pb::KeepAliveResponse { header: member.header(), exceptions, refused: Vec::new() })
             }
         });
         Ok(Response::new(Box::pin(answers)))

@@ -57,6 +57,7 @@ fn new_lease(lease: pb::NewLease) -> Result<NewLease, String> {
         keys,
         lifetime_ms,
         forget,
+        reserved,
     } = lease;
     let ttl = time("ttl_ms", ttl_ms, TTL_MIN_MS)?;
     let grace = time("grace_ms", grace_ms, 0)?;
@@ -83,7 +84,7 @@ fn new_lease(lease: pb::NewLease) -> Result<NewLease, String> {
             return Err(format!("key {} occurs twice", String::from_utf8_lossy(key)));
         }
     }
-    let details = LeaseDetails { holder, user: String::new(), resource, grace, lifetime, forget };
+    let details = LeaseDetails { holder, user: String::new(), resource, grace, lifetime, forget, reserved };
     Ok(NewLease {
         terms: LeaseTerms { parent: LeaseId(parent), ..LeaseTerms::new(id, ttl).with(details) },
         claim: value,

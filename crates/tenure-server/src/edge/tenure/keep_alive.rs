@@ -13,6 +13,7 @@ use super::claim_budget::ClaimBudget;
 use super::{current, from_proto, to_proto};
 use crate::edge::Context;
 use crate::edge::renewers::Renewing;
+use crate::handle::Renewals;
 
 /// How many messages are processed at the same time. They share log entries, so this makes renewals cheaper.
 const MESSAGES_MAX: usize = 16;
@@ -47,7 +48,8 @@ async fn renew(
         None => ctx.handle.renew_batch(ids).await,
         Some(_) => ctx.handle.renew_as(Renewal { ids, ttl, at_least: Nanos::ZERO }).await,
     };
-    let (header, mut exceptions) = answered.map_err(|failure| super::failure(ctx, failure))?;
+    let (header, Renewals { renewed: mut exceptions, refused }) =
+        answered.map_err(|failure| super::failure(ctx, failure))?;
     exceptions.retain(|renewed| !renewed.is_whole);
     let living = exceptions.iter().filter(|renewed| renewed.remaining.is_some());
     let living = current(ctx, living.map(|renewed| renewed.id).collect()).await?;
@@ -58,7 +60,8 @@ async fn renew(
         lease.cloned().unwrap_or_else(|| to_proto::bare(id))
     };
     let exceptions = exceptions.into_iter().map(describe).collect();
-    Ok(pb::KeepAliveResponse { header: Some(ctx.header(header)), exceptions })
+    let refused = refused.into_iter().map(|id| id.0).collect();
+    Ok(pb::KeepAliveResponse { header: Some(ctx.header(header)), exceptions, refused })
 }
 
 #[cfg(test)]

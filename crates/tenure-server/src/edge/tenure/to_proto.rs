@@ -66,6 +66,11 @@ pub(super) fn refusal(why: Refusal, lease: &NewLease, holder: Option<&pb::Lease>
             let key = String::from_utf8_lossy(&key);
             (Code::AlreadyExists, format!("key {key} already exists, so lease {id} cannot queue with it"))
         }
+        Refusal::AuthNotEnabled => (
+            Code::FailedPrecondition,
+            "a lease can be reserved only while authentication is enabled; see `tenure auth enable`"
+                .to_owned(),
+        ),
         other => (Code::FailedPrecondition, other.to_string()),
     };
     pb::Refusal { code: code as u32, message, held_by: holder.cloned() }
@@ -89,7 +94,10 @@ impl Describer {
     /// The leases of a page. Those that have ended come first.
     pub(super) fn leases(&self, page: &LeasePage) -> Vec<pb::Lease> {
         let ended = page.ended.iter().map(|lease| self.ended(lease));
-        ended.chain(page.live.iter().map(|lease| self.live(lease))).collect()
+        let leases = ended.chain(page.live.iter().map(|lease| self.live(lease)));
+        leases
+            .map(|lease| if page.hidden.contains(&LeaseId(lease.id)) { hidden(lease) } else { lease })
+            .collect()
     }
 
     fn live(&self, lease: &LeaseInfo) -> pb::Lease {
@@ -148,13 +156,14 @@ impl Describer {
             end: Some(pb::End {
                 cause: cause.into(),
                 reason: reason.to_owned(),
+                revoked_by: lease.revoked_by.as_deref().unwrap_or_default().to_owned(),
                 revision: revision.0,
                 at_unix_ms,
                 renewed_ms_before: renewed_at.map_or(0, before),
                 // At least 1, because 0 says that there was none.
                 new_leader_ms_before: new_leader.map_or(0, |at| before(at).max(1)),
                 connection: self.connection(terms.id, *ended_at),
-                refused: self.refused(terms.id, renewed_at, *ended_at),
+                refused: self.refused(terms, renewed_at, *ended_at),
             }),
             ..granted(terms)
         }
@@ -166,8 +175,13 @@ impl Describer {
     }
 
     /// Why attempts to renew a lease were refused between its last renewal and its end.
-    fn refused(&self, id: LeaseId, renewed_at: Option<Nanos>, ended_at: Nanos) -> String {
-        let Some(denied) = self.denied.of(id) else { return String::new() };
+    fn refused(&self, terms: &LeaseTerms, renewed_at: Option<Nanos>, ended_at: Nanos) -> String {
+        let Some(denied) = self.denied.of(terms.id) else { return String::new() };
+        let details = terms.details();
+        // Such a user was not its holder.
+        if details.reserved && denied.user.as_deref().is_some_and(|user| user != details.user) {
+            return String::new();
+        }
         let date = |at: Instant| self.clock.saturating_sub(Nanos(at.elapsed().as_nanos() as u64));
         let is_cause =
             date(denied.first) <= ended_at && renewed_at.is_none_or(|renewed| date(denied.last) >= renewed);
@@ -185,6 +199,32 @@ impl Describer {
     }
 }
 
+/// What a user learns about a lease that they may not see. New fields are secret until they are listed here.
+fn hidden(lease: pb::Lease) -> pb::Lease {
+    let end = |pb::End { cause, revision, at_unix_ms, .. }| pb::End {
+        cause,
+        revision,
+        at_unix_ms,
+        ..pb::End::default()
+    };
+    pb::Lease {
+        hidden: true,
+        id: lease.id,
+        state: lease.state,
+        ttl_ms: lease.ttl_ms,
+        remaining_ms: lease.remaining_ms,
+        grace_ms: lease.grace_ms,
+        late_ms: lease.late_ms,
+        lifetime_ms: lease.lifetime_ms,
+        granted_at_unix_ms: lease.granted_at_unix_ms,
+        claims: lease.claims,
+        key_count: lease.key_count,
+        keys: lease.keys,
+        end: lease.end.map(end),
+        ..pb::Lease::default()
+    }
+}
+
 /// What a lease was granted with.
 fn granted(terms: &LeaseTerms) -> pb::Lease {
     let details = terms.details();
@@ -192,6 +232,7 @@ fn granted(terms: &LeaseTerms) -> pb::Lease {
         id: terms.id.0,
         ttl_ms: terms.ttl.as_millis(),
         holder: details.holder.clone(),
+        reserved_for: if details.reserved { details.user.clone() } else { String::new() },
         parent: terms.parent.0,
         grace_ms: details.grace.as_millis(),
         lifetime_ms: details.lifetime.as_millis(),

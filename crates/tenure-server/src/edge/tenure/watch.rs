@@ -45,11 +45,11 @@ impl Watch {
             }
             let answered = self.ctx.handle.lease_changes(self.cursor, Arc::clone(&self.ids)).await;
             let (header, changes) = answered.map_err(errors::failure)?;
-            let LeaseChanges { cursor, clock, live, mut ended, is_lost } = changes;
+            let LeaseChanges { cursor, clock, live, mut ended, hidden, is_lost } = changes;
             self.cursor = cursor;
             ended.retain(|lease| self.has_key(lease));
             // Those that ended come first, because their IDs may have been granted again.
-            let page = LeasePage { clock, ended, ..LeasePage::default() };
+            let page = LeasePage { clock, ended, hidden, ..LeasePage::default() };
             let mut leases = Describer::new(&self.ctx, clock).leases(&page);
             // Without IDs, the query would return all leases.
             if !live.is_empty() {

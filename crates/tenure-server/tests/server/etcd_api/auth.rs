@@ -1,5 +1,7 @@
 //! Users who log in, and what they may do. What writes need is tested in `tenure-state`, for all operations.
 
+mod leases;
+
 use std::fs;
 
 use base64::Engine as _;

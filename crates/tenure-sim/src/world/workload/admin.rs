@@ -5,19 +5,21 @@ use tenure_replica::effect::{Answer, Failure, WatchOutput};
 use tenure_replica::ids::StreamId;
 use tenure_replica::input::{Consistency, Read, WatchCreate, WatchInput};
 use tenure_state::applied::Reply;
-use tenure_state::command::{Access, AuthChange, Op, Put, PutLease, Range, Txn, Write};
-use tenure_state::ids::LeaseId;
+use tenure_state::command::{
+    Access, AuthChange, LeaseDetails, LeaseTerms, NewLease, Op, Put, PutLease, Range, Renewal, Txn, Write,
+};
+use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
 use super::{Cx, RETRY};
-use crate::clock::MS;
+use crate::clock::{MS, SEC};
 use crate::history::{Ask, Right, Watch};
 
 /// The users who need permissions.
 pub const USERS: [&str; 2] = ["ann", "bob"];
 
-/// How many of the last permissions users try to use.
+/// How many of the last permissions, and how many reserved leases, users try to use.
 const TRIED: usize = 4;
 
 /// How many requests of an author can be open. Otherwise, slow disks would fall further and further behind, and still be busy long after all
@@ -108,7 +110,7 @@ impl Admin {
     }
 }
 
-/// A user who writes, reads and watches keys of the last permissions, whoever they belong to.
+/// A user who writes, reads and watches keys of the last permissions, and renews and revokes reserved leases, whoever they belong to.
 pub struct Author {
     /// The time between two requests.
     pace: u64,
@@ -128,7 +130,8 @@ impl Author {
         if open < OPEN_MAX
             && let Some(ask) = draw(cx)
         {
-            cx.ask(ask);
+            // The ID of a lease is granted only once.
+            cx.ask_for(ask, 1);
         }
         if self.watch.is_none() && cx.rng().chance(100) {
             self.watch = open_watch(cx);
@@ -180,7 +183,32 @@ fn open_watch(cx: &mut Cx<'_>) -> Option<(StreamId, usize)> {
     cx.world.watch(client, watch)
 }
 
+/// Grants a reserved lease, or renews or revokes one of any user.
+fn draw_for_reserved(cx: &mut Cx<'_>) -> Write {
+    let leases = cx.world.history.leases.iter();
+    let living: Vec<LeaseId> = leases
+        .filter(|(_, lease)| lease.details.reserved && lease.end.is_none())
+        .map(|(life, _)| life.id)
+        .collect();
+    let rng = cx.rng();
+    let ttl = Nanos(rng.between(200 * MS, 2 * SEC));
+    if living.len() < TRIED {
+        let terms = LeaseTerms::new(LeaseId((rng.next() >> 1).max(1) as i64), ttl);
+        let details = LeaseDetails { reserved: true, ..LeaseDetails::default() };
+        return Write::GrantAll(vec![NewLease::new(terms.with(details))]);
+    }
+    let ids = vec![*rng.pick(&living)];
+    if rng.chance(300) {
+        Write::RevokeAll { ids, reason: String::new() }
+    } else {
+        Write::Renew(Renewal { ids, ttl: Some(ttl), at_least: Nanos::ZERO })
+    }
+}
+
 fn draw(cx: &mut Cx<'_>) -> Option<Ask> {
+    if cx.rng().chance(50) {
+        return Some(Ask::Write(draw_for_reserved(cx)));
+    }
     let key = some_key(cx)?;
     if cx.rng().chance(300) {
         let range = Range::plain(KeyRange::One(key));

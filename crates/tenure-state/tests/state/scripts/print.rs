@@ -70,7 +70,8 @@ pub fn lease(row: &LeaseRow) -> String {
     if !row.terms.parent.is_none() {
         line += &format!(" parent={} depth={}", row.terms.parent.0, row.depth);
     }
-    let LeaseDetails { holder, user: _, resource, grace, lifetime, forget } = row.terms.details();
+    let LeaseDetails { holder, user: _, resource, grace, lifetime, forget, reserved: _ } =
+        row.terms.details();
     for (name, value) in [("holder", holder.as_bytes()), ("on", resource)] {
         if !value.is_empty() {
             line += &format!(" {name}={}", text(value));

@@ -10,7 +10,7 @@ use tenure_client::{
 };
 use tokio::task::JoinSet;
 
-use super::{find, story};
+use super::{find, rows, story};
 use crate::{
     commands::{around::NO_KNOWN_ENDPOINT, status::why},
     exit::Failure,
@@ -29,13 +29,14 @@ pub async fn explain(client: &Client, id: LeaseId, out: &mut Out) -> Result<()> 
     let cause = above.as_mut().unwrap_or(&mut lease);
     let mut unknown = Vec::new();
     let mut connection = None;
-    if let Some(end) = cause.end.as_mut().filter(|end| end.cause() == Cause::NotRenewed) {
+    if let Some(end) = cause.end.as_mut().filter(|end| !cause.hidden && end.cause() == Cause::NotRenewed) {
         let last = last_renewals(client, cause.id).await?;
         end.refused = last.refused;
         if end.refused.is_empty() && !story::was_never_renewed(cause.granted_at_unix_ms, end) {
             (connection, unknown) = (last.connection, last.unknown);
         }
     }
+    unknown.extend(lease.hidden.then(|| rows::HIDDEN.to_owned()));
     let mut then = Vec::new();
     if let Some(end) = &lease.end {
         for claim in &lease.claims {

@@ -53,6 +53,8 @@ fn fields(lease: &Lease) -> Vec<(&'static str, String)> {
     fields.extend(lease.claims.iter().map(|claim| ("resource", rows::place(claim))));
     let mut add = |name, is_set: bool, value: String| fields.extend(is_set.then_some((name, value)));
     add("holder", !lease.holder.is_empty(), shown(lease.holder.as_bytes()));
+    add("reserved", !lease.reserved_for.is_empty(), format!("for {}", shown(lease.reserved_for.as_bytes())));
+    add("hidden", lease.hidden, rows::HIDDEN.to_owned());
     add("parent", lease.parent != 0, LeaseId(lease.parent).to_string());
     add("grace", lease.grace_ms > 0, rows::rough(lease.grace_ms));
     add("late", lease.late_ms > 0, rows::rough(lease.late_ms));

@@ -10,7 +10,7 @@ use crate::{
     cli,
     commands::{bytes, user_and_host},
     duration::{rounded_up, show},
-    print::{self, Format, Out},
+    print::{self, Format, Out, shown},
     view,
 };
 
@@ -18,9 +18,13 @@ use crate::{
 const TTL_MIN_MS: u64 = 100;
 
 pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<()> {
-    let cli::Grant { ttl, id, on, if_free, holder, parent, grace, lifetime } = args;
-    let needs_tenure =
-        on.is_some() || holder.is_some() || parent.is_some() || grace.is_some() || lifetime.is_some();
+    let cli::Grant { ttl, id, on, if_free, holder, parent, grace, lifetime, reserved } = args;
+    let needs_tenure = on.is_some()
+        || holder.is_some()
+        || parent.is_some()
+        || grace.is_some()
+        || lifetime.is_some()
+        || reserved;
     // With an ID, the command fails if the lease exists, even if it is the same. Only etcd's API does that.
     if let (Some(id), Some(ttl), false) = (id, ttl, needs_tenure) {
         return grant_seconds(client, id, ttl, out).await;
@@ -35,6 +39,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         resource: on.map(bytes).unwrap_or_default().into(),
         only_if_free: if_free,
         lifetime_ms: lifetime.map_or(0, in_ms),
+        reserved,
         ..NewLease::default()
     };
     let granted = match (client.grant_lease(lease).await, ttl) {
@@ -50,7 +55,12 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
                 0 => format!("ends with lease {}", LeaseId(lease.parent)),
                 ttl_ms => format!("ttl {}", show(Duration::from_millis(ttl_ms))),
             };
-            out.line(&format!("lease {id} granted, {end}"))?;
+            let reservation = if reserved {
+                format!(", reserved for {}", shown(lease.reserved_for.as_bytes()))
+            } else {
+                String::new()
+            };
+            out.line(&format!("lease {id} granted, {end}{reservation}"))?;
             for claim in &lease.claims {
                 out.line(&rows::place(claim))?;
             }

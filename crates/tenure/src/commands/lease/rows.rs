@@ -18,6 +18,9 @@ pub const HEADING: [&str; 7] = ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESO
 pub const ENDED_HEADING: [&str; 8] =
     ["LEASE", "STATE", "ENDED", "TTL", "HOLDER", "RESOURCE", "KEYS", "REASON"];
 
+/// What is missing in a hidden lease.
+pub const HIDDEN: &str = "its holder and other details, because you may not see this lease";
+
 pub fn row(lease: &Lease) -> Vec<String> {
     let left = match lease.state() {
         State::Late => format!("-{}/{}", rough(lease.late_ms), rough(lease.grace_ms)),
@@ -41,6 +44,7 @@ pub fn ended_row(lease: &Lease) -> Vec<String> {
         Cause::NotRenewed => "not renewed".to_owned(),
         Cause::RevokedByClient if end.reason.is_empty() => "-".to_owned(),
         Cause::RevokedByClient => shown(end.reason.as_bytes()),
+        Cause::ParentEnded if lease.hidden => "its parent ended".to_owned(),
         Cause::ParentEnded => format!("lease {} ended", LeaseId(lease.parent)),
         Cause::LifetimeOver => "lifetime over".to_owned(),
     };
@@ -63,6 +67,9 @@ pub fn ttl(lease: &Lease) -> String {
 
 /// Leases of etcd's clients have no holder. Then the address of their connection helps.
 fn holder(lease: &Lease) -> String {
+    if lease.hidden {
+        return "(hidden)".to_owned();
+    }
     let holder = if lease.holder.is_empty() { &lease.renewed_from } else { &lease.holder };
     if holder.is_empty() { "-".to_owned() } else { shown(holder.as_bytes()) }
 }

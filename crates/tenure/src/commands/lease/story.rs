@@ -29,6 +29,14 @@ pub fn sentence(lease: &Lease, above: Option<&Lease>, connection: Option<&Connec
     let text = match (&lease.end, above) {
         (None, _) => format!("{} {}", name(lease), present(lease)),
         (Some(_), None) => format!("{} {}", name(lease), cause(lease, connection)),
+        // The parent does not name the user, but its child does.
+        (Some(End { revoked_by, .. }), Some(above)) if above.hidden && !revoked_by.is_empty() => {
+            format!(
+                "{} ended with a lease above it, which was revoked by user {}",
+                name(lease),
+                shown(revoked_by.as_bytes())
+            )
+        }
         (Some(_), Some(above)) => {
             let relation = if above.id == lease.parent { "its parent" } else { "the leases above it" };
             format!("{} ended with {relation}: {} {}", name(lease), name(above), cause(above, connection))
@@ -41,12 +49,19 @@ pub fn sentence(lease: &Lease, above: Option<&Lease>, connection: Option<&Connec
 /// Why a lease ended, as the end of a sentence about it.
 pub fn cause(lease: &Lease, connection: Option<&Connection>) -> String {
     let end = lease.end.clone().unwrap_or_default();
+    let revoker = match end.revoked_by.as_bytes() {
+        [] => "a client".to_owned(),
+        user => format!("user {}", shown(user)),
+    };
     match end.cause() {
+        Cause::RevokedByClient if lease.hidden => "was revoked".to_owned(),
+        Cause::ParentEnded if lease.hidden => "ended with its parent".to_owned(),
         Cause::RevokedByClient if end.reason.is_empty() => {
-            "was revoked by a client, which gave no reason".to_owned()
+            let who = if end.revoked_by.is_empty() { "which" } else { "who" };
+            format!("was revoked by {revoker}, {who} gave no reason")
         }
         Cause::RevokedByClient => {
-            format!("was revoked by a client with the reason \"{}\"", shown(end.reason.as_bytes()))
+            format!("was revoked by {revoker} with the reason \"{}\"", shown(end.reason.as_bytes()))
         }
         Cause::LifetimeOver => {
             format!("expired, because its lifetime of {} was over", time(lease.lifetime_ms))
@@ -98,6 +113,7 @@ fn present(lease: &Lease) -> String {
     let resources = resources.join(" and ");
     let state = match lease.state() {
         State::Late => format!("has not been renewed in time and is {} late", rows::rough(lease.late_ms)),
+        State::Pending if resources.is_empty() && lease.hidden => "has not ended".to_owned(),
         State::Pending if resources.is_empty() => {
             "has not ended, but lost its place in the queue, because the key of its claim was deleted"
                 .to_owned()

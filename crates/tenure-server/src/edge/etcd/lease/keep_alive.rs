@@ -17,6 +17,7 @@ use tenure_proto::etcdserverpb as pb;
 use tenure_state::applied::Renewed;
 use tenure_state::command::Renewal;
 use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::refusal::Refusal;
 use tokio_stream::Stream;
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
@@ -24,7 +25,7 @@ use tonic::codegen::http::HeaderMap;
 use crate::edge::gate::Wording;
 use crate::edge::renewers::Renewing;
 use crate::edge::{Context, errors};
-use crate::handle::Handle;
+use crate::handle::{Handle, Renewals};
 use crate::to_loop::Answered;
 
 /// Maximum number of renewals in a batch. It also limits the requests that one poll reads.
@@ -38,25 +39,28 @@ const FLOWS_FOR: u8 = 8;
 
 const SECOND: Nanos = Nanos::from_secs(1);
 
-type Batch = Pin<Box<dyn Future<Output = Answered<Vec<Renewed>>> + Send>>;
+type Batch = Pin<Box<dyn Future<Output = Answered<Renewals>> + Send>>;
 
 /// This API cannot say that less than a second is left. So the renewal of a shorter lease lasts for a second.
-async fn renew(handle: Handle, ids: Vec<LeaseId>, flowing: bool) -> Answered<Vec<Renewed>> {
-    let (header, mut renewed) = handle.renew(ids, flowing).await?;
+async fn renew(handle: Handle, ids: Vec<LeaseId>, flowing: bool) -> Answered<Renewals> {
+    let (header, Renewals { mut renewed, refused }) = handle.renew(ids, flowing).await?;
     let is_short = |renewed: &Renewed| renewed.remaining.is_some_and(|remaining| remaining < SECOND);
     let ids: Vec<LeaseId> =
         renewed.iter().filter(|renewed| is_short(renewed)).map(|renewed| renewed.id).collect();
     if ids.is_empty() {
-        return Ok((header, renewed));
+        return Ok((header, Renewals { renewed, refused }));
     }
     let (header, longer) = handle.renew_as(Renewal { ids, ttl: None, at_least: SECOND }).await?;
-    for (short, longer) in renewed.iter_mut().filter(|renewed| is_short(renewed)).zip(longer) {
+    for (short, longer) in renewed.iter_mut().filter(|renewed| is_short(renewed)).zip(longer.renewed) {
         *short = longer;
     }
-    Ok((header, renewed))
+    Ok((header, Renewals { renewed, refused }))
 }
 
 /// Responds to all renewals in `requests` in order. The body ends without an error once the requests have ended and all have a response.
+///
+/// A refused renewal gets a TTL of 0, because a response cannot carry an error. But if it is the only request so far, the call fails as on
+/// etcd: `KeepAliveOnce` of etcd's clients looks like that, and would report that the lease does not exist.
 pub(super) struct KeepAlive<R> {
     ctx: Context,
     requests: R,
@@ -69,6 +73,7 @@ pub(super) struct KeepAlive<R> {
     /// For how many more batches the client counts as one that sends without waiting for responses.
     flows: u8,
     stopped: Pin<Box<dyn Future<Output = ()> + Send + Sync>>,
+    has_responded: bool,
     /// The trailers were sent.
     is_over: bool,
 }
@@ -81,7 +86,18 @@ where
         let stopped = ctx.stopped();
         let waiting = VecDeque::new();
         let (ended, batch) = (None, None);
-        KeepAlive { ctx, requests, renewing, ended, batch, waiting, flows: 0, stopped, is_over: false }
+        KeepAlive {
+            ctx,
+            requests,
+            renewing,
+            ended,
+            batch,
+            waiting,
+            flows: 0,
+            stopped,
+            has_responded: false,
+            is_over: false,
+        }
     }
 
     /// Reads the requests that have arrived, up to a limit.
@@ -146,8 +162,13 @@ where
             self.take_requests(cx);
             if let Some(batch) = &mut self.batch {
                 match batch.as_mut().poll(cx) {
-                    Poll::Ready(Ok((header, renewed))) => {
-                        self.batch = None;
+                    Poll::Ready(Ok((header, Renewals { renewed, refused }))) => {
+                        let is_only_request =
+                            !self.has_responded && renewed.len() == 1 && self.waiting.is_empty();
+                        if is_only_request && !refused.is_empty() {
+                            return self.end(&errors::refusal(Refusal::PermissionDenied));
+                        }
+                        (self.batch, self.has_responded) = (None, true);
                         self.flows =
                             if self.waiting.is_empty() { self.flows.saturating_sub(1) } else { FLOWS_FOR };
                         let responses = response::encode(self.ctx.header(header), &renewed);

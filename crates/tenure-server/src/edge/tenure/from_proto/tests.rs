@@ -36,6 +36,7 @@ fn a_grant_keeps_all_fields() {
         keys: vec![key("a"), key("b")],
         lifetime_ms: 9_000_000_000_000,
         forget: true,
+        reserved: true,
     };
     let details = LeaseDetails {
         holder: "billing@node-5".to_owned(),
@@ -44,6 +45,7 @@ fn a_grant_keeps_all_fields() {
         grace: Nanos::from_millis(1),
         lifetime: Nanos::from_secs(9_000_000_000),
         forget: true,
+        reserved: true,
     };
     let terms = LeaseTerms::new(LeaseId(-9), Nanos::from_millis(100)).with(details);
     let expected = NewLease {

@@ -27,6 +27,7 @@ fn changes(change: u64, position: u64, live: &[i64], ended: Vec<Arc<EndedLease>>
         clock: Nanos::ZERO,
         live: live.iter().copied().map(LeaseId).collect(),
         ended,
+        hidden: BTreeSet::new(),
         is_lost: false,
     }
 }

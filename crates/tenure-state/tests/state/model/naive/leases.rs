@@ -223,6 +223,7 @@ impl Model {
             unix_ms: self.unix_ms,
             revision: Revision(self.revision() + i64::from(!keys.is_empty())),
             cause,
+            revoked_by: None,
             led_since: self.led_since,
             key_count: keys.len() as u64,
             keys,

@@ -1,0 +1,145 @@
+//! What users learn about the leases of others, and what happens to refused renewals, in both APIs.
+
+use tenure_proto::leases::leases_client::LeasesClient;
+use tenure_proto::leases::{self as v1, Lease, ListRequest, NewLease};
+
+use super::*;
+
+impl User {
+    fn leases(&self) -> LeasesClient<As> {
+        LeasesClient::with_interceptor(self.channel.clone(), self.token.clone())
+    }
+
+    async fn grant(&self, lease: NewLease, keys: &[&'static str]) {
+        let keys = keys.iter().map(|key| v1::KeyValue { key: (*key).into(), value: "v".into() }).collect();
+        let leases = vec![NewLease { ttl_ms: 600_000, holder: "me".into(), keys, ..lease }];
+        self.leases().grant_reserved(v1::GrantRequest { leases }).await.expect("a grant");
+    }
+
+    async fn list(&self, request: ListRequest) -> Vec<Lease> {
+        self.leases().list(request).await.expect("a list").into_inner().leases
+    }
+
+    async fn revoke(&self, id: i64) {
+        self.leases()
+            .revoke(v1::RevokeRequest { ids: vec![id], reason: "why".into() })
+            .await
+            .expect("it ends");
+    }
+}
+
+fn lease(id: i64) -> NewLease {
+    NewLease { id, ..NewLease::default() }
+}
+
+async fn root_and_ann() -> (Served, User, User) {
+    let served = with_users().await;
+    let (root, ann) = (User::log_in(&served, "root").await, User::log_in(&served, "ann").await);
+    (served, root, ann)
+}
+
+#[tokio::test]
+async fn a_refused_renewal_does_not_end_its_stream() {
+    let (_served, root, ann) = root_and_ann().await;
+    ann.grant(lease(1), &["a"]).await;
+    root.grant(lease(2), &["secret"]).await;
+    root.grant(NewLease { reserved: true, ..lease(3) }, &[]).await;
+
+    let (requests, queue) = mpsc::unbounded_channel();
+    let mut stream = ann
+        .lease()
+        .lease_keep_alive(UnboundedReceiverStream::new(queue))
+        .await
+        .expect("a stream")
+        .into_inner();
+    for (id, ttl) in [(1, 600), (2, 0), (3, 0), (1, 600)] {
+        requests.send(pb::LeaseKeepAliveRequest { id }).expect("it is open");
+        assert_eq!(within(stream.next()).await.expect("it is open").expect("no error").ttl, ttl);
+    }
+
+    let (requests, queue) = mpsc::unbounded_channel();
+    let mut stream =
+        ann.leases().keep_alive(UnboundedReceiverStream::new(queue)).await.expect("a stream").into_inner();
+    for ttl_ms in [0, 900_000] {
+        for (ids, exceptions, refused) in
+            [(vec![2], vec![2], vec![2]), (vec![3, 1, 9, 2], vec![3, 9, 2], vec![2, 3])]
+        {
+            requests.send(v1::KeepAliveRequest { ids, ttl_ms }).expect("it is open");
+            let response = within(stream.next()).await.expect("it is open").expect("no error");
+            assert_eq!(response.exceptions.iter().map(|lease| lease.id).collect::<Vec<_>>(), exceptions);
+            assert_eq!(response.refused, refused);
+        }
+    }
+    let leases = root.list(ListRequest::default()).await;
+    assert_eq!(leases.iter().map(|lease| lease.ttl_ms).collect::<Vec<_>>(), [900_000, 600_000, 600_000]);
+}
+
+#[tokio::test]
+async fn users_do_not_learn_which_keys_others_attached_to_their_leases() {
+    let (_served, root, ann) = root_and_ann().await;
+    ann.grant(lease(1), &["a"]).await;
+    root.kv().put(pb::PutRequest { lease: 1, ..put_of("secret/1", "v") }).await.expect("a claim");
+    assert_eq!(ann.time_to_live(1, true).await.expect("her lease").keys, ["a"]);
+    let mut watch = ann.leases().watch(v1::WatchRequest::default()).await.expect("a watch").into_inner();
+    within(watch.message()).await.expect("its position");
+    for ended in [false, true] {
+        let all = ListRequest { ended, keys: true, ..ListRequest::default() };
+        let lease = ann.list(all.clone()).await.remove(0);
+        assert_eq!((lease.keys, lease.claims, lease.hidden), (vec!["a".into()], vec![], false));
+        for guess in [
+            ListRequest { key_prefix: "s".into(), ..all.clone() },
+            ListRequest { resource: "secret".into(), ..all },
+        ] {
+            assert_eq!((root.list(guess.clone()).await.len(), ann.list(guess).await.len()), (1, 0));
+        }
+        root.revoke(1).await;
+    }
+    let lease = within(watch.next()).await.expect("it is open").expect("no error").leases.remove(0);
+    assert_eq!((lease.keys, lease.claims), (vec!["a".into()], vec![]));
+    assert_eq!(lease.end.expect("it ended").revoked_by, "root");
+}
+
+#[tokio::test]
+async fn a_hidden_lease_is_found_by_its_id_and_by_readable_keys() {
+    let (_served, root, ann) = root_and_ann().await;
+    let mut watch = ann.leases().watch(v1::WatchRequest::default()).await.expect("a watch").into_inner();
+    within(watch.message()).await.expect("its position");
+    root.grant(lease(1), &[]).await;
+    root.grant(NewLease { parent: 1, resource: "secret".into(), ..lease(2) }, &["a"]).await;
+    for (ended, state) in [(false, v1::State::Active), (true, v1::State::Revoked)] {
+        let all = ListRequest { ended, keys: true, ..ListRequest::default() };
+        let mut found = within(watch.next()).await.expect("it is open").expect("no error").leases;
+        for request in [
+            all.clone(),
+            ListRequest { key_prefix: "a".into(), ..all.clone() },
+            ListRequest { ids: vec![1], ..all.clone() },
+            // These would confirm a guess.
+            ListRequest { holder: "me".into(), ..all.clone() },
+            ListRequest { resource: "secret".into(), ..all.clone() },
+            ListRequest { parent: 1, ..all },
+        ] {
+            found.extend(ann.list(request).await);
+        }
+        assert_eq!(found.iter().map(|lease| lease.id).collect::<Vec<_>>(), [2, 2, 2, 1]);
+        for lease in found {
+            assert_eq!((lease.hidden, lease.state(), lease.parent), (true, state, 0));
+            let text = format!("{lease:?}");
+            assert!(!["secret", "\"me\"", "why", "root"].iter().any(|word| text.contains(word)), "{text}");
+        }
+        root.revoke(1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_watch_of_leases_ends_when_its_client_must_log_in() {
+    let (served, root, _) = root_and_ann().await;
+    root.auth().auth_disable(pb::AuthDisableRequest {}).await.expect("root may");
+    let mut watch = LeasesClient::new(served.channel())
+        .watch(v1::WatchRequest::default())
+        .await
+        .expect("a watch")
+        .into_inner();
+    within(watch.message()).await.expect("its position");
+    root.auth().auth_enable(pb::AuthEnableRequest {}).await.expect("there is a root user");
+    check(within(watch.message()).await, Code::InvalidArgument, EMPTY);
+}
