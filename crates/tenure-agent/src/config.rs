@@ -30,6 +30,7 @@ mod keys;
 mod overrides;
 mod permissions;
 mod reader;
+mod tree;
 
 use std::{
     collections::HashMap,
@@ -48,7 +49,7 @@ pub use reader::{Latest, Reader};
 
 use self::{
     complete::parse,
-    items::{Items, find, get, put, remove},
+    items::{Items, assign, find, get, remove},
     keys::{NEW, PREFIXES, history_key, overrides_key, set_key, version_key},
 };
 use crate::names;
@@ -198,7 +199,7 @@ impl ConfigSet {
         };
         let path = inherited.unwrap_or_else(|| vec![item.to_owned()]);
         self.publish(by, |items| {
-            put(items, &find(items, item).unwrap_or(path.clone()), value.clone());
+            assign(items, &find(items, item).unwrap_or(path.clone()), value.clone());
             Ok(())
         })
         .await
@@ -274,7 +275,7 @@ impl ConfigSet {
             let (mut old, current) = (old.clone(), current.unwrap_or_default());
             for item in &forgotten {
                 if let (Some(path), Some(value)) = (find(&current, item), get(&current, item)) {
-                    put(&mut old, &path, value.clone());
+                    assign(&mut old, &path, value.clone());
                 }
             }
             Ok(old)

@@ -1,29 +1,55 @@
 //! Decodes files as editors, shells and spreadsheets save them.
 
-/// The text of a file or of standard input, with `\n` at the end of lines. UTF-16 is recognized by its byte order mark, or by the
-/// zero byte of its first character.
+/// The text of a file or of standard input, with `\n` at the end of lines.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> =
-            rest.chunks(2).map(|pair| unit([pair[0], *pair.get(1).unwrap_or(&0)])).collect();
-        String::from_utf16(&units).map_err(|_| "invalid UTF-16; save the file as UTF-8".to_owned())
-    };
+    decode_verbatim(bytes).map(|text| unix_lines(&text))
+}
+
+/// Like [`decode`], but keeps carriage returns. UTF-16 and UTF-32 are recognized by their byte order mark, or by the zero bytes of the
+/// first character.
+pub fn decode_verbatim(bytes: &[u8]) -> Result<String, String> {
     let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        [first, 0, ..] if *first != 0 => utf16(bytes, u16::from_le_bytes)?,
-        [0, second, ..] if *second != 0 => utf16(bytes, u16::from_be_bytes)?,
-        _ => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            let text = std::str::from_utf8(bytes).map_err(|error| {
-                let before = &bytes[..error.valid_up_to()];
-                let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-                format!("line {line} is not valid UTF-8; save the file as UTF-8")
-            })?;
-            text.to_owned()
-        }
-    };
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+        [0xff, 0xfe, 0, 0, ..] | [1..=0xff, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
+        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=0xff, ..] => utf32(bytes, u32::from_be_bytes),
+        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(bytes, u16::from_be_bytes),
+        _ => std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
+            error_after(&String::from_utf8_lossy(&bytes[..error.valid_up_to()]), "is not valid UTF-8")
+        }),
+    }?;
+    match text.split_once('\0') {
+        // PowerShell's `>>` appends UTF-16 to any file.
+        Some((before, _)) => Err(error_after(before, "contains a zero byte")),
+        None => Ok(text.trim_start_matches('\u{feff}').to_owned()),
+    }
+}
+
+/// Ends all lines with `\n`.
+pub fn unix_lines(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+    let (units, rest) = bytes.as_chunks();
+    collect(char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok), rest, "is not valid UTF-16")
+}
+
+fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Result<String, String> {
+    let (units, rest) = bytes.as_chunks();
+    collect(units.iter().copied().map(unit).map(char::from_u32), rest, "is not valid UTF-32")
+}
+
+/// Fails if a character is invalid, or if bytes are left over.
+fn collect(chars: impl Iterator<Item = Option<char>>, rest: &[u8], why: &str) -> Result<String, String> {
+    let mut text = String::new();
+    for one in chars {
+        text.push(one.ok_or_else(|| error_after(&text, why))?);
+    }
+    if rest.is_empty() { Ok(text) } else { Err(error_after(&text, why)) }
+}
+
+fn error_after(valid: &str, why: &str) -> String {
+    format!("line {} {why}; save the file as UTF-8", 1 + unix_lines(valid).matches('\n').count())
 }
 
 #[cfg(test)]
@@ -45,6 +71,8 @@ mod tests {
             utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes),
             utf16(plain, u16::to_le_bytes),
             utf16(plain, u16::to_be_bytes),
+            format!("\u{feff}{windows}").chars().flat_map(|one| u32::from(one).to_le_bytes()).collect(),
+            plain.chars().flat_map(|one| u32::from(one).to_be_bytes()).collect(),
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(plain), "{bytes:?}");
         }
@@ -52,5 +80,9 @@ mod tests {
         let error = decode(b"a: 1\nname: \xe9\n").expect_err("Latin-1");
         assert!(error.contains("line 2") && error.contains("UTF-8"), "{error}");
         assert!(decode(b"\xff\xfe\x00\xd8").expect_err("half a character").contains("UTF-16"));
+        assert!(decode(b"a\0\n\0b").expect_err("an odd length").starts_with("line 2 is not valid UTF-16"));
+        assert!(
+            decode(b"a=1\nb\0=\0").expect_err("two encodings").starts_with("line 2 contains a zero byte")
+        );
     }
 }

@@ -90,7 +90,7 @@ impl Out {
     /// One JSON document over several lines, or one YAML document.
     pub fn document<T: Serialize>(&mut self, value: &T) -> anyhow::Result<()> {
         if self.format == Format::Yaml {
-            serde_norway::to_writer(&mut self.writer, &as_json(value)?)?;
+            self.raw(tenure_text::yaml::write(value)?.as_bytes())?;
         } else {
             serde_json::to_writer_pretty(&mut self.writer, value).map_err(io::Error::from)?;
             self.line("")?;
@@ -102,7 +102,7 @@ impl Out {
     pub fn event<T: Serialize>(&mut self, value: &T) -> anyhow::Result<()> {
         if self.format == Format::Yaml {
             self.line("---")?;
-            serde_norway::to_writer(&mut self.writer, &as_json(value)?)?;
+            self.raw(tenure_text::yaml::write(value)?.as_bytes())?;
         } else {
             serde_json::to_writer(&mut self.writer, value).map_err(io::Error::from)?;
             self.line("")?;
@@ -157,12 +157,6 @@ impl Out {
     pub fn flush(&mut self) -> io::Result<()> {
         self.writer.flush()
     }
-}
-
-/// Converts to YAML through JSON, so that both show the same: serde alone would write an enum as a tag (`!get`). The detour through text
-/// keeps the order of the keys.
-fn as_json<T: Serialize>(value: &T) -> anyhow::Result<serde_norway::Value> {
-    Ok(serde_json::from_str(&serde_json::to_string(value)?)?)
 }
 
 fn paint(wanted: bool, colour: Colour, text: &str) -> String {
@@ -319,7 +313,7 @@ mod tests {
             Get { zebra: u64, ape: &'static str },
         }
         let answers = vec![Answer::Get { zebra: u64::MAX, ape: "x" }];
-        let yaml = serde_norway::to_string(&as_json(&answers).expect("plain data")).expect("plain data");
+        let yaml = tenure_text::yaml::write(&answers).expect("plain data");
         assert_eq!(yaml, "- get:\n    zebra: 18446744073709551615\n    ape: x\n");
     }
 

@@ -10,7 +10,7 @@ use tenure_client::{
 
 use super::{
     error::ConfigError,
-    items::{Items, find, get, merge, put, typed},
+    items::{Items, assign, find, get, merge, typed},
     keys::{NEW, overrides_key, set_key},
 };
 
@@ -143,7 +143,7 @@ impl Complete {
             for Override { item, value, .. } in &layer.overrides {
                 // An item that was removed does not come back.
                 if let Some(path) = find(&items, item) {
-                    put(&mut items, &path, value.clone());
+                    assign(&mut items, &path, value.clone());
                 }
             }
         }
@@ -152,10 +152,12 @@ impl Complete {
 
     /// The set that the value of an item comes from, and the override if there is one.
     pub fn origin(&self, item: &str) -> Option<(&Layer, Option<&Override>)> {
-        let is_in =
-            |name: &str| item.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+        let is_in = |found: &Override| {
+            let rest = item.strip_prefix(found.item.as_str());
+            rest.is_some_and(|rest| rest.is_empty() || (rest.starts_with('.') && found.value.is_object()))
+        };
         self.layers.iter().find_map(|layer| {
-            let found = layer.overrides.iter().find(|found| is_in(&found.item));
+            let found = layer.overrides.iter().find(|found| is_in(found));
             let is_own =
                 || get(&layer.items, item).is_some_and(|value| value.as_object().is_none_or(Items::is_empty));
             (found.is_some() || is_own()).then_some((layer, found))

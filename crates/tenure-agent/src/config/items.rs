@@ -1,9 +1,12 @@
 //! The content of a configuration set: a JSON object, which may contain others. `log.level` is the item with this name, or `level` in the
-//! object `log`. So items have the same names in all formats and sets, whether their files are nested or not.
+//! object `log`. So items have the same names in all formats and sets, whether their files are nested or not. `log` and
+//! `log.level` are two items, and a set can have both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
+
+use super::tree;
 
 pub type Items = Map<String, Value>;
 
@@ -27,14 +30,22 @@ pub fn leaves(items: &Items) -> Vec<(Path, &Value)> {
     found
 }
 
-/// Where the item with this name is; `None` if there is none.
+/// Where the item with this name is, or else the object with this name; `None` if there is neither.
 pub fn find(items: &Items, name: &str) -> Option<Path> {
-    if items.contains_key(name) {
+    find_if(items, name, is_leaf).or_else(|| find_if(items, name, Value::is_object))
+}
+
+fn is_leaf(value: &Value) -> bool {
+    value.as_object().is_none_or(Items::is_empty)
+}
+
+fn find_if(items: &Items, name: &str, is_wanted: fn(&Value) -> bool) -> Option<Path> {
+    if items.get(name).is_some_and(is_wanted) {
         return Some(vec![name.to_owned()]);
     }
     name.match_indices('.').find_map(|(dot, _)| {
         let inner = items.get(&name[..dot])?.as_object()?;
-        let mut path = find(inner, &name[dot + 1..])?;
+        let mut path = find_if(inner, &name[dot + 1..], is_wanted)?;
         path.insert(0, name[..dot].to_owned());
         Some(path)
     })
@@ -61,6 +72,39 @@ pub fn put(items: &mut Items, path: &[String], value: Value) {
     }
 }
 
+/// Like [`put`], but keeps the items whose names begin with this one, or that it begins with. Only an object replaces an object.
+pub(super) fn assign(items: &mut Items, path: &[String], value: Value) {
+    // An item of the new object may exist with another nesting, and would hide the new value.
+    for (inner, _) in value.as_object().map(leaves).unwrap_or_default() {
+        if let Some(old) = find_if(items, &[path, &inner].concat().join("."), is_leaf) {
+            remove(items, &old);
+        }
+    }
+    insert(items, path, value);
+}
+
+/// If a name is needed both for a value and for an object, the items of the object get dotted names.
+fn insert(items: &mut Items, path: &[String], value: Value) {
+    let Some((name, rest)) = path.split_first() else { return };
+    if !rest.is_empty() {
+        return match items.entry(name).or_insert_with(|| Items::new().into()) {
+            Value::Object(inner) => insert(inner, rest, value),
+            _ => insert(items, &[path.join(".")], value),
+        };
+    }
+    let replaces_object = value.is_object();
+    if let Some(Value::Object(displaced)) = items.insert(name.clone(), value)
+        && !replaces_object
+    {
+        for (inner, value) in leaves(&displaced) {
+            let name = format!("{name}.{}", inner.join("."));
+            if !(value.is_object() && items.contains_key(&name)) {
+                insert(items, &[name], value.clone());
+            }
+        }
+    }
+}
+
 /// Removes a value, and the objects around it that are empty then.
 pub fn remove(items: &mut Items, path: &[String]) {
     let [name, rest @ ..] = path else { return };
@@ -78,10 +122,10 @@ pub fn remove(items: &mut Items, path: &[String]) {
 /// Adds items. Those that exist are replaced where they are.
 pub fn merge(items: &mut Items, more: &Items) {
     for (path, value) in leaves(more) {
-        let place = find(items, &path.join("."));
-        let adds_nothing = place.is_some() && *value == Value::Object(Items::new());
+        let name = path.join(".");
+        let adds_nothing = value.is_object() && find(items, &name).is_some();
         if !adds_nothing {
-            put(items, &place.unwrap_or(path), value.clone());
+            insert(items, &find_if(items, &name, is_leaf).unwrap_or(path), value.clone());
         }
     }
 }
@@ -110,7 +154,7 @@ pub fn diff(old: &Items, new: &Items) -> Vec<Change> {
 /// A value as people type it. Numbers, `true`, `false`, `null` and other JSON are what they look like, and everything else is a text. A text
 /// stays one, so that a version `1.9` does not become a number.
 pub fn typed(text: &str, old: Option<&Value>) -> Value {
-    match serde_json::from_str(text) {
+    match tree::from_json(text) {
         Ok(Value::String(text)) => Value::String(text),
         // A number that would be written in another way, such as `1.10`, is probably none.
         Ok(Value::Number(number)) if number.to_string() != text => Value::String(text.to_owned()),
@@ -162,6 +206,37 @@ mod tests {
     }
 
     #[test]
+    fn no_item_is_lost_if_its_name_begins_with_another() {
+        let names = ["a", "a/b", "a.b", "a/b/c", "a.b/c", "a/b.c", "a.b.c"];
+        for order in 0..names.len().pow(4) {
+            let (mut merged, mut assigned, mut flat) = (Items::new(), Items::new(), Items::new());
+            for step in 0..4 {
+                let path: Path = names[order / names.len().pow(step) % names.len()]
+                    .split('/')
+                    .map(str::to_owned)
+                    .collect();
+                let mut one = Items::new();
+                put(&mut one, &path, step.into());
+                merge(&mut merged, &one);
+                flat.insert(path.join("."), step.into());
+                let place = find(&assigned, &path.join(".")).unwrap_or(path);
+                assign(&mut assigned, &place, step.into());
+            }
+            for set in [merged, assigned] {
+                assert_eq!(leaves(&set).len(), flat.len(), "{set:?}");
+                assert!(flat.iter().all(|(name, value)| get(&set, name) == Some(value)), "{set:?} {flat:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_object_replaces_an_object_and_the_items_with_its_names() {
+        let mut set = items(json!({"log": {"to": "file"}, "log.level": "info"}));
+        assign(&mut set, &["log".to_owned()], json!({"level": "debug"}));
+        assert_eq!(Value::from(set), json!({"log": {"level": "debug"}}));
+    }
+
+    #[test]
     fn objects_come_and_go_with_their_items() {
         let mut set = items(json!({"log": "off"}));
         let path = ["log", "level"].map(str::to_owned);
@@ -182,6 +257,8 @@ mod tests {
             ("1.10", json!("1.10")),
             ("007", json!("007")),
             ("12345678901234567890123", json!("12345678901234567890123")),
+            ("[89000000000000000123]", json!(["89000000000000000123"])),
+            (r#"{"a": 1, "a": 2}"#, json!(r#"{"a": 1, "a": 2}"#)),
             ("", json!("")),
             ("{half", json!("{half")),
         ] {

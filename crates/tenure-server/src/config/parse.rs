@@ -1,10 +1,11 @@
 //! Finds the value of each flag and its origin. The order is: command line, `TENURE_*`, `ETCD_*`, then the command's own defaults. As in
 //! etcd, a configuration file replaces the command line and the environment.
 
+mod file;
+
 use std::collections::BTreeMap;
 
-use serde_norway::Value as Yaml;
-
+pub(super) use self::file::from_file;
 use super::flags::{self, FLAGS, Kind};
 
 #[derive(Debug)]
@@ -144,12 +145,16 @@ fn from_args(
             "version" => continue,
             _ => {}
         }
-        let Some(place) = known(values, name, "flag", "--", own_flags) else {
-            // The next argument is the value of the unknown flag, unless it looks like a flag.
-            if value.is_none() {
-                args.next_if(|next| !next.starts_with('-'));
+        let place = match known(values, name, "flag", "--", own_flags) {
+            Ok(place) => place,
+            Err(error) => {
+                values.errors.push(error);
+                // The next argument is the value of the unknown flag, unless it looks like a flag.
+                if value.is_none() {
+                    args.next_if(|next| !next.starts_with('-'));
+                }
+                continue;
             }
-            continue;
         };
         let value = match value {
             Some(value) => Some(value),
@@ -235,164 +240,25 @@ fn known(
     what: &str,
     dashes: &str,
     own_flags: &[&'static str],
-) -> Option<usize> {
+) -> Result<usize, String> {
     if let Some((place, is_old)) = flags::find_written(name) {
         if is_old {
             let now = FLAGS[place].name;
             values.warnings.push(format!("{dashes}{name} was renamed to {dashes}{now}"));
         }
-        return Some(place);
+        return Ok(place);
     }
     let names = FLAGS.iter().map(|flag| flag.name).chain(own_flags.iter().copied());
     let hint = match nearest(name, names) {
         Some(near) => format!("; did you mean {dashes}{near}?"),
         None => "; `tenure serve --help` lists all".to_owned(),
     };
-    values.errors.push(format!("unknown {what} {dashes}{name}{hint}"));
-    None
-}
-
-/// Reads a file in etcd's format. All errors name it.
-pub(super) fn from_file(path: &str, bytes: &[u8]) -> Values {
-    let mut values = Values::default();
-    if let Err(error) = tenure_text::decode(bytes).and_then(|text| from_yaml(&mut values, path, &text)) {
-        values.errors.push(error);
-    }
-    for error in &mut values.errors {
-        *error = format!("{path}: {error}");
-    }
-    values
-}
-
-fn from_yaml(values: &mut Values, path: &str, text: &str) -> Result<(), String> {
-    // YAML does not treat special spaces from copied text as white space.
-    let text = text.replace(|letter| letter != '\n' && letter != '\t' && tenure_text::is_blank(letter), " ");
-    let parsed: Yaml = serde_norway::from_str(&text).map_err(|error| {
-        let error = error.to_string();
-        let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');
-        if let Some(index) = text.lines().position(is_tabbed) {
-            return format!("line {} is indented with a tab; YAML allows only spaces ({error})", index + 1);
-        }
-        duplicate(&text).filter(|_| error.contains("duplicate entry")).unwrap_or(error)
-    })?;
-    let mapping = match parsed {
-        Yaml::Mapping(mapping) => mapping,
-        Yaml::Null => serde_norway::Mapping::new(),
-        _ => return Err("write the settings as `name: value`, with a space after each colon".to_owned()),
-    };
-    let mut flat: Vec<(String, Yaml)> = Vec::new();
-    for (key, value) in mapping {
-        let Some(key) = name(values, key) else { continue };
-        match (section(&key), value) {
-            (Some(rename), Yaml::Mapping(inner)) => {
-                for (inner, value) in inner {
-                    flat.extend(name(values, inner).map(|inner| (rename(&inner), value)));
-                }
-            }
-            (Some(_), Yaml::Null) => {}
-            (Some(_), _) => values.errors.push(format!("{key} must contain `name: value` pairs")),
-            (None, value) => flat.push((key, value)),
-        }
-    }
-    let mut found = BTreeMap::new();
-    for (key, value) in flat {
-        let Some(place) = known(values, &key, "setting", "", &[]) else { continue };
-        if FLAGS[place].name == "config-file" {
-            values.errors.push("config-file cannot be set in a file".to_owned());
-            continue;
-        }
-        if let Some(first) = found.insert(place, key.clone()) {
-            let twice = || format!("{first} and {key} are the same setting; remove one");
-            values.errors.push(duplicate(&text).unwrap_or_else(twice));
-        }
-        match scalar(FLAGS[place].kind, &key, value) {
-            Ok(Some(text)) => values.set(place, &text, format!("{key} in {path}")),
-            Ok(None) => {}
-            Err(error) => values.errors.push(error),
-        }
-    }
-    Ok(())
-}
-
-/// The second of two lines that set the same name. The YAML parser reports a duplicate key without its line.
-fn duplicate(text: &str) -> Option<String> {
-    let mut seen = BTreeMap::new();
-    text.lines().enumerate().find_map(|(index, line)| {
-        let (name, _) = line.split_once(':').filter(|_| !line.starts_with([' ', '#']))?;
-        let first = seen.insert(tenure_text::value(name).to_ascii_lowercase(), index + 1)?;
-        Some(format!("line {}: {name} is already set in line {first}", index + 1))
-    })
-}
-
-/// The name of a setting, in lower case as in etcd's documentation.
-fn name(values: &mut Values, key: Yaml) -> Option<String> {
-    if let Yaml::String(key) = key {
-        return Some(tenure_text::value(&key).to_ascii_lowercase());
-    }
-    values.errors.push(format!("{key:?} is not the name of a setting"));
-    None
-}
-
-/// Some settings are nested in etcd's file. Returns a function from the inner name to the name of the flag.
-fn section(key: &str) -> Option<fn(&str) -> String> {
-    match key {
-        "client-transport-security" => Some(|inner| match inner {
-            "allowed-hostname" | "allowed-hostnames" => "client-cert-allowed-hostname".to_owned(),
-            other => other.to_owned(),
-        }),
-        "peer-transport-security" => Some(|inner| match inner {
-            "allowed-cn" | "allowed-hostname" => format!("peer-cert-{inner}"),
-            "allowed-cns" | "allowed-hostnames" => format!("peer-cert-{}", &inner[..inner.len() - 1]),
-            other => format!("peer-{other}"),
-        }),
-        "socket-options" => Some(|inner| format!("socket-{inner}")),
-        _ => None,
-    }
-}
-
-/// Converts a value of the file to the text that a flag takes; `None` if the value is empty.
-fn scalar(kind: Kind, key: &str, value: Yaml) -> Result<Option<String>, String> {
-    let text = match (kind, value) {
-        (_, Yaml::Null) => return Ok(None),
-        (_, Yaml::String(text)) => text,
-        (_, Yaml::Bool(value)) => value.to_string(),
-        // In etcd's file, a duration can be a number of nanoseconds.
-        (Kind::Duration(_), Yaml::Number(number)) => format!("{number}ns"),
-        (Kind::Text, Yaml::Number(_)) if key != "auto-compaction-retention" => {
-            return Err(format!("{key} must be a string; put the value in quotes"));
-        }
-        (_, Yaml::Number(number)) => number.to_string(),
-        (Kind::List | Kind::Urls | Kind::Outputs, Yaml::Sequence(items)) => {
-            let item = |item| match item {
-                Yaml::String(text) => Ok(text),
-                _ => Err(format!("{key} must be a list of strings")),
-            };
-            items.into_iter().map(item).collect::<Result<Vec<_>, _>>()?.join(",")
-        }
-        _ => return Err(format!("{key} must be a single value")),
-    };
-    Ok(Some(text))
+    Err(format!("unknown {what} {dashes}{name}{hint}"))
 }
 
 /// The most similar name, if any is similar enough.
 pub(super) fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let (distance, name) = names.map(|name| (edits(wrong, name), name)).min()?;
+    let (distance, name) = names.map(|name| (strsim::levenshtein(wrong, name), name)).min()?;
     // Two swapped letters are two edits.
     (distance <= (wrong.len() / 3).max(2)).then_some(name)
-}
-
-/// The number of letters to insert, delete or replace to turn `a` into `b`.
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, letter) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, other) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(letter != *other);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

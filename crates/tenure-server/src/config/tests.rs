@@ -806,6 +806,30 @@ fn invalid_settings_in_a_file_are_refused_by_name() {
 }
 
 #[test]
+fn a_file_means_what_it_means_to_etcd() {
+    let config = |text| match with_file(text, &[]) {
+        Ok(Asked::Serve(config, _)) => format!("{config:?}"),
+        other => panic!("{text}: {other:?}"),
+    };
+    for (text, same) in [
+        ("quota-backend-bytes: 4.294967296e+09", "quota-backend-bytes: 4294967296"),
+        ("quota-backend-bytes: 4_000_000_000", "quota-backend-bytes: 4000000000"),
+        ("heartbeat-interval: 0100", "heartbeat-interval: 64"),
+        ("heartbeat-interval: !!int '0x40'", "heartbeat-interval: 64"),
+        ("grpc-keepalive-timeout: 3e9", "grpc-keepalive-timeout: 3s"),
+        ("strict-reconfig-check: n", "strict-reconfig-check: false"),
+        ("name: a\n---\nname: b\n---\n[", "name: a"),
+        ("x-a: &a {name: a}\nx-b: [&b {<<: *a}]\n<<: *b", "name: a"),
+        ("name: b\n<<: {name: a}", "name: a"),
+        ("socket-options: {<<: {reuse-port: true}}", "socket-reuse-port: true"),
+        ("log-outputs: [\n  'stdout'\n]", "log-outputs: stdout"),
+        ("listen-client-urls: ''", ""),
+    ] {
+        assert_eq!(config(text), config(same), "{text}");
+    }
+}
+
+#[test]
 fn the_name_0123_in_quotes_stays_what_it_is() {
     assert_eq!(serve_with(&[], &[("ETCD_NAME", "0123")]).0.name, "0123");
     match with_file("name: '0123'", &[]) {

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use tenure_agent::config::files::Format;
+use tenure_agent::config::files::FileFormat;
 
 use super::lease::holder;
 use crate::duration;
@@ -185,21 +185,27 @@ pub struct ConfigRollback {
 
 /// Publish the content of a file
 ///
-/// It replaces all items of the set, but `extends` stays if the file does not contain it.
+/// It replaces all items of the set, but `extends` stays if the file does not contain it. If the meaning of a line is unclear,
+/// the file is refused and the set does not change.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   tenure config import shop shop.env
   tenure config import shop .env.production --merge
+  tenure config import shop application.properties
+  tenure config import shop application.yaml --document 2
   kubectl get configmap shop -o json | jq .data | tenure config import shop --format json")]
 pub struct ConfigImport {
     /// Name of the set. It is created if it does not exist
     pub set: String,
     /// The file. If omitted, standard input is read
     pub file: Option<PathBuf>,
-    /// env, json or yaml [default: by the name of the file]
+    /// env, docker, json, yaml, toml or properties [default: by the name of the file]
     #[arg(long)]
-    pub format: Option<Format>,
+    pub format: Option<FileFormat>,
+    /// Which document of a YAML file to read, if it has several. The first is 1
+    #[arg(long, value_name = "NUMBER")]
+    pub document: Option<usize>,
     /// Keep the items that are not in the file
     #[arg(long)]
     pub merge: bool,
@@ -209,18 +215,20 @@ pub struct ConfigImport {
 
 /// Print a set as a file
 ///
-/// In the format env, log.level becomes LOG_LEVEL. To edit a set and import it again, use --own.
+/// The format env is for shells and systemd. `docker run --env-file` takes quotes as part of the value, so it needs the format docker.
+/// In both, log.level becomes LOG_LEVEL. To edit a set and import it again, use --own.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   tenure config export shop > shop.env
+  tenure config export shop --format docker > docker.env
   tenure config export shop --format yaml --own > shop.yaml")]
 pub struct ConfigExport {
     /// Name of the set
     pub set: String,
-    /// env, json or yaml
+    /// env, docker, json, yaml, toml or properties
     #[arg(long, default_value = "env")]
-    pub format: Format,
+    pub format: FileFormat,
     #[command(flatten)]
     pub which: Which,
 }
@@ -246,9 +254,9 @@ pub struct ConfigWatch {
     /// Write the items to this file first
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Format of the file: env, json or yaml [default: by its name]
+    /// Format of the file: env, docker, json, yaml, toml or properties [default: by its name]
     #[arg(long, requires = "file")]
-    pub format: Option<Format>,
+    pub format: Option<FileFormat>,
     /// The command with its arguments
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

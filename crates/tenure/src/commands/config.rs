@@ -8,7 +8,7 @@ use anyhow::{Context, Error, Result};
 use serde::Serialize;
 use tenure_agent::config::{
     Author, Complete, ConfigError, ConfigSet, EXTENDS, Expired,
-    files::{Format as FileFormat, as_items},
+    files::{FileFormat, read_yaml_document},
     items::{self, Change, Items, diff, leaves, plain, typed},
 };
 use tenure_client::{Client, LeaseId, leases::ListRequest};
@@ -134,7 +134,7 @@ async fn get(client: &Client, args: cli::ConfigGet, out: &mut Out) -> Result<()>
         let value = items::get(&items, &item).ok_or_else(no_item)?;
         match out.format() {
             // For scripts, the text itself.
-            Format::Table => out.line(&plain(value))?,
+            Format::Table => out.raw((plain(value) + "\n").as_bytes())?,
             Format::Name => out.line(&item)?,
             Format::Json | Format::Yaml => out.document(value)?,
         }
@@ -192,8 +192,13 @@ async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result<()>
                 let text = format!("write the value as another argument: {} {item} {value}", set.name());
                 return Err(Failure::Usage(text).into());
             }
-            let text =
-                String::from_utf8(input::read_all("VALUE is missing")?).context("the value is not UTF-8")?;
+            // Unlike a file, a value in UTF-8 may contain zero bytes.
+            let text = match String::from_utf8(input::read_all("VALUE is missing")?) {
+                Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
+                Err(error) => tenure_text::decode_verbatim(error.as_bytes())
+                    .map_err(Error::msg)
+                    .context("the value is not UTF-8")?,
+            };
             if text.is_empty() {
                 // A script without standard input would clear the item by mistake.
                 let text = "VALUE is missing, and standard input is empty; for an empty text, use ''";
@@ -429,24 +434,28 @@ fn print_changes(changes: &[Change], out: &mut Out) -> Result<()> {
 }
 
 async fn import(client: &Client, args: cli::ConfigImport, out: &mut Out) -> Result<()> {
-    let cli::ConfigImport { set, file, format, merge, by } = args;
+    let cli::ConfigImport { set, file, format, document, merge, by } = args;
     let set = ConfigSet::new(client, set)?;
     let file = file.filter(|file| file != Path::new("-"));
     let format = file_format(format, file.as_deref())?;
+    if document.is_some() && format != FileFormat::Yaml {
+        return Err(Failure::Usage("--document is only for YAML files".into()).into());
+    }
     let (bytes, name) = match &file {
         Some(file) => {
             (fs::read(file).with_context(|| format!("cannot read {}", file.display()))?, file.as_path())
         }
         None => (input::read_all("FILE is missing")?, Path::new("standard input")),
     };
-    let mut new = format.read(&bytes).with_context(|| format!("cannot import {}", name.display()))?;
+    let new = document.map_or_else(|| format.read(&bytes), |number| read_yaml_document(&bytes, number));
+    let mut new = new.with_context(|| format!("cannot import {}", name.display()))?;
     if new.is_empty() {
         // Most likely, the program that should write it has failed.
         return Err(Failure::Usage(format!("{} contains no items", name.display())).into());
     }
-    if format == FileFormat::Env {
+    if format.is_flat() {
         new = match set.read().await {
-            Ok(complete) => as_items(&new, &complete.items()),
+            Ok(complete) => format.restore(&new, &complete.items()),
             Err(ConfigError::Client(error)) => return Err(error.into()),
             // There is no set yet, or the file repairs it.
             Err(_) => new,
@@ -475,6 +484,9 @@ async fn import(client: &Client, args: cli::ConfigImport, out: &mut Out) -> Resu
 fn file_format(format: Option<FileFormat>, file: Option<&Path>) -> Result<FileFormat> {
     let format = format.or_else(|| FileFormat::of(file?));
     format.ok_or_else(|| {
-        Failure::Usage("the format is not known; add --format env, json or yaml".into()).into()
+        Failure::Usage(
+            "the format is not known; add --format env, docker, json, yaml, toml or properties".into(),
+        )
+        .into()
     })
 }

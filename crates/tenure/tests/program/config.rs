@@ -1,6 +1,7 @@
 //! `tenure config` and `tenure cron`, and their libraries, against real servers.
 
 mod cron;
+mod files;
 mod readers;
 mod sets;
 mod watch;

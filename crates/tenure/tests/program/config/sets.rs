@@ -164,7 +164,11 @@ fn names_can_have_any_script_and_bad_input_is_refused() {
         ),
         (&["import", "a", large], 1, "the set a has 600011 bytes as JSON; the limit is 524288"),
         (&["import", "a", empty], 2, &format!("{empty} contains no items")),
-        (&["import", "a"], 2, "the format is not known; add --format env, json or yaml"),
+        (
+            &["import", "a"],
+            2,
+            "the format is not known; add --format env, docker, json, yaml, toml or properties",
+        ),
         (&["rollback", "小店 2", "7"], 3, "小店 2 has no version 7; its history has only version 1"),
         (&["rm", "小店 2", "none"], 3, "小店 2 has no item none"),
     ] {

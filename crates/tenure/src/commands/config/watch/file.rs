@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use tenure_agent::config::{files::Format, items::Items};
+use tenure_agent::config::{files::FileFormat, items::Items};
 
 use crate::{
     commands::{problem::Problem, whole::Whole},
@@ -24,7 +24,7 @@ const EDITED_RUNS_MIN: u32 = 2;
 
 pub struct ConfigFile {
     path: PathBuf,
-    format: Format,
+    format: FileFormat,
     /// `None` until a version fits the format, and after the command has taken the file over.
     wanted: Option<String>,
     /// It had the wanted content at the last check.
@@ -37,7 +37,7 @@ pub struct ConfigFile {
 }
 
 impl ConfigFile {
-    pub fn new(format: Format, path: PathBuf) -> ConfigFile {
+    pub fn new(format: FileFormat, path: PathBuf) -> ConfigFile {
         let bad_version = Problem::new("the set fits the format of the file again");
         let unwritable = Problem::new("the file is up to date again");
         ConfigFile {

@@ -1,0 +1,55 @@
+//! What the documents and the unquoted values of a YAML file mean for a set.
+
+use serde_json::{Number, Value};
+use tenure_text::{node::Node, yaml};
+
+use crate::config::{items::Items, tree};
+
+/// Reads the document with this number, or else the only one that is not empty.
+pub fn read(text: &str, number: Option<usize>) -> Result<Value, String> {
+    let documents = yaml::read(text).into_iter().collect::<Result<Vec<_>, _>>()?;
+    let count = documents.len();
+    if let Some(number) = number.filter(|number| !(1..=count).contains(number)) {
+        return Err(format!(
+            "there is no document {number}; the file has {count}, and the first is number 1"
+        ));
+    }
+    let mut chosen = (1..)
+        .zip(&documents)
+        .filter(|(this, document)| !document.is_null() && number.is_none_or(|number| number == *this));
+    match (chosen.next(), chosen.next()) {
+        (None, _) => Ok(Items::new().into()),
+        (Some((_, document)), None) => tree::value(document, plain),
+        (_, Some((number, document))) => Err(document
+            .error(format!("this is document {number} of {count}; choose one with --document NUMBER"))),
+    }
+}
+
+fn plain(node: &Node, text: &str) -> Result<Value, String> {
+    if matches!(text.trim_start_matches(['+', '-']), ".inf" | ".Inf" | ".INF" | ".nan" | ".NaN" | ".NAN") {
+        return Err(tree::not_a_number(node, text));
+    }
+    let Some(tag) = node.tag.as_deref() else { return Ok(untagged(node, text)) };
+    let value = match tag {
+        "!!null" => node.is_null().then_some(Value::Null),
+        "!!bool" => tenure_text::switch(text).map(Value::from),
+        "!!int" => yaml::integer(text).and_then(Number::from_i128).map(Value::from),
+        "!!float" => text.replace('_', "").parse().ok().and_then(Number::from_f64).map(Value::from),
+        _ => None,
+    };
+    value.ok_or_else(|| node.error(format!("{text:?} cannot be stored as {tag}; remove the tag")))
+}
+
+/// Strings need no quotes in YAML. So a number that we would write in another way, such as `1.10`, is probably none.
+fn untagged(node: &Node, text: &str) -> Value {
+    let is_unchanged = |number: &Number| {
+        let json = number.to_string();
+        json == text || yaml::format_number(&json) == text
+    };
+    match text {
+        "true" | "True" | "TRUE" => true.into(),
+        "false" | "False" | "FALSE" => false.into(),
+        _ if node.is_null() => Value::Null,
+        _ => text.parse().ok().filter(is_unchanged).map_or_else(|| text.into(), Value::Number),
+    }
+}
