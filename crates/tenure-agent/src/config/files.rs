@@ -50,16 +50,21 @@ impl FileFormat {
     pub fn read(self, bytes: &[u8]) -> Result<Items, FileError> {
         let text =
             if matches!(self, Self::Env | Self::Docker) { decode_verbatim(bytes) } else { decode(bytes) };
-        let items = text.and_then(|text| match self {
+        let text = text.map_err(FileError)?;
+        let items = match self {
             _ if text.trim().is_empty() => Ok(Items::new()),
             Self::Env => env::read(&text),
             Self::Docker => docker::read(&text),
-            Self::Json => object(tree::from_json(&text)?),
-            Self::Yaml => object(yaml::read(&text, None)?),
-            Self::Toml => object(toml::read(&text)?),
+            Self::Json => tree::from_json(&text).and_then(object),
+            Self::Yaml => yaml::read(&text, None).and_then(object),
+            Self::Toml => toml::read(&text).and_then(object),
             Self::Properties => properties::read(&text),
-        });
-        items.map_err(FileError)
+        };
+        // Parsers report a syntax error in a line that looks right.
+        items.map_err(|why| match text.lines().position(|line| line.contains('\u{a0}')) {
+            Some(index) => FileError(format!("{why} (line {} contains a no-break space)", index + 1)),
+            None => FileError(why),
+        })
     }
 
     /// Fails if the format has no way to write a name or a value.

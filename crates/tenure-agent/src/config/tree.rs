@@ -54,6 +54,11 @@ impl Converter {
     fn entry(&mut self, entry: Entry, prefix: Option<&str>, depth: usize) -> Result<Value, String> {
         let Entry { name, key, value } = entry;
         check_tag(key)?;
+        if key.plain().is_some() && name.starts_with(tenure_text::is_blank) {
+            return Err(
+                key.error(format!("{name:?} begins with an invisible character; indent only with spaces"))
+            );
+        }
         let Some(prefix) = prefix else { return self.value(value, None, depth) };
         let name = format!("{prefix}{name}");
         if name.len() > NAME_BYTES_MAX {

@@ -823,7 +823,7 @@ fn a_file_means_what_it_means_to_etcd() {
         ("name: b\n<<: {name: a}", "name: a"),
         ("socket-options: {<<: {reuse-port: true}}", "socket-reuse-port: true"),
         ("log-outputs: [\n  'stdout'\n]", "log-outputs: stdout"),
-        ("listen-client-urls: ''", ""),
+        ("listen-client-urls: ''\nlog-outputs: []\nauto-compaction-retention: ''", ""),
     ] {
         assert_eq!(config(text), config(same), "{text}");
     }

@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use crate::{
-    json,
+    is_blank, json,
     node::{Content, Node},
 };
 
@@ -103,7 +103,7 @@ fn needs_escape(one: char) -> bool {
 }
 
 fn has_syntax(text: &str) -> bool {
-    text.starts_with(|first| " ?:,[]{}#&*!|>'\"%@`".contains(first))
+    text.starts_with(|first| is_blank(first) || "?:,[]{}#&*!|>'\"%@`".contains(first))
         || ["- ", "---", "..."].iter().any(|start| text.starts_with(start))
         || text.ends_with([' ', ':'])
         || text.contains(": ")

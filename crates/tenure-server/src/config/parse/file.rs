@@ -117,17 +117,21 @@ fn flag_text(kind: Kind, name: &str, value: &Node) -> Result<Option<String>, Str
     if let (Kind::List | Kind::Urls | Kind::Outputs, Content::List(items)) = (kind, &value.content) {
         let items = items.iter().filter(|item| !item.is_null());
         let texts: Option<Vec<_>> = items.map(|item| item.text().filter(|_| !item.is_number())).collect();
-        return Ok(Some(texts.ok_or_else(|| format!("{name} must be a list of strings"))?.join(",")));
+        let texts = texts.ok_or_else(|| format!("{name} must be a list of strings"))?;
+        return Ok((kind == Kind::List || !texts.is_empty()).then(|| texts.join(",")));
     }
     let text = value.text().ok_or_else(|| format!("{name} must be a single value"))?;
     Ok(Some(match (kind, value.plain().and_then(whole_number)) {
         _ if value.is_null() => return Ok(None),
         (Kind::Urls | Kind::Choice(_), _) if text.is_empty() => return Ok(None),
+        (Kind::Text, _) if name == "auto-compaction-retention" => {
+            return Ok((!text.is_empty()).then(|| text.to_owned()));
+        }
         (Kind::Bool, _) if text.eq_ignore_ascii_case("y") => "true".to_owned(),
         (Kind::Bool, _) if text.eq_ignore_ascii_case("n") => "false".to_owned(),
         (Kind::Int(..), Some(number)) => number.to_string(),
         (Kind::Duration(_), Some(number)) => format!("{number}ns"),
-        (Kind::Text, _) if value.is_number() && name != "auto-compaction-retention" => {
+        (Kind::Text, _) if value.is_number() => {
             return Err(format!("{name} must be a string; put the value in quotes"));
         }
         _ => text.to_owned(),
