@@ -176,7 +176,12 @@ impl<'a> Certificate<'a> {
 }
 
 fn name_of(oid: &Oid<'_>) -> String {
-    oid2sn(oid, oid_registry()).map_or_else(|_| oid.to_id_string(), str::to_owned)
+    let digits = oid.to_id_string();
+    match oid2sn(oid, oid_registry()) {
+        Ok(name) => name.to_owned(),
+        Err(_) if digits == "1.2.840.10045.4.1" => "ecdsa-with-SHA1".to_owned(),
+        Err(_) => digits,
+    }
 }
 
 pub(crate) fn without_leading_zeros(number: &[u8]) -> &[u8] {

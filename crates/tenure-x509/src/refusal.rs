@@ -31,6 +31,7 @@ pub(crate) enum Cause {
     Damaged,
     Expired(ASN1Time),
     NotValidYet(ASN1Time),
+    UnsupportedDate,
     Revoked,
     UnknownCa(String),
     OtherCaWithSameName,
@@ -95,6 +96,10 @@ impl Cause {
             Cause::NotValidYet(time) => {
                 (format!("is not valid before {}", date(time)), "is the clock of this machine right?")
             }
+            Cause::UnsupportedDate => (
+                "or one of its CAs has a date that is malformed or before 1970".into(),
+                "issue it with other dates",
+            ),
             Cause::Revoked => ("was revoked".into(), "issue a new one"),
             Cause::UnknownCa(ca) => (
                 format!("is signed by an unknown CA, {ca:?}"),

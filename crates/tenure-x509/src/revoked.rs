@@ -35,7 +35,7 @@ impl Revoked {
         }
     }
 
-    /// etcd reads only one list and ignores its issuer, so people also put the certificates of other CAs on it.
+    /// etcd reads only one list and ignores its issuer, so a list for etcd can have the certificates of several CAs.
     pub(crate) fn check(&self, Certificate(certificate): &Certificate<'_>) -> Result<(), Cause> {
         let serial = without_leading_zeros(certificate.raw_serial());
         let is_listed = self.serials_by_issuer.iter().any(|(issuer, serials)| {

@@ -171,6 +171,7 @@ impl Trust {
                 failing(&|ca| ca.check_key()).or(Some(Cause::OtherCaWithSameName))
             }
             Error::PathLenConstraintViolated | Error::MaximumPathDepthExceeded => Some(Cause::TooManyCas),
+            Error::BadDerTime => Some(Cause::UnsupportedDate),
             Error::NameConstraintViolation => Some(Cause::NameConstraints),
             _ => None,
         };
