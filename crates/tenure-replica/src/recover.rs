@@ -24,14 +24,14 @@ pub const WAY_OUT: &str = "The server does not start with this directory, becaus
                            Do not change the directory; `tenure check DIR` lists all damage. If the cluster still has \
                            a majority, remove this member and add it again. Never start a member of a cluster on an \
                            old copy. If the cluster is lost, restore a backup (`tenure snapshot restore`), or save \
-                           what is readable with `tenure export DIR --out FILE`, and write it to a new server with a \
-                           client";
+                           what is readable with `tenure export DIR --out FILE`, and create a new directory from it \
+                           with `tenure import`";
 
 /// Why a member whose state differs cannot continue alone.
 const DIVERGED: &str = "its state differs from the majority, which raised the alarm CORRUPT for it, so its data may \
                         be wrong. Start another member with --force-new-cluster, or restore a backup (`tenure \
                         snapshot restore`). If neither is possible, save its data with `tenure export DIR --out \
-                        FILE`, and write it to a new server with a client";
+                        FILE`, and create a new directory from it with `tenure import`";
 
 /// Why a directory is refused. The message says where, why, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -4,8 +4,11 @@
 //! backup = a snapshot (see tenure_replica::snapshot) | its SHA-256
 //! ```
 
-use std::fs::{self, File};
+mod staging;
+
+use std::fs::File;
 use std::io::{self, Read};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,8 +27,9 @@ use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::jump::{Jump, REVISION_LIMIT, WITHOUT_CLOCK};
 use thiserror::Error;
 
+use self::staging::Staging;
+pub use self::staging::check_empty;
 use crate::datadir::{DataDir, DirError};
-use crate::files::{ignore_missing, sync_dir};
 use crate::options::Fresh;
 use crate::store::StoreError;
 use crate::store::import::Import;
@@ -42,6 +46,8 @@ pub enum BackupError {
     Io { path: PathBuf, what: &'static str, error: io::Error },
     #[error("{} is a database of etcd, which Tenure cannot read. Copy the keys with a client while etcd and Tenure run", .0.display())]
     Etcd(PathBuf),
+    #[error("{} is not a Tenure backup, but an export; use `tenure import`", .0.display())]
+    Export(PathBuf),
     #[error("{} is not a Tenure backup: {why}", path.display())]
     NotABackup { path: PathBuf, why: SnapshotError },
     #[error("{} is incomplete: its end is missing", .0.display())]
@@ -52,10 +58,12 @@ pub enum BackupError {
     Damaged { path: PathBuf, offset: u64, what: String },
     #[error("{}: {error}", path.display())]
     Rows { path: PathBuf, error: RecoverError },
-    #[error("{} is not empty; restore the backup to a new directory", .0.display())]
+    #[error("{} is not empty; use a new directory", .0.display())]
     NotEmpty(PathBuf),
     #[error("{}: revision {revision} plus {bump} is too large: revisions must stay below 2^53; use a smaller --bump-revision", path.display())]
     Bump { path: PathBuf, revision: i64, bump: i64 },
+    #[error("the restore was interrupted")]
+    Interrupted,
     #[error(transparent)]
     Dir(#[from] DirError),
     #[error(transparent)]
@@ -84,6 +92,16 @@ pub struct Summary {
     /// The member that the backup is from, and its cluster, in hexadecimal digits.
     pub cluster: String,
     pub member: String,
+}
+
+/// The data directory that a restore creates.
+pub struct Target<'a> {
+    pub root: &'a Path,
+    /// Which member and which cluster, as for a first start without a backup.
+    pub fresh: Fresh,
+    pub options: Options,
+    /// Gets the number of bytes that were written so far, and can interrupt the restore.
+    pub on_progress: &'a mut dyn FnMut(u64) -> ControlFlow<()>,
 }
 
 /// How the revisions of a restored cluster continue.
@@ -117,7 +135,7 @@ pub struct Restored {
 
 /// Verifies a backup and returns a summary.
 pub fn status(path: &Path) -> Result<Summary, BackupError> {
-    let Contents { loaded, sha256, bytes, origin, .. } = read(path, |_, _| Ok(()))?;
+    let Contents { loaded, sha256, bytes, origin } = read(path, |_, _| Ok(()))?;
     let meta = loaded.state.meta();
     let stats = loaded.state.stats();
     Ok(Summary {
@@ -132,47 +150,50 @@ pub fn status(path: &Path) -> Result<Summary, BackupError> {
     })
 }
 
-/// Creates the data directory `root` of a member of a new cluster from a backup. `fresh` says which member and which cluster, as for
-/// a first start without a backup. All members of the cluster must be restored from the same backup with the same options, so
-/// that they start with the same state. If this fails, `root` does not exist.
-pub fn restore(path: &Path, root: &Path, fresh: Fresh, options: Options) -> Result<Restored, BackupError> {
-    let io_error = |path: &Path, what| {
-        let path = path.to_owned();
-        move |error| BackupError::Io { path, what, error }
-    };
-    match fs::read_dir(root).map(|mut entries| entries.next().is_some()) {
-        Ok(true) => return Err(BackupError::NotEmpty(root.to_owned())),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(io_error(root, "cannot read it")(error));
-        }
-        _ => {}
-    }
-    let mut name = root.file_name().unwrap_or_default().to_owned();
-    name.push(".restoring");
-    let aside = root.with_file_name(name);
-    ignore_missing(fs::remove_dir_all(&aside)).map_err(io_error(&aside, "cannot remove it"))?;
-    let restored = write(path, fresh, options, &aside);
-    let restored = restored.and_then(|restored| {
-        fs::rename(&aside, root).map_err(io_error(root, "cannot rename to it"))?;
-        let parent = root.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = parent.unwrap_or(Path::new("."));
-        sync_dir(parent).map_err(io_error(parent, "cannot sync"))?;
-        Ok(restored)
-    });
-    if restored.is_err() {
-        // Frees the space.
-        let _ = fs::remove_dir_all(&aside);
-    }
-    restored
+/// Creates the data directory of a member of a new cluster from a backup. All members of the cluster must be restored from the same backup
+/// with the same options, so that they start with the same state. If this fails, the directory stays missing or empty.
+pub fn restore(path: &Path, target: Target<'_>) -> Result<Restored, BackupError> {
+    create(path, target, |rows| {
+        let Contents { loaded, sha256, .. } = read(path, |key, value| rows.row(key, value))?;
+        Ok((loaded.state, sha256))
+    })
 }
 
-fn write(path: &Path, fresh: Fresh, options: Options, aside: &Path) -> Result<Restored, BackupError> {
-    let mut dir = DataDir::open(aside)?;
-    let mut import = Import::begin(&dir.checkpoint(), MAP_BYTES, true)?;
-    let Contents { head, loaded, sha256, .. } = read(path, |key, value| Ok(import.row(key, value)?))?;
+/// Writes the rows of the new checkpoint, which must come in the order of their keys.
+pub(crate) struct RowWriter<'a> {
+    import: Import,
+    bytes: u64,
+    on_progress: &'a mut dyn FnMut(u64) -> ControlFlow<()>,
+}
+
+impl RowWriter<'_> {
+    pub fn change(&mut self, change: &Change) -> Result<(), BackupError> {
+        let value = row::encode_change(change).expect("a restore deletes no row");
+        self.row(&RowKey::of(change).encode(), &value)
+    }
+
+    fn row(&mut self, key: &[u8], value: &[u8]) -> Result<(), BackupError> {
+        self.import.row(key, value)?;
+        self.bytes += (key.len() + value.len()) as u64;
+        (self.on_progress)(self.bytes).continue_value().ok_or(BackupError::Interrupted)
+    }
+}
+
+/// Restores the state in the file `path`. `source` writes its records and leases, and returns it with a hash that identifies it.
+pub(crate) fn create(
+    path: &Path,
+    target: Target<'_>,
+    source: impl FnOnce(&mut RowWriter<'_>) -> Result<(State, Vec<u8>), BackupError>,
+) -> Result<Restored, BackupError> {
+    let Target { root, fresh, options, on_progress } = target;
+    let staging = Staging::begin(root)?;
+    let mut dir = DataDir::open(&staging.path)?;
+    let import = Import::begin(&dir.checkpoint(), MAP_BYTES, true)?;
+    let mut rows = RowWriter { import, bytes: 0, on_progress };
+    let (state, hash) = source(&mut rows)?;
     let Fresh { origin: Origin { cluster, member }, members } = fresh;
     let first = Checkpoint::first(members.clone());
-    let mut meta = head.meta;
+    let mut meta = state.meta();
     let Options { advance, mark_compacted } = options;
     (meta.revision, meta.pending_jump) = match advance {
         Advance::By(bump) => (bumped(path, meta.revision, bump)?, None),
@@ -189,30 +210,29 @@ fn write(path: &Path, fresh: Fresh, options: Options, aside: &Path) -> Result<Re
     meta.applied = first.meta.applied;
     meta.alarms.clear();
     // Rows are written in the order of their keys, and users and roles come after the members.
-    let auth = loaded.state.auth();
+    let auth = state.auth();
     let users = auth.users().cloned().map(AuthRow::User);
-    let rows = users.chain(auth.roles().cloned().map(AuthRow::Role)).map(Change::Auth);
-    let mut rows: Vec<_> =
-        first.changes.into_iter().chain(rows).map(|change| (RowKey::of(&change), change)).collect();
-    rows.sort_by_key(|(key, _)| *key);
-    for (key, change) in rows {
-        let value = row::encode_change(&change).expect("what is there has a row");
-        import.row(&key.encode(), &value)?;
-    }
-    let origin = Origin { cluster: cluster_id(cluster, &sha256, options), member };
-    let head = Head { meta, term: first.term, ..head };
-    import.finish(origin, &head, &Membership::of(&members), false)?;
-    import.keep();
+    let mut changes = first.changes;
+    changes.extend(users.chain(auth.roles().cloned().map(AuthRow::Role)).map(Change::Auth));
+    changes.sort_by_key(RowKey::of);
+    changes.iter().try_for_each(|change| rows.change(change))?;
+    let origin = Origin { cluster: cluster_id(cluster, &hash, options), member };
+    // `finish` counts the rows.
+    let head = Head { meta, term: first.term, row_count: 0 };
+    rows.import.finish(origin, &head, &Membership::of(&members), false)?;
+    rows.import.keep();
     let restored = Restored {
         origin,
         revision: head.meta.revision.0,
-        keys: loaded.state.stats().keys,
-        leases: loaded.state.stats().leases,
-        lock_ttl_max: lock_ttl_max(&loaded.state),
+        keys: state.stats().keys,
+        leases: state.stats().leases,
+        lock_ttl_max: lock_ttl_max(&state),
     };
     // Last. The directory counts as started, so that the flags for a new cluster have no effect on it.
     dir.claim(origin)?;
     dir.started(0)?;
+    drop(dir);
+    staging.finish()?;
     Ok(restored)
 }
 
@@ -233,10 +253,10 @@ fn lock_ttl_max(state: &State) -> Option<Duration> {
 
 /// An ID that no earlier cluster has, even with the same URLs and token. It is equal for all members that are restored from this backup
 /// with the same options.
-fn cluster_id(cluster: u64, sha256: &[u8], options: Options) -> u64 {
+fn cluster_id(cluster: u64, source_hash: &[u8], options: Options) -> u64 {
     let mut hash = Sha256::new();
     hash.update(cluster.to_be_bytes());
-    hash.update(sha256);
+    hash.update(source_hash);
     match options.advance {
         Advance::ToClock => hash.update(b"clock"),
         Advance::By(bump) => hash.update(bump.to_be_bytes()),
@@ -246,7 +266,6 @@ fn cluster_id(cluster: u64, sha256: &[u8], options: Options) -> u64 {
 }
 
 struct Contents {
-    head: Head,
     loaded: Loaded,
     origin: Origin,
     sha256: Vec<u8>,
@@ -274,6 +293,9 @@ fn read(
         if framing.bytes() == 0 && is_bolt(piece) {
             return Err(BackupError::Etcd(path.to_owned()));
         }
+        if framing.bytes() == 0 && piece.starts_with(br#"{"kind":"#) {
+            return Err(BackupError::Export(path.to_owned()));
+        }
         hash.update(&*piece);
         framing
             .take::<RowsError>(piece, |offset, key, value| {
@@ -292,8 +314,8 @@ fn read(
     if sha256 != expected {
         return Err(BackupError::Hash(path.to_owned()));
     }
-    let (head, loaded, origin) = rows.finish().map_err(|error| error.of(path))?;
-    Ok(Contents { head, loaded, origin, sha256, bytes })
+    let (loaded, origin) = rows.finish().map_err(|error| error.of(path))?;
+    Ok(Contents { loaded, origin, sha256, bytes })
 }
 
 /// Whether this is a bbolt file, the format of etcd's database.
@@ -305,7 +327,6 @@ fn is_bolt(begin: &[u8]) -> bool {
 #[derive(Default)]
 struct Rows {
     of: Option<(Origin, RowReader)>,
-    head: Option<Head>,
 }
 
 enum RowsError {
@@ -366,21 +387,15 @@ impl Rows {
             self.of = Some((origin, reader));
             return Ok(false);
         };
-        if self.head.is_none()
-            && let Row::Head(head) = read_row(place, key, value)?
-        {
-            self.head = Some(head);
-        }
         reader.row(place, key, value)?;
         Ok(matches!(RowKey::decode(key), Ok(RowKey::Record(_) | RowKey::Lease(_))))
     }
 
-    fn finish(self) -> Result<(Head, Loaded, Origin), RowsError> {
+    fn finish(self) -> Result<(Loaded, Origin), RowsError> {
         let nothing =
             || RecoverError::Damaged { file: String::new(), offset: 0, what: "it is empty".to_owned() };
         let (origin, reader) = self.of.ok_or_else(nothing)?;
-        let head = self.head.ok_or_else(nothing)?;
-        Ok((head, reader.finish("the backup")?, origin))
+        Ok((reader.finish("the backup")?, origin))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reads files with any content, for the fuzz targets.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
@@ -8,8 +9,10 @@ use tenure_replica::effect::Checkpoint;
 use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::wal::Origin;
 
-use crate::backup::{self, BackupError, Options};
+use crate::backup::{self, BackupError, Options, Target};
 use crate::datadir;
+use crate::import::{self, Imported};
+use crate::inspect::Contents;
 use crate::options::Fresh;
 use crate::store::pages::{Met, walk};
 use crate::store::{Store, StoreError};
@@ -57,6 +60,17 @@ pub fn read_checkpoint(dir: &Path) -> Option<Vec<RawRow>> {
     read.ok().map(|()| rows)
 }
 
+/// Reads an export, and returns whether it is accepted. Then its state must be consistent, and have an export that is accepted too.
+pub fn import(mut export: &[u8]) -> bool {
+    let Ok((Imported(state), _)) = import::read(&mut export, true) else { return false };
+    state.assert_invariants();
+    let mut written = Vec::new();
+    Contents::of(&state).write(true, &mut written).expect("it writes to memory");
+    let (Imported(again), _) = import::read(&mut written.as_slice(), false).expect("our exports are valid");
+    assert_eq!(again.stats(), state.stats());
+    true
+}
+
 /// Appends the hash that a backup ends with.
 pub fn seal_backup(snapshot: &mut Vec<u8>) {
     let hash = Sha256::digest(&*snapshot);
@@ -66,12 +80,9 @@ pub fn seal_backup(snapshot: &mut Vec<u8>) {
 /// Restores a sound backup to `dir`. Returns the origin and the rows of the new checkpoint, or `None` if the backup is damaged.
 pub fn restore_backup(backup: &Path, dir: &Path, fresh: Fresh) -> Option<(Origin, Vec<RawRow>)> {
     let summary = backup::status(backup).ok()?;
-    let restored = match backup::restore(
-        backup,
-        dir,
-        fresh,
-        Options { advance: backup::Advance::By(0), mark_compacted: false },
-    ) {
+    let options = Options { advance: backup::Advance::By(0), mark_compacted: false };
+    let target = Target { root: dir, fresh, options, on_progress: &mut |_| ControlFlow::Continue(()) };
+    let restored = match backup::restore(backup, target) {
         Ok(restored) => restored,
         Err(BackupError::Bump { .. }) => return None,
         Err(error) => panic!("a sound backup is not restored: {error}"),

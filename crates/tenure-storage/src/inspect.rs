@@ -17,6 +17,7 @@ mod check;
 mod export;
 
 pub use check::{CheckpointReport, Finding, LogReport, Report, check};
+pub(crate) use export::{Contents, current_keys};
 pub use export::{Exported, export};
 
 /// The exit code after damage was found.

@@ -1,14 +1,16 @@
 //! Internal to Tenure: everything that touches a disk.
 //!
-//! [`Storage`] has the files of a running member. [`backup`] and [`inspect`] work on the files of stopped members.
+//! [`Storage`] has the files of a running member. [`backup`], [`import`] and [`inspect`] work on the files of stopped members.
 
 pub mod backup;
 mod checkpoint;
 mod datadir;
 mod error;
+mod export_format;
 mod files;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod import;
 mod incoming;
 pub mod inspect;
 mod load;

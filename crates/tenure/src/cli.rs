@@ -19,7 +19,7 @@ pub use auth::{
     Asking, Auth, AuthRecover, Features, Listed, Role, RoleAllow, RoleGrant, RoleRevoke, User, UserAdd,
     UserGet, UserPasswd,
 };
-pub use backup::{Check, Export, Restore, Save, Snapshot, SnapshotStatus};
+pub use backup::{Check, Export, Import, NewMember, Restore, Save, Snapshot, SnapshotStatus};
 pub use cluster::{
     Alarm, Defrag, Endpoint, EndpointHashKv, EndpointHealth, EndpointStatus, Member, MemberAdd, MemberList,
     MemberUpdate, MoveLeader, Named, Status,
@@ -97,6 +97,7 @@ pub enum Command {
     Dev(DevFlags),
     Check(Check),
     Export(Export),
+    Import(Import),
 
     // The client's commands.
     Put(Put),

@@ -8,6 +8,7 @@ mod config;
 mod cron;
 mod defrag;
 mod endpoint;
+mod import;
 mod input;
 mod inspect;
 mod kv;
@@ -16,7 +17,9 @@ mod lock;
 mod member;
 mod problem;
 mod program;
+mod progress;
 mod recover;
+mod restore;
 mod role;
 mod service;
 mod session;
@@ -65,8 +68,9 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     match command {
         Command::Check(args) => return inspect::check(&args, out),
         Command::Export(args) => return inspect::export(&args),
+        Command::Import(args) => return import::import(args, out),
         Command::Snapshot(Snapshot::Status(args)) => return snapshot::status(&args, out),
-        Command::Snapshot(Snapshot::Restore(args)) => return snapshot::restore(&args, out),
+        Command::Snapshot(Snapshot::Restore(args)) => return restore::restore(args, out),
         Command::Version(_) => return program::version(out),
         Command::Completion(completion) => return program::completion(&completion, out),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
@@ -106,6 +110,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             | Command::Dev(_)
             | Command::Check(_)
             | Command::Export(_)
+            | Command::Import(_)
             | Command::Snapshot(_)
             | Command::Version(_)
             | Command::Completion(_)

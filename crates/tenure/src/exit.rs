@@ -3,7 +3,7 @@
 use std::{fmt, io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
 use tenure_client::ClientError;
-use tenure_storage::{backup::BackupError, inspect::InspectError};
+use tenure_storage::{backup::BackupError, import::ImportError, inspect::InspectError};
 use tonic::Code;
 
 pub const ERROR: u8 = 1;
@@ -89,7 +89,9 @@ pub fn code(error: &anyhow::Error) -> u8 {
     if let Some(inspected) = error.downcast_ref::<InspectError>() {
         return u8::try_from(inspected.exit_code()).unwrap_or(ERROR);
     }
-    if error.downcast_ref::<BackupError>().is_some_and(BackupError::is_damage) {
+    if error.downcast_ref::<BackupError>().is_some_and(BackupError::is_damage)
+        || error.downcast_ref::<ImportError>().is_some_and(ImportError::is_damage)
+    {
         return DAMAGED;
     }
     match error.downcast_ref::<ClientError>() {

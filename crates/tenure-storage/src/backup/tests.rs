@@ -104,6 +104,10 @@ fn new_member(cluster: u64, member: u64) -> Fresh {
 
 const BUMP: Options = Options { advance: Advance::By(1_000_000), mark_compacted: true };
 
+fn restore(path: &Path, root: &Path, fresh: Fresh, options: Options) -> Result<Restored, BackupError> {
+    super::restore(path, Target { root, fresh, options, on_progress: &mut |_| ControlFlow::Continue(()) })
+}
+
 /// Opens the directory like a server.
 fn open(root: &Path) -> Recovered {
     let options = StorageOptions { checkpoint_interval: Duration::from_secs(1), ..StorageOptions::small() };
@@ -181,6 +185,7 @@ fn what_is_no_good_backup_is_refused_with_a_reason_and_makes_nothing() {
     };
     refused(&[], "incomplete");
     refused(b"some text", "is not a Tenure backup");
+    refused(br#"{"kind":"end"}"#, "use `tenure import`");
     refused(&[7; 4096 + 32], "is not a Tenure backup");
     for len in [13, 31, 33, 600, good.len() - 512, good.len() - 33, good.len() - 32, good.len() - 1] {
         refused(&good[..len], "incomplete");
@@ -210,9 +215,12 @@ fn what_is_no_good_backup_is_refused_with_a_reason_and_makes_nothing() {
     assert!(matches!(restore(BUMP), Err(BackupError::NotEmpty(_))));
     std::fs::remove_file(root.join("mine")).expect("it is there");
     // Files from an earlier attempt do not matter.
-    std::fs::create_dir_all(dir.path().join("data.restoring/log")).expect("a directory");
-    restore(BUMP).expect("an empty directory is as good as none");
-    assert!(!dir.path().join("data.restoring").exists());
+    for remains in ["data/.restoring", "data.restoring"].map(|name| dir.path().join(name)) {
+        std::fs::create_dir_all(remains.join("log")).expect("a directory");
+        restore(BUMP).expect("the directory is empty or missing");
+        assert!(!remains.exists());
+        std::fs::remove_dir_all(&root).expect("a directory");
+    }
 }
 
 #[test]

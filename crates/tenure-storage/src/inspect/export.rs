@@ -1,24 +1,28 @@
 //! `tenure export`: writes the keys, leases, users and roles of a data directory as JSON. From a damaged directory, it exports the data that is still
 //! readable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
+use std::iter;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Serialize;
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
 use tenure_replica::recover::{self, CHECKPOINT_FILE, LogReader, Place, read_row};
 use tenure_replica::row::Row;
 use tenure_state::State;
-use tenure_state::applied::{LeaseRow, Progress, Role, User};
-use tenure_state::command::{Access, Command, Entry, LeaseDetails, LeaseTerms};
+use tenure_state::applied::{LeaseRow, Meta, Progress, Role, User};
+use tenure_state::command::{Command, Entry};
+use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
+use tenure_state::lease::DEPTH_MAX;
 use tenure_state::record::Record;
 
 use super::{InspectError, guess_origin};
 use crate::datadir::DataDir;
+use crate::export_format::{ClusterLine, KeyLine, LeaseLine, Line, RoleLine, UserLine};
 use crate::load::load_checkpoint;
 use crate::segments;
 use crate::store::pages::{Met, walk};
@@ -44,128 +48,66 @@ pub fn export(root: &Path, out: &mut dyn Write) -> Result<Exported, InspectError
             let is_complete = read_log(&dir, &mut log)?;
             let mut state = loaded.state;
             let is_complete = apply(&mut state, log.readable()) && is_complete && damage.is_none();
-            (of_state(&state), is_complete)
+            (Contents::of(&state), is_complete)
         }
         Err(_) => (of_rows(&dir)?, false),
     };
-    let Contents { keys, leases, clock_ns, users, roles } = contents;
-    for record in keys.values() {
-        let line = KeyLine {
-            kind: "key",
-            key: base64(&record.key),
-            value: base64(&record.value),
-            create_revision: record.create.0,
-            mod_revision: record.at.main.0,
-            version: record.version,
-            lease: (!record.lease.is_none()).then(|| record.lease.to_string()),
-        };
-        write_line(out, &line)?;
-    }
-    for row in leases.values() {
-        let LeaseTerms { id, ttl, parent, details: _ } = &row.terms;
-        let LeaseDetails { holder, user, resource, .. } = row.terms.details();
-        let line = LeaseLine {
-            kind: "lease",
-            id: id.to_string(),
-            ttl_ms: ttl.as_millis(),
-            remaining_ms: row.usable_until().0.saturating_sub(clock_ns) / 1_000_000,
-            parent: (!parent.is_none()).then(|| parent.to_string()),
-            holder: holder.clone(),
-            user: user.clone(),
-            resource: String::from_utf8_lossy(resource).into_owned(),
-        };
-        write_line(out, &line)?;
-    }
-    for User { id: _, name, password, roles } in &users {
-        write_line(out, &UserLine { kind: "user", name, has_password: password.is_some(), roles })?;
-    }
-    for Role { id: _, name, permissions } in &roles {
-        let permissions = permissions.iter().map(permission).collect();
-        write_line(out, &RoleLine { kind: "role", name, permissions })?;
-    }
-    out.flush()?;
-    Ok(Exported { keys: keys.len() as u64, leases: leases.len() as u64, is_complete })
+    contents.write(is_complete, out)?;
+    Ok(Exported { keys: contents.keys.len() as u64, leases: contents.leases.len() as u64, is_complete })
 }
 
 #[derive(Default)]
-struct Contents {
-    keys: BTreeMap<Bytes, Record>,
-    leases: BTreeMap<i64, LeaseRow>,
-    clock_ns: u64,
+pub(crate) struct Contents {
+    /// `None` if its row is damaged.
+    meta: Option<Meta>,
+    /// Sorted by key.
+    keys: Vec<Arc<Record>>,
+    leases: BTreeMap<LeaseId, LeaseRow>,
     users: Vec<User>,
     roles: Vec<Role>,
 }
 
-#[derive(Serialize)]
-struct KeyLine {
-    kind: &'static str,
-    key: String,
-    value: String,
-    create_revision: i64,
-    mod_revision: i64,
-    version: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease: Option<String>,
-}
+impl Contents {
+    pub fn of(state: &State) -> Contents {
+        Contents {
+            meta: Some(state.meta()),
+            keys: current_keys(state),
+            leases: state.leases().into_iter().filter_map(|id| Some((id, state.lease(id)?))).collect(),
+            users: state.auth().users().cloned().collect(),
+            roles: state.auth().roles().cloned().collect(),
+        }
+    }
 
-#[derive(Serialize)]
-struct LeaseLine {
-    kind: &'static str,
-    id: String,
-    ttl_ms: u64,
-    remaining_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    parent: Option<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    holder: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    user: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    resource: String,
-}
+    pub fn write(&self, is_complete: bool, out: &mut dyn Write) -> io::Result<()> {
+        let Contents { meta, keys, leases, users, roles } = self;
+        let (revision, auth) = match meta {
+            Some(meta) => (meta.revision, Some(meta.auth)),
+            None => (keys.iter().map(|record| record.at.main).fold(Revision::FRESH, Revision::max), None),
+        };
+        let lines = iter::once(Line::Cluster(ClusterLine::of(revision, auth, !is_complete)))
+            .chain(keys.iter().map(|record| Line::Key(KeyLine::of(record))))
+            .chain(leases.values().map(|row| Line::Lease(self.lease_line(row))))
+            .chain(users.iter().map(|user| Line::User(UserLine::of(user))))
+            .chain(roles.iter().map(|role| Line::Role(RoleLine::of(role))))
+            .chain([Line::End]);
+        for line in lines {
+            serde_json::to_writer(&mut *out, &line)?;
+            out.write_all(b"\n")?;
+        }
+        out.flush()
+    }
 
-/// Without the hash of the password, because the file may get into other hands than the data directory.
-#[derive(Serialize)]
-struct UserLine<'a> {
-    kind: &'static str,
-    name: &'a str,
-    has_password: bool,
-    roles: &'a BTreeSet<String>,
-}
-
-#[derive(Serialize)]
-struct RoleLine<'a> {
-    kind: &'static str,
-    name: &'a str,
-    permissions: Vec<PermissionLine>,
-}
-
-/// A permission as in etcd's API.
-#[derive(Serialize)]
-struct PermissionLine {
-    key: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    range_end: String,
-    access: &'static str,
-}
-
-fn permission((range, access): (&KeyRange, &Access)) -> PermissionLine {
-    let range_end = match range {
-        KeyRange::One(_) => String::new(),
-        KeyRange::Span { end, .. } => base64(end),
-        KeyRange::From(_) => base64(&[0]),
-    };
-    let access = match access {
-        Access::Read => "read",
-        Access::Write => "write",
-        Access::ReadWrite => "readwrite",
-    };
-    PermissionLine { key: base64(range.start()), range_end, access }
-}
-
-fn write_line(out: &mut dyn Write, line: &impl Serialize) -> io::Result<()> {
-    serde_json::to_writer(&mut *out, line)?;
-    out.write_all(b"\n")
+    fn lease_line(&self, row: &LeaseRow) -> LeaseLine {
+        // A lease without a TTL has the time of the nearest lease above it that has one.
+        let upwards = iter::successors(Some(row), |row| self.leases.get(&row.terms.parent));
+        let timed = upwards.take(DEPTH_MAX as usize + 1).find(|row| !row.terms.is_untimed());
+        let (until, ttl) =
+            timed.map_or((Nanos::ZERO, Nanos::ZERO), |row| (row.usable_until(), row.terms.ttl));
+        // If the clock is lost, the lease counts as just renewed.
+        let renewed_at = until.saturating_sub(ttl).max(row.granted_at);
+        let clock = self.meta.as_ref().map_or(renewed_at, |meta| meta.clock);
+        LeaseLine::of(row, until.saturating_sub(clock), clock)
+    }
 }
 
 /// Reads the log up to the first damage. Returns whether there was none.
@@ -202,25 +144,21 @@ fn apply(state: &mut State, entries: Vec<LogEntry>) -> bool {
     true
 }
 
-fn of_state(state: &State) -> Contents {
-    let mut contents = Contents { clock_ns: state.clock().0, ..Contents::default() };
+/// The current version of each key, sorted by key.
+pub(crate) fn current_keys(state: &State) -> Vec<Arc<Record>> {
+    let mut records = Vec::new();
     let all = KeyRange::From(Bytes::new());
     let mut from = None;
     loop {
         let page = state
             .range_page(&all, from.as_ref(), state.revision(), PAGE_KEYS)
             .expect("the current revision is never compacted");
-        contents.keys.extend(page.records.into_iter().map(|record| (record.key.clone(), (*record).clone())));
+        records.extend(page.records);
         from = page.next;
         if from.is_none() {
-            break;
+            return records;
         }
     }
-    let leases = state.leases().into_iter().filter_map(|id| state.lease(id));
-    contents.leases = leases.map(|row| (row.terms.id.0, row)).collect();
-    contents.users = state.auth().users().cloned().collect();
-    contents.roles = state.auth().roles().cloned().collect();
-    contents
 }
 
 /// The newest readable version of each key.
@@ -230,22 +168,23 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
     if !path.try_exists()? {
         return Ok(contents);
     }
+    let mut keys = BTreeMap::new();
     walk::<io::Error>(&path, |met| {
         let Met::Row { offset, key, value } = met else { return Ok(()) };
         match read_row(Place { file: CHECKPOINT_FILE, offset }, key, value) {
             // Records are sorted by revision, so the last one is the newest.
             Ok(Row::Record(record)) if record.is_tombstone() => {
-                contents.keys.remove(&record.key);
+                keys.remove(&record.key);
             }
             Ok(Row::Record(record)) => {
-                contents.keys.insert(record.key.clone(), record);
+                keys.insert(record.key.clone(), Arc::new(record));
             }
             Ok(Row::Lease(row)) => {
-                contents.leases.insert(row.terms.id.0, row);
+                contents.leases.insert(row.terms.id, row);
             }
             Ok(Row::User(user)) => contents.users.push(user),
             Ok(Row::Role(role)) => contents.roles.push(role),
-            Ok(Row::Head(head)) => contents.clock_ns = head.meta.clock.0,
+            Ok(Row::Head(head)) => contents.meta = Some(head.meta),
             Ok(
                 Row::Format { .. }
                 | Row::Membership(_)
@@ -259,28 +198,5 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
         }
         Ok(())
     })?;
-    Ok(contents)
-}
-
-pub(super) fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let group =
-            chunk.iter().fold(0_u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let digit = DIGITS[(group >> (18 - 6 * place) & 63) as usize];
-            out.push(if place <= chunk.len() { char::from(digit) } else { '=' });
-        }
-    }
-    out
-}
-
-#[test]
-fn base64_is_the_usual_one() {
-    let expected = [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")];
-    for (bytes, text) in expected {
-        assert_eq!(base64(bytes.as_bytes()), text);
-    }
-    assert_eq!(base64(&[0xff, 0xfe, 0xfd]), "//79");
+    Ok(Contents { keys: keys.into_values().collect(), ..contents })
 }

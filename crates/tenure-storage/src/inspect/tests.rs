@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tenure_replica::effect::{Append, Checkpoint, HardState};
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
 use tenure_replica::membership::Membership;
@@ -12,7 +13,6 @@ use tenure_state::ids::{LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
 use tenure_state::members::Member;
 
-use super::export::base64;
 use super::*;
 use crate::options::{Fresh, StorageOptions, Timings};
 use crate::storage::Storage;
@@ -93,10 +93,10 @@ fn a_sound_directory_has_no_findings_and_is_exported_in_whole() {
     let (exported, lines) = exported(&dir);
     assert_eq!(exported, Exported { keys: 200, leases: 0, is_complete: true });
     assert_eq!(
-        lines[0],
+        lines[1],
         format!(
             r#"{{"kind":"key","key":"a2V5LTAwMDE=","value":"{}","create_revision":2,"mod_revision":2,"version":1}}"#,
-            base64(&[b'v'; 50])
+            BASE64_STANDARD.encode([b'v'; 50])
         )
     );
 }
@@ -116,7 +116,7 @@ fn of_a_damaged_directory_everything_else_is_exported() {
     assert!(report.findings[0].offset as usize <= at && at - (report.findings[0].offset as usize) < 64);
     let (found, lines) = exported(&dir);
     assert_eq!(found, Exported { keys: 99, leases: 0, is_complete: false });
-    assert!(!lines.iter().any(|line| line.contains(&base64(b"key-0077"))));
+    assert!(!lines.iter().any(|line| line.contains(&BASE64_STANDARD.encode(b"key-0077"))));
     std::fs::write(&path, &sound).expect("it can be written");
 
     // Damage in the second half of the log.
@@ -143,7 +143,7 @@ fn a_directory_without_its_identity_is_exported_in_whole() {
         assert_eq!(report.log.last_index, 200);
         let (found, lines) = exported(&dir);
         assert_eq!(found, Exported { keys: 200, leases: 0, is_complete: false });
-        assert_eq!(lines.len(), 200);
+        assert_eq!(lines.len(), 202);
         std::fs::write(&path, "").expect("it can be written");
     }
     // The checkpoint alone shows it too.
@@ -234,11 +234,13 @@ fn users_and_roles_are_exported_without_passwords() {
     assert_eq!(
         lines,
         [
+            r#"{"kind":"cluster","revision":1,"auth_enabled":false,"auth_revision":6}"#,
             r#"{"kind":"user","name":"ann","has_password":true,"roles":["staff"]}"#,
             concat!(
                 r#"{"kind":"role","name":"staff","permissions":[{"key":"YQ==","access":"read"},"#,
                 r#"{"key":"YQ==","range_end":"Yg==","access":"readwrite"}]}"#
             ),
+            r#"{"kind":"end"}"#,
         ]
     );
 }

@@ -1,4 +1,4 @@
-//! The command line of `check`, `export` and `snapshot`.
+//! The command line of `check`, `export`, `import` and `snapshot`.
 
 use std::path::PathBuf;
 
@@ -16,14 +16,15 @@ pub struct Check {
     pub dir: PathBuf,
 }
 
-/// Export the keys and leases of a stopped server as JSON, one per line
+/// Export the keys, leases, users and roles of a stopped server as JSON, one per line
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   tenure export /var/lib/tenure > all.jsonl
   tenure export /var/lib/tenure --out all.jsonl
 
-From a damaged directory, it exports what is readable, with exit code 65.")]
+From a damaged directory, it exports what is readable, with exit code 65.
+tenure import creates a new data directory from the file.")]
 pub struct Export {
     /// The --data-dir of the server
     #[arg(value_hint = ValueHint::DirPath)]
@@ -34,6 +35,34 @@ pub struct Export {
     /// Replace the file if it exists
     #[arg(long, requires = "out")]
     pub overwrite: bool,
+}
+
+/// Create a new data directory from the output of tenure export
+///
+/// Keys keep their revisions, so queues keep their order. Leases keep their terms and their remaining time. Exports have no
+/// passwords: the command lists the users who need a new one.
+///
+/// Like tenure snapshot restore, it creates a member of a new cluster, whose revision jumps to the Unix time in microseconds. Run it for
+/// each member with the same export and the same flags, except for --name, --initial-advertise-peer-urls and --data-dir.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure import all.jsonl --data-dir /var/lib/tenure
+  tenure export old.tenure | tenure import - --data-dir new.tenure
+  tenure import all.jsonl --name n1 --data-dir /var/lib/tenure \\
+      --initial-cluster-token imported-1 \\
+      --initial-advertise-peer-urls http://10.0.0.1:2380 \\
+      --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
+
+If the export is invalid or cut off, nothing is written, and the exit code is 65.")]
+pub struct Import {
+    /// The export, or - for standard input
+    pub file: PathBuf,
+    /// Accept an export that lacks lines. The keys and children of missing leases are left out
+    #[arg(long)]
+    pub allow_incomplete: bool,
+    #[command(flatten)]
+    pub member: NewMember,
 }
 
 /// Save, verify and restore backups
@@ -97,6 +126,13 @@ Examples:
 pub struct Restore {
     /// The backup
     pub file: PathBuf,
+    #[command(flatten)]
+    pub member: NewMember,
+}
+
+// The flags that `snapshot restore` and `import` share.
+#[derive(Debug, Args)]
+pub struct NewMember {
     /// Name of the member, as in --initial-cluster
     #[arg(long, default_value = "default")]
     pub name: String,

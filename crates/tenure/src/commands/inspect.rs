@@ -85,7 +85,7 @@ fn advice(findings: &[Finding]) -> String {
         "If"
     };
     format!(
-        "{put_back} its cluster still has a majority,\n         remove this member and add it again. If not, restore a backup (tenure snapshot restore) or\n         export what is readable (tenure export)"
+        "{put_back} its cluster still has a majority,\n         remove this member and add it again. If not, restore a backup (tenure snapshot restore) or\n         export what is readable (tenure export) and import it (tenure import)"
     )
 }
 

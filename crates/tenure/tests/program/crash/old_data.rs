@@ -49,17 +49,18 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("text")
 }
 
-/// Returns the keys and leases of an export, and separately the remaining milliseconds of the leases, which depend on
-/// the time that has passed.
+/// Returns the lines and fields of an export that all versions write. The remaining milliseconds of leases with a TTL
+/// are separate, because they depend on the time that has passed.
 fn rows(exported: &str) -> (Vec<Value>, Vec<u64>) {
+    const TERMS: [&str; 7] = ["kind", "id", "ttl_ms", "parent", "holder", "user", "resource"];
+    let mut rows: Vec<Value> = exported.lines().map(|line| line.parse().expect("JSON")).collect();
+    rows.retain(|row| row["kind"] != "cluster" && row["kind"] != "end");
     let mut remaining = Vec::new();
-    let mut row = |line: &str| {
-        let mut row: Value = serde_json::from_str(line).expect("JSON");
-        let fields = row.as_object_mut().expect("an object");
-        remaining.extend(fields.remove("remaining_ms").and_then(|ms| ms.as_u64()));
-        row
-    };
-    (exported.lines().map(&mut row).collect(), remaining)
+    for lease in rows.iter_mut().filter(|row| row["kind"] == "lease") {
+        remaining.extend(lease["remaining_ms"].as_u64().filter(|_| lease["ttl_ms"] != 0));
+        lease.as_object_mut().expect("an object").retain(|field, _| TERMS.contains(&field.as_str()));
+    }
+    (rows, remaining)
 }
 
 /// Formats a key as `tenure export` does.
@@ -174,6 +175,19 @@ fn data_of_earlier_versions_opens_completely() {
             assert_eq!(block_on(keys_at(&client, 0)), when_saved, "{}", backup.display());
             server.stop();
         }
+    }
+}
+
+#[test]
+fn exports_of_earlier_versions_are_imported() {
+    for folder in folders() {
+        let (dir, file) = (tempfile::tempdir().expect("a directory"), folder.join("expected.jsonl"));
+        run(&["import", text(&file), "--data-dir", text(dir.path())]);
+        let old =
+            fs::read_to_string(&file).expect("a file").replace(r#"password":true"#, r#"password":false"#);
+        let new = run(&["export", text(dir.path())]);
+        assert_eq!(rows(&new).0, rows(&old).0, "{}", folder.display());
+        assert_eq!(new.contains(r#""auth_enabled":true"#), old.contains(r#""name":"root""#));
     }
 }
 

@@ -161,10 +161,15 @@ impl Cluster {
 
     /// Kills all members, replaces their data with a backup, and starts them. The flags are for `snapshot restore`.
     pub fn restore(&mut self, backup: &Path, flags: &[&str]) {
+        self.restore_with(&["snapshot", "restore"], backup, flags);
+    }
+
+    /// Like `restore`, with another command that has the same flags.
+    pub fn restore_with(&mut self, command: &[&str], backup: &Path, flags: &[&str]) {
         self.members.iter_mut().for_each(|member| member.process = None);
         for (at, member) in self.members.iter().enumerate() {
             fs::remove_dir_all(self.data_dir(at)).expect("a directory");
-            let mut restore = tenure(&["snapshot", "restore", &self.initial_flag(), "--data-dir"]);
+            let mut restore = tenure(&[command, &[&self.initial_flag(), "--data-dir"]].concat());
             done(restore.arg(self.data_dir(at)).arg(backup).args(member.identity_flags()).args(flags));
         }
         self.start_stopped(&[&self.initial_flag()]);
