@@ -72,10 +72,12 @@ fn for_each_line(
     mut take: impl FnMut(u64, &str) -> Result<(), ImportError>,
 ) -> Result<(), ImportError> {
     let mut start = Vec::new();
-    Read::take(&mut *input, 2).read_to_end(&mut start).map_err(ImportError::Io)?;
+    Read::take(&mut *input, 4).read_to_end(&mut start).map_err(ImportError::Io)?;
     let line_break: &[u8] = match start[..] {
-        [0xff, 0xfe] | [1..=0xff, 0] => b"\n\0",
-        [0xfe, 0xff] | [0, 1..=0xff] => b"\0\n",
+        [0xff, 0xfe, 0, 0] | [1..=0xff, 0, 0, 0] => b"\n\0\0\0",
+        [0, 0, 0xfe, 0xff] | [0, 0, 0, 1..=0xff] => b"\0\0\0\n",
+        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => b"\n\0",
+        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => b"\0\n",
         _ => b"\n",
     };
     let mut input = start.as_slice().chain(input);
@@ -89,7 +91,7 @@ fn for_each_line(
         check_size(number, bytes.len())?;
         let text = tenure_text::decode(&bytes).map_err(|_| match number {
             1 => invalid(1, "it is not text. Unpack a compressed export first. For a backup, use `tenure snapshot restore`"),
-            _ => invalid(number, "it is cut off, or neither UTF-8 nor UTF-16; save the whole export as UTF-8"),
+            _ => invalid(number, "it is cut off, or its encoding is invalid; save the whole export as UTF-8"),
         })?;
         for line in text.lines() {
             take(number, line.trim_end())?;
@@ -98,13 +100,12 @@ fn for_each_line(
     }
 }
 
-/// Reads up to and including a line break. In UTF-16, the byte `\n` can also be half of another character.
+/// Reads up to and including a line break. In UTF-16 and UTF-32, the byte `\n` can also be part of another character.
 fn read_line(mut input: impl BufRead, line_break: &[u8]) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     while !line.ends_with(line_break) && input.read_until(b'\n', &mut line)? > 0 {
-        if !line.len().is_multiple_of(line_break.len()) {
-            (&mut input).take(1).read_to_end(&mut line)?;
-        }
+        let rest_of_unit = line.len().next_multiple_of(line_break.len()) - line.len();
+        (&mut input).take(rest_of_unit as u64).read_to_end(&mut line)?;
     }
     Ok(line)
 }
