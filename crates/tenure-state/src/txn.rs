@@ -11,14 +11,18 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::State;
-use crate::applied::{DeleteReply, OpReply, PutReply, TxnReply};
-use crate::command::{Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Txn};
+use crate::applied::{DeleteReply, OpReply, PutReply, RangeReply, Shown, TxnReply};
+use crate::command::{Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Txn};
 use crate::ids::Revision;
 use crate::key::KeyRange;
 use crate::mvcc::Mvcc;
 use crate::record::Record;
 use crate::refusal::Refusal;
 use crate::write::Draft;
+
+/// No response can have this many records. Nested transactions can read all keys thousands of times, which would exhaust the memory of
+/// all members, and again after each restart. So further reads of the transaction return nothing, and the server refuses its response.
+pub const READ_RECORDS_MAX: usize = 23_000_000;
 
 /// Errors that do not depend on the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -261,10 +265,7 @@ impl State {
         let mut responses = Vec::with_capacity(branch.len());
         for op in branch {
             let response = match op {
-                Op::Range(range) => {
-                    let reply = self.mvcc.range(range, draft.revision());
-                    OpReply::Range(reply.expect("the revision of each range was checked"))
-                }
+                Op::Range(range) => OpReply::Range(self.read_in_txn(range, draft)),
                 Op::Put(put) => {
                     let before = self.put(put, draft).expect("the lease and key of each put were checked");
                     OpReply::Put(PutReply { revision: draft.revision(), prev: before.filter(|_| put.prev) })
@@ -280,6 +281,18 @@ impl State {
             responses.push(response);
         }
         TxnReply { revision: draft.revision(), succeeded, responses }
+    }
+
+    fn read_in_txn(&self, range: &Range, draft: &mut Draft) -> RangeReply {
+        let revision = draft.revision();
+        if draft.read_count >= READ_RECORDS_MAX {
+            return RangeReply { revision, records: Vec::new(), count: 0, more: true, shown: Shown::All };
+        }
+        let mut reply = self.mvcc.range(range, revision).expect("the revision of each range was checked");
+        // Otherwise, records that were filtered out would still take memory.
+        reply.records.shrink_to_fit();
+        draft.read_count += reply.records.len();
+        reply
     }
 }
 

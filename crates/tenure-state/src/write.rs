@@ -19,6 +19,8 @@ pub(crate) struct Draft {
     main: Revision,
     /// How many records this revision has.
     sub: u32,
+    /// How many records the reads of a transaction have returned.
+    pub read_count: usize,
     pub events: Vec<Event>,
     pub changes: Vec<Change>,
     pub ended: Vec<EndedLease>,
@@ -31,7 +33,16 @@ pub(crate) struct Draft {
 impl Draft {
     pub fn new(current: Revision, unix_ms: u64) -> Draft {
         let (events, changes, ended) = (Vec::new(), Vec::new(), Vec::new());
-        Draft { main: current.next(), sub: 0, events, changes, ended, unix_ms, revoked_by: None }
+        Draft {
+            main: current.next(),
+            sub: 0,
+            read_count: 0,
+            events,
+            changes,
+            ended,
+            unix_ms,
+            revoked_by: None,
+        }
     }
 
     /// The current revision as the entry itself sees it. Its first change increases it.

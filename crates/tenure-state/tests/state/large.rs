@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tenure_state::applied::{Applied, Change, Progress, Reply};
+use tenure_state::applied::{Applied, Change, OpReply, Progress, Reply};
 use tenure_state::command::{
     Command, DeleteRange, Entry, LeaseStep, LeaseTerms, NewLease, Op, Put, PutLease, Range, Sort, Stamp, Txn,
     Write,
@@ -333,6 +333,19 @@ fn the_digest_includes_lease_data() {
     for (place, one) in all.iter().enumerate() {
         assert!(!all[..place].contains(one), "{place}");
     }
+}
+
+#[test]
+fn a_transaction_stops_reading_when_no_response_could_hold_more_and_still_writes() {
+    let mut log = Log::new();
+    (0..1000).for_each(|key| log.put(key, LeaseId::NONE));
+    let mut success = vec![Op::Range(Range::plain(all())); 30_000];
+    success.push(Op::DeleteRange(DeleteRange { range: all(), prev: false }));
+    let applied = log.apply(Write::Txn(Txn { success, ..Txn::default() }));
+    let Ok(Reply::Txn(reply)) = applied.reply else { panic!("it is not refused") };
+    let read = |op: &OpReply| if let OpReply::Range(range) = op { range.records.len() } else { 0 };
+    assert_eq!(reply.responses.iter().map(read).sum::<usize>(), txn::READ_RECORDS_MAX);
+    assert_eq!(count(&log.state, 0), 0);
 }
 
 #[test]

@@ -9,13 +9,16 @@ use tenure_state::command::Range;
 use tenure_state::ids::Revision;
 use tenure_state::range::{finish, has_bounds, is_cut_after_sort, is_within_bounds, shown, trim};
 use tenure_state::record::Record;
+use tenure_state::txn::READ_RECORDS_MAX;
 use tonic::Status;
 
-use crate::edge::errors;
 use crate::edge::large::Weighed;
+use crate::edge::{REPLY_BYTES_MAX, errors};
 
 /// Memory for a record in a response, without its key and value.
 pub(super) const RECORD_BYTES: usize = size_of::<mvccpb::KeyValue>();
+// A transaction whose reads were cut short must not get a response.
+const _: () = assert!(READ_RECORDS_MAX * RECORD_BYTES > REPLY_BYTES_MAX);
 
 /// If the limit is larger, surplus records are kept until the end. Removing them earlier would take too long without a break.
 const TRIM_LIMIT_MAX: i64 = 4096;
