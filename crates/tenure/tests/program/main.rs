@@ -11,6 +11,7 @@ mod config;
 mod crash;
 mod harness;
 mod leases;
+mod limits;
 mod locks;
 mod secured;
 mod serve;
