@@ -4,9 +4,12 @@
 //! `tests/replay.rs` runs all of them with every `cargo test`. If the data has a checksum, most targets correct it. Otherwise the fuzzer
 //! would test little besides the checksum.
 
+mod auth;
 mod checkpoint;
 mod client;
 mod cursor;
+mod files;
+mod http2;
 mod keys;
 mod log;
 mod member;
@@ -20,16 +23,23 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets. For each there is a file in `fuzz/fuzz_targets` and a directory in `fuzz/corpus`.
 pub const TARGETS: &[Target] = &[
+    ("auth_service", auth::service),
     ("backup_file", snapshot::backup),
+    ("certificate_chain", files::certificate_chain),
     ("checkpoint_file", checkpoint::file),
     ("checkpoint_rows", checkpoint::rows),
     ("client_answers", client::answers),
     ("command_line", text::command_line),
     ("config_file", text::config_file),
     ("config_flags", text::config_flags),
+    ("config_set", files::config_set),
+    ("export_file", files::export),
     ("grpc_requests", requests::apply),
+    ("http2_authority", http2::authority),
+    ("http2_guard", http2::guard),
     ("http_head", text::http_head),
     ("identity_file", text::identity_file),
+    ("jwt", auth::jwt),
     ("key_ranges", keys::ranges),
     ("log_entry", log::entry),
     ("log_recovery", log::recovery),
@@ -38,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     ("member_messages", peers::members),
     ("peer_message", peers::message),
     ("peer_stream", peers::stream),
+    ("pem_file", files::pem_file),
     ("snapshot_stream", snapshot::stream),
     ("txn_script", text::txn_script),
 ];

@@ -47,12 +47,15 @@ const ARROWS: &[(&str, &[&str])] = &[
         "tenure-fuzz",
         &[
             "tenure",
+            "tenure-agent",
             "tenure-client",
             "tenure-proto",
             "tenure-replica",
             "tenure-server",
             "tenure-state",
             "tenure-storage",
+            "tenure-text",
+            "tenure-x509",
         ],
     ),
 ];
