@@ -124,14 +124,20 @@ impl ConfigSet {
         }
     }
 
-    /// Other programs may have attached more keys to the lease.
+    /// Other programs may have attached more keys to the lease, including some that this user may not read.
     async fn end_if_unused(&self, item: &str, id: LeaseId, reason: &str) -> Result<(), ConfigError> {
         let request = ListRequest { ids: vec![id.0], keys: true, ..ListRequest::default() };
         let mark = new_item_key(&self.name, item);
-        let is_unused = |lease: &Lease| lease.end.is_none() && lease.keys.iter().all(|key| *key == mark);
+        let is_unused = |lease: &Lease| {
+            lease.end.is_none() && lease.key_count == u32::from(lease.keys.iter().any(|key| *key == mark))
+        };
         match self.client.list_leases(request).await {
             Ok(page) if page.leases.first().is_some_and(is_unused) => {
-                self.client.revoke_all(&[id], reason).await?;
+                match self.client.revoke_all(&[id], reason).await {
+                    // It is reserved for another user, and expires by itself.
+                    Err(error) if error.is_permission_denied() => {}
+                    revoked => drop(revoked?),
+                }
             }
             Err(error) if !error.needs_upgrade() => return Err(error.into()),
             _ => {}

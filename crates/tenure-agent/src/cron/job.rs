@@ -226,7 +226,7 @@ impl Job {
     async fn claim(&mut self, due: i64, checked: Checked) -> Result<bool, CronError> {
         let Checked { mut entry, mod_revision, .. } = checked;
         entry.stored.last = due;
-        let lease = self.client.grant_anywhere(lease_of(&self.name, due)).await?;
+        let lease = lease_of(&self.client, &self.name, due).await?;
         let record = Record {
             scheduled: due,
             host: self.runner.host.clone(),

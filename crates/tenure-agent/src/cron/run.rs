@@ -6,8 +6,9 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use tenure_client::{Client, Compare, Put, Txn, leases::NewLease};
+use tenure_client::{Client, ClientError, Compare, LeaseId, Put, Txn, leases::NewLease};
 use tokio::time::sleep;
+use tonic::Code;
 
 use super::{DAY_S, HISTORY_S, RETRY_PAUSE, error::CronError, keys::encode, notice::Reporter};
 
@@ -64,10 +65,15 @@ impl Run {
 }
 
 /// All runs of a job on the same day share a lease, so that a job that runs every minute does not fill the lease table.
-pub fn lease_of(job: &str, scheduled: i64) -> NewLease {
+pub async fn lease_of(client: &Client, job: &str, scheduled: i64) -> Result<LeaseId, ClientError> {
     let mut hasher = DefaultHasher::new();
     (job, scheduled / DAY_S).hash(&mut hasher);
     let id = (hasher.finish() >> 1).cast_signed().max(1);
     let ttl_ms = ((HISTORY_S + DAY_S) * 1000).unsigned_abs();
-    NewLease { id, ttl_ms, holder: job.to_owned(), forget: true, ..NewLease::default() }
+    let lease = NewLease { id, ttl_ms, holder: job.to_owned(), forget: true, ..NewLease::default() };
+    match client.grant_anywhere(lease).await {
+        // It was granted to another user, or before authentication was enabled.
+        Err(error) if error.code() == Some(Code::AlreadyExists) => Ok(LeaseId(id)),
+        granted => granted,
+    }
 }

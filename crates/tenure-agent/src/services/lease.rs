@@ -172,8 +172,12 @@ pub(super) async fn replace(client: &Client, earlier: LeaseId) {
     }
 }
 
-/// Other programs may attach several keys to a lease. `None` if it has ended, or if the user may not see it.
+/// Other programs may attach several keys to a lease. `None` if it has ended, or if etcd hides it from the user.
 async fn key_count(client: &Client, id: LeaseId) -> Result<Option<usize>, ClientError> {
+    // Unlike etcd's API, this also counts keys that the user may not read.
+    if let Some(row) = rows(client, ListRequest { ids: vec![id.0], ..ListRequest::default() }).await?.pop() {
+        return Ok(Some(row.key_count as usize));
+    }
     match client.time_to_live(id, true).await {
         Err(error) if error.is_passing() => Err(error),
         answer => Ok(answer.ok().map(|lease| lease.keys.len())),

@@ -252,7 +252,7 @@ fn tables_omit_unrequested_columns_and_format_times_alike() {
 
 #[test]
 fn alarms_are_listed_and_disarmed() {
-    let server = Server::start_with(&["--quota-backend-bytes=600"]);
+    let server = Server::start_with(&["--quota-backend-bytes=50000"]);
     let ask = |code: i32, arguments: &[&str]| {
         let (ended, shown, said) = server.run(arguments);
         assert_eq!(ended, Some(code), "{arguments:?}: {said}");
@@ -260,7 +260,7 @@ fn alarms_are_listed_and_disarmed() {
     };
     assert_eq!(ask(0, &["alarm", "list"]), "MEMBER  ALARM\n");
     assert_eq!(ask(0, &["alarm", "disarm"]), "no active alarms\n");
-    let large = "v".repeat(500);
+    let large = "v".repeat(50_000);
     let put = output_of(server.command(&["put", "k", &large]));
     assert!(!put.status.success(), "{put:?}");
     let id = ask(0, &["member", "list", "-o", "name"]);

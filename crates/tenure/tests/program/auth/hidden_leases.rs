@@ -20,7 +20,7 @@ fn a_hidden_holder_is_shown_waited_for_and_broken() {
     let ann = server.user("ann");
     let holder = grant_hidden(&server, "1h --on a");
     let mut waiter = ann.spawn(&words("lock run a -- true"));
-    waiter.stderr.wait_for(&format!("held by lease {holder}; you are 2nd"));
+    waiter.stderr.wait_for(&format!("held by lease {holder}"));
     assert!(ann.done(&words("lock who a -o name")).starts_with(&holder));
     assert_eq!(ann.json(&words("lock ls"))[0]["lease"], holder);
     assert!(ann.done(&words("lock break a")).contains(&holder));

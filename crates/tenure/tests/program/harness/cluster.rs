@@ -17,7 +17,7 @@ use super::{
     endpoints::{Endpoints, secure},
     program::{TENURE, done, program, tenure},
     proxy::Proxy,
-    secured::{free_url, tls_flags},
+    secured::{free_url, is_secured, tls_flags},
     server_process::ServerProcess,
     stall::Stall,
     wait::{block_aside, eventually},
@@ -250,12 +250,13 @@ impl Cluster {
 
     /// Like `leader`, but ignores `not`, which may not know yet that it lost the leadership.
     pub fn leader_but(&self, not: usize) -> usize {
+        let timeout = Duration::from_millis(if is_secured() { 3000 } else { 300 });
         let newest_leader = async || {
             let mut newest = None;
             for (at, member) in self.members.iter().enumerate() {
                 if at != not
                     && member.runs()
-                    && let Ok(status) = member.client_with_timeout(Duration::from_millis(300)).status().await
+                    && let Ok(status) = member.client_with_timeout(timeout).status().await
                     && status.header.is_some_and(|header| header.member_id == status.leader)
                 {
                     newest = newest.max(Some((status.raft_term, at)));

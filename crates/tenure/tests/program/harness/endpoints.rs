@@ -9,7 +9,7 @@ use super::{
     certificates::{APP, Identity, ROOT},
     process::Process,
     program::{done, run, run_with_input, tenure},
-    secured::{ALLOWED, PLAIN_KEYS, is_secured, needs_root},
+    secured::{ALLOWED, DIAL_TIMEOUT, PLAIN_KEYS, is_secured, needs_root},
     wait::PATIENCE,
 };
 
@@ -119,8 +119,10 @@ pub fn secure(cluster: &impl Endpoints) {
 
 fn client_of(identity: Identity, endpoints: &str, options: Options) -> Client {
     let urls = endpoints.split(',');
-    if is_secured() { Client::with_tls(urls, options, identity.tls()) } else { Client::new(urls, options) }
-        .expect("URLs")
+    if !is_secured() {
+        return Client::new(urls, options).expect("URLs");
+    }
+    Client::with_tls(urls, Options { dial_timeout: DIAL_TIMEOUT, ..options }, identity.tls()).expect("URLs")
 }
 
 fn command_of(identity: Identity, endpoints: &str, arguments: &[&str]) -> Command {

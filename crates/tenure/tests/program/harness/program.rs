@@ -8,7 +8,11 @@ use std::{
     thread,
 };
 
-use super::{certificates::APP, process::Process, secured::is_secured};
+use super::{
+    certificates::APP,
+    process::Process,
+    secured::{DIAL_TIMEOUT, is_secured},
+};
 
 /// The path of the program that was built with these tests.
 pub const TENURE: &str = env!("CARGO_BIN_EXE_tenure");
@@ -28,7 +32,7 @@ pub fn program(name: impl AsRef<OsStr>, arguments: &[&str]) -> Command {
         }
     }
     if is_secured() {
-        command.envs(APP.variables());
+        command.envs(APP.variables()).env("TENURE_DIAL_TIMEOUT", format!("{DIAL_TIMEOUT:?}"));
     }
     command
 }

@@ -3,11 +3,14 @@
 //! Commands and clients then act as a limited user, who has only what `tenure role allow` grants for the names below. A test asks for more
 //! with `Endpoints::allow`.
 
-use std::env;
+use std::{env, time::Duration};
 
 use super::{certificates::MEMBER, ports::free_address};
 
 pub const SECURED: &str = "TENURE_TEST_SECURED";
+
+/// A TLS handshake of unoptimized programs can take seconds on a busy machine.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The names that most tests use. Lists are missing on purpose, because they allow reading the keys of all names.
 pub const ALLOWED: &str = "--service=web --service=db --config=shop --config=common --job=tick --job=job --lock=a --lock=b --lock=c --lock=locks --sessions";

@@ -35,9 +35,13 @@ impl Server {
         Server::start_as(env::var_os("TENURE_TEST_ETCD"), &[])
     }
 
-    /// A server without TLS and users even in the secured pass, to play the part of another program.
-    pub fn start_open() -> Server {
-        Server::start_at(format!("http://{}", free_address()), None, Vec::new())
+    /// A server without TLS and users even in the secured pass, to play the part of another program or an old version.
+    pub fn start_open(flags: &[&str]) -> Server {
+        Server::start_at(
+            format!("http://{}", free_address()),
+            None,
+            flags.iter().map(|flag| (*flag).to_owned()).collect(),
+        )
     }
 
     fn start_as(etcd: Option<OsString>, flags: &[&str]) -> Server {

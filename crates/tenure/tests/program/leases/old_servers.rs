@@ -81,7 +81,7 @@ fn only_etcd(server: &Server) -> String {
 
 #[test]
 fn lease_commands_fall_back_to_etcds_api() {
-    let mut server = Server::start_open();
+    let mut server = Server::start_open(&[]);
     server.endpoint = only_etcd(&server);
     let output = output_of(server.command(&["lease", "grant", "250ms", "-o", "json"]));
     let granted: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -129,7 +129,7 @@ fn lease_commands_fall_back_to_etcds_api() {
 
 #[test]
 fn a_cluster_with_an_older_member_grants_only_plain_leases() {
-    let server = Server::start_with(&["--announce-oldest-format"]);
+    let server = Server::start_open(&["--announce-oldest-format"]);
     let id = grant(&server, &["1h"]);
     assert_eq!(
         server.done(&["lease", "keepalive", "--once", &id]),

@@ -75,7 +75,7 @@ fn tcp_and_grpc_checks_connect_to_the_port() {
     block_on(async {
         let services = Services::new(server.client());
         // Tenure implements the health service itself.
-        let service = Server::start_open();
+        let service = Server::start_open(&[]);
         let port = service.endpoint.rsplit(':').next().expect("a port").parse().expect("a number");
         let checks = vec![quick(Check::tcp("").expect("valid")), quick(Check::grpc("").expect("valid"))];
         let web = register(&services, checks, port);
