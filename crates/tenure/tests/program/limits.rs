@@ -22,17 +22,12 @@ fn sets_are_accepted_up_to_their_limits() {
     block_on(async {
         let (client, by) = (server.client(), Author { author: "ann".to_owned(), note: String::new() });
         let set = ConfigSet::new(&client, "shop").expect("a valid name");
-        let publish = async |name: String, len: usize| {
-            let published = set.publish(&by, |items| {
-                *items = Map::from_iter([(name.clone(), json!("x".repeat(len)))]);
-                Ok(())
-            });
-            published.await
-        };
+        let sized = |bytes: usize| json!("x".repeat(bytes - r#"{"a":""}"#.len()));
         check([255, 256, 257], "256 bytes", async |len| ConfigSet::new(&client, "n".repeat(len))).await;
-        check([255, 256, 257], "256 bytes", async |len| publish("n".repeat(len), 1).await).await;
-        let sized = async |bytes: usize| publish("a".to_owned(), bytes - r#"{"a":""}"#.len()).await;
-        check([524_287, 524_288, 524_289], "the set shop", sized).await;
+        check([524_287, 524_288, 524_289], "524288", async |bytes| set.put(&by, "a", sized(bytes)).await)
+            .await;
+        set.put(&by, "a", json!("")).await.expect("there is room again");
+        check([255, 256, 257], "256 bytes", async |len| set.put(&by, &"n".repeat(len), json!(1)).await).await;
     });
 }
 
