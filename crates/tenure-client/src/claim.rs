@@ -218,8 +218,8 @@ impl Claim {
         }
         // These claims would take all permits, until one of them leaves or the number changes.
         let nearest = ahead.get(..permits(setting))?;
-        let keys = nearest.iter().map(|claim| claim.key.clone()).chain([name.clone()]).collect();
-        Some((keys, KeyRange::between(name.clone(), [name, &b"0"[..]].concat())))
+        let keys = nearest.iter().map(|claim| claim.key.clone()).collect();
+        Some((keys, KeyRange::prefix(below(name))))
     }
 
     async fn changed(&self, obstacle: Obstacle) -> Result<(), ClientError> {
@@ -227,12 +227,19 @@ impl Claim {
         tokio::select! {
             changed = changed(self.session.client(), range, revision, |key| keys.contains(key)) => changed,
             changed = self.own_key_changed(revision) => changed,
+            // The number of permits. One range with the claims would need permissions for other names, such as `NAME-2`.
+            changed = self.any_changed(self.names.to_vec(), revision), if self.mode == Mode::Permits => changed,
         }
     }
 
     async fn own_key_changed(&self, revision: i64) -> Result<(), ClientError> {
+        let keys = self.keys().collect();
+        self.any_changed(keys, revision).await
+    }
+
+    async fn any_changed(&self, keys: Vec<Bytes>, revision: i64) -> Result<(), ClientError> {
         let mut watches = JoinSet::new();
-        for key in self.keys() {
+        for key in keys {
             let client = self.session.client().clone();
             watches.spawn(async move { changed(&client, KeyRange::one(key), revision, |_| true).await });
         }

@@ -33,9 +33,9 @@ fn json_and_yaml_output_is_consistent_between_commands() {
     let id = granted["id"].as_str().expect("an id").to_owned();
     assert_eq!(json(0, &["lease", "get", &id]).0[..4], ["header", "id", "ttl", "left"]);
     assert_eq!(json(0, &["lease", "get", &id, "--keys"]).0[..5], ["header", "id", "ttl", "left", "keys"]);
-    let (keys, put) = json(0, &["put", "a", "1", "--ttl", "7s"]);
+    let (keys, put) = json(0, &["put", "a", "1", "--ttl", "700s"]);
     assert_eq!(keys, ["header", "lease", "ttl"]);
-    assert_eq!(put["ttl"], 7);
+    assert_eq!(put["ttl"], 700);
     assert_eq!(json(3, &["lease", "get", "1"]).1["left"], -1);
     let (line, why) = ask(3, &["lease", "keepalive", "1", "--once", "-o", "json"]);
     let lost: serde_json::Value = serde_json::from_str(&line).expect("a line");

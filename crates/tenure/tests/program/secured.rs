@@ -14,7 +14,7 @@ const SAMPLE: [&str; 11] = [
     "a_temporary_item_survives_other_changes_until_it_is_removed",
     "missed_times_run_once_or_are_skipped",
     "a_deleted_or_overwritten_key_is_repaired_until_the_instance_is_deregistered",
-    "a_waiter_whose_key_is_deleted_queues_again",
+    "a_semaphore_has_as_many_holders_as_permits",
     "concurrent_requests_keep_their_changes_after_a_compaction",
     "situations::the_keys_are_deleted",
 ];

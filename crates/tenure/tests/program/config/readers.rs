@@ -105,7 +105,7 @@ fn the_last_copy_stays_while_there_is_no_server() {
         assert!(reader.latest().age() > Duration::ZERO);
 
         // A new process starts with the copy.
-        let impatient = Options { request_timeout: Duration::from_millis(100), ..Options::default() };
+        let impatient = Options { request_timeout: Duration::from_secs(2), ..Options::default() };
         let client = server.client_with(impatient);
         let set = ConfigSet::new(&client, "shop").expect("a name");
         assert!(set.follow(Some(&server.file("none.json"))).await.is_err());

@@ -10,7 +10,7 @@ use super::{
     process::Process,
     program::{done, run, run_with_input, tenure},
     secured::{ALLOWED, DIAL_TIMEOUT, PLAIN_KEYS, is_secured, needs_root},
-    wait::PATIENCE,
+    wait::{PATIENCE, wait_for},
 };
 
 pub trait Endpoints {
@@ -108,12 +108,23 @@ pub trait Endpoints {
 
 /// In the secured pass, adds the users of a new cluster and requires logins.
 pub fn secure(cluster: &impl Endpoints) {
-    if is_secured() {
-        cluster.allow(&ALLOWED.split(' ').collect::<Vec<_>>());
-        cluster.allow_keys(PLAIN_KEYS);
-        cluster.done(&["user", "add", APP.0, "--no-password", "--role", APP.0]);
-        cluster.done(&["user", "add", ROOT.0, "--no-password"]);
-        cluster.done(&["auth", "enable"]);
+    if !is_secured() {
+        return;
+    }
+    let (app, root) = (APP.0, ROOT.0);
+    for line in [
+        format!("role allow {app} {ALLOWED}"),
+        format!("role grant-permission {app} readwrite {PLAIN_KEYS} --prefix"),
+        format!("user add {app} --no-password"),
+        format!("user grant-role {app} {app}"),
+        format!("user add {root} --no-password"),
+        "auth enable".to_owned(),
+    ] {
+        // On a busy machine, the leader may change meanwhile.
+        wait_for(&format!("`{line}` succeeds"), || {
+            let (code, _, said) = cluster.run(&line.split(' ').collect::<Vec<_>>());
+            (code == Some(0) || said.contains("already exists")).then_some(()).ok_or(said)
+        });
     }
 }
 

@@ -16,7 +16,7 @@ fn names_in_any_script_and_values_of_other_clients_are_listed() {
         let _registration = services.register(named).expect("valid");
         listed(&services, "支付 api", &[State::Healthy]).await;
 
-        let client = server.client();
+        let client = server.admin().client();
         for (key, value) in [
             ("/services/db/a", r#"{"address":"10.0.0.9","port":5432}"#),
             ("/services/db/b", r#"{"address":"10.0.0.9","health":"critical"}"#),
