@@ -1,6 +1,8 @@
 //! Parses a transaction: etcdctl's text in three parts, or JSON. The operations in the text are commands of this program, with the same
 //! options.
 
+mod words;
+
 use std::{ffi::OsString, os::unix::ffi::OsStringExt};
 
 use clap::Parser;
@@ -82,11 +84,11 @@ fn parse_text(text: &str) -> Result<Script, String> {
 fn comparison(line: &str) -> Result<Compare, String> {
     let shape = || format!("{line:?} is not a comparison such as create(\"key\") = \"0\"");
     let (target, rest) = line.split_once('(').ok_or_else(shape)?;
-    let (key, rest) = quoted_or_until(rest.trim_start(), ')').ok_or_else(shape)?;
+    let (key, rest) = words::operand(rest.trim_start(), Some(')'))?;
     let rest = rest.trim_start().strip_prefix(')').ok_or_else(shape)?.trim_start();
     let op_len = rest.find(|one: char| !"=!<>".contains(one)).filter(|len| *len > 0).ok_or_else(shape)?;
     let (op, rest) = rest.split_at(op_len);
-    let value = match quoted_or_until(rest.trim(), '\0').ok_or_else(shape)? {
+    let value = match words::operand(rest.trim(), None)? {
         (value, "") => value,
         _ => return Err(shape()),
     };
@@ -129,7 +131,7 @@ enum Operation {
 }
 
 fn operation(line: &str) -> Result<RequestOp, String> {
-    let words = split_words(line)?.into_iter().map(OsString::from_vec);
+    let words = words::split(line)?.into_iter().map(OsString::from_vec);
     // The first line of clap's message says what is wrong. The others are about the command line.
     let operation = Operation::try_parse_from(words).map_err(|error| {
         let text = error.to_string();
@@ -150,78 +152,6 @@ fn operation(line: &str) -> Result<RequestOp, String> {
         Operation::Del(del) => kv::del_request(del).map(RequestOp::from),
     };
     built.map_err(|error| error.to_string())
-}
-
-/// Splits a line as a shell does: at spaces, with '…' for literal text, and "…" with the escapes that Go and C share.
-fn split_words(line: &str) -> Result<Vec<Vec<u8>>, String> {
-    let mut words = Vec::new();
-    let mut rest = line.trim_start();
-    while !rest.is_empty() {
-        let mut word = Vec::new();
-        while let Some(first) = rest.chars().next().filter(|one| !one.is_whitespace()) {
-            match first {
-                '"' => {
-                    let (text, after) = unquote(rest)?;
-                    word.extend(text);
-                    rest = after;
-                }
-                '\'' => {
-                    let (text, after) = rest[1..].split_once('\'').ok_or("a quote is not closed")?;
-                    word.extend(text.as_bytes());
-                    rest = after;
-                }
-                plain => {
-                    let (text, after) = rest.split_at(plain.len_utf8());
-                    word.extend(text.as_bytes());
-                    rest = after;
-                }
-            }
-        }
-        words.push(word);
-        rest = rest.trim_start();
-    }
-    Ok(words)
-}
-
-/// Reads a quoted text, or everything up to `end` or the end of the line. Also returns the rest.
-fn quoted_or_until(text: &str, end: char) -> Option<(Vec<u8>, &str)> {
-    if text.starts_with('"') {
-        return unquote(text).ok();
-    }
-    let len = text.find(end).unwrap_or(text.len());
-    let (plain, rest) = text.split_at(len);
-    let plain = plain.trim();
-    (!plain.is_empty()).then(|| (plain.as_bytes().to_vec(), rest))
-}
-
-fn unquote(text: &str) -> Result<(Vec<u8>, &str), String> {
-    let mut bytes = Vec::new();
-    let mut rest = text.strip_prefix('"').ok_or("a quote is missing")?;
-    loop {
-        let one = rest.chars().next().ok_or("a quote is not closed")?;
-        rest = &rest[one.len_utf8()..];
-        match one {
-            '"' => return Ok((bytes, rest)),
-            '\\' => {
-                let escape = rest.chars().next().ok_or("a quote is not closed")?;
-                rest = &rest[escape.len_utf8()..];
-                match escape {
-                    'n' => bytes.push(b'\n'),
-                    't' => bytes.push(b'\t'),
-                    'r' => bytes.push(b'\r'),
-                    '0' => bytes.push(0),
-                    'x' => {
-                        let digits = rest.get(..2).ok_or("\\x needs two hex digits")?;
-                        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| "\\x needs two hex digits")?);
-                        rest = &rest[2..];
-                    }
-                    '\\' | '"' | '\'' => bytes.push(escape as u8),
-                    other => return Err(format!("unknown escape \\{other}")),
-                }
-            }
-            plain => bytes.extend(plain.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
-    }
 }
 
 #[derive(Deserialize)]
@@ -384,6 +314,7 @@ del old/ --prefix --prev-kv
         {
             assert!(comparison(line).is_ok(), "{line}: {:?}", comparison(line));
         }
+        assert_eq!(comparison(r"value('k') = `a\b`"), Ok(Compare::value("k").equal("a\\b")));
         assert_eq!(comparison("MOD(\"k\") = 1"), Ok(Compare::mod_revision("k").equal(1)));
         assert_eq!(comparison(r#"value("a)b") = "c\nd""#), Ok(Compare::value("a)b").equal("c\nd")));
     }
@@ -414,13 +345,5 @@ del old/ --prefix --prev-kv
     fn an_empty_text_is_an_empty_transaction() {
         let script = parse("\n\n\n").expect("allowed");
         assert_eq!(script, Script { txn: Txn::new(), has_failure_part: false });
-    }
-
-    #[test]
-    fn words_are_split_as_a_shell_does() {
-        let words = |line| split_words(line).expect("closed quotes");
-        assert_eq!(words("  put  a\"b c\"'d\\e' "), [b"put".to_vec(), b"ab cd\\e".to_vec()]);
-        assert_eq!(words(r#""\x00\"" """#), [b"\x00\"".to_vec(), b"".to_vec()]);
-        assert!(split_words(r#""\q""#).is_err());
     }
 }
