@@ -73,23 +73,6 @@ impl Client {
         })
     }
 
-    /// Grants a lease on any server. If it has an ID and exists already, it is the result. On etcd, its TTL is rounded up to whole seconds, and
-    /// it has nothing else. A reserved lease fails there.
-    pub async fn grant_anywhere(&self, lease: NewLease) -> Result<LeaseId, ClientError> {
-        let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));
-        let is_reserved = lease.reserved;
-        match self.grant_lease(lease).await {
-            Ok(granted) => Ok(granted.id()),
-            Err(error) if error.needs_upgrade() && !is_reserved => match self.grant_as(id, ttl).await {
-                Err(ClientError::Server { message, .. }) if message == "etcdserver: lease already exists" => {
-                    Ok(id)
-                }
-                granted => Ok(granted?.id),
-            },
-            Err(error) => Err(error),
-        }
-    }
-
     /// Grants up to [`LEASES_PER_REQUEST_MAX`] leases in one log entry. Returns one result per lease, in order.
     pub async fn grant_all(
         &self,
@@ -180,7 +163,7 @@ impl Client {
         .await
     }
 
-    /// A page of the lease table. If there are more leases, the next request continues with `next_page`.
+    /// A page of the lease table. [`Client::lease_pages`] reads all pages.
     pub async fn list_leases(&self, request: ListRequest) -> Result<ListResponse, ClientError> {
         self.unary(Repeat::Harmless, |channel| {
             let request = request.clone();

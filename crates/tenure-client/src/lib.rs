@@ -7,9 +7,9 @@
 //! | work while this process leads, or see who leads | [`LockRequest::run`], [`Client::observe`] | yes |
 //! | read and write keys | [`Client::get`], [`Client::put`], [`Client::delete`], [`Client::txn`] | yes |
 //! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
-//! | list leases, or follow their changes | [`Client::list_leases`], [`Client::watch_leases`] | no |
+//! | list leases, or follow their changes | [`Client::lease_pages`], [`Client::follow_leases`], [`Client::watch_leases`] | no |
 //!
-//! A session grants, renews and revokes its own lease. Five methods grant leases for other uses. None of them renews the lease.
+//! A session grants, renews and revokes its own lease. These methods grant leases for other uses. None of them renews the lease.
 //!
 //! | to grant | use | then renew with | with etcd |
 //! |---|---|---|---|
@@ -17,6 +17,7 @@
 //! | the same with an ID that you choose | [`Client::grant_as`] | [`Client::keep_alive`] | yes |
 //! | a lease with milliseconds, a holder, a parent or keys | [`Client::grant_lease`] | [`Client::hold`] | no |
 //! | many such leases at once | [`Client::grant_all`] | [`Client::lease_group`] | no |
+//! | the best lease that the server has | [`Client::grant_any`] | [`Client::hold_any`] | only the TTL |
 //! | a lease that only lets keys expire | [`Client::grant_anywhere`] | | only the TTL |
 //!
 //! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
@@ -50,6 +51,7 @@ mod cluster_check;
 mod election;
 mod endpoint;
 pub mod error;
+mod fallback;
 #[doc(hidden)]
 pub mod fuzzing;
 mod keep_alive;
@@ -57,6 +59,7 @@ pub mod kv;
 pub mod lease;
 mod lease_group;
 mod lease_id;
+mod lease_table;
 mod lease_watch;
 pub mod leases;
 mod local;
@@ -76,10 +79,12 @@ pub use clock::Deadline;
 pub use cluster::Snapshot;
 pub use election::Observer;
 pub use error::{ClientError, Outcome};
+pub use fallback::AnyGrant;
 pub use keep_alive::{Hold, KeepAlive, Loss};
 pub use kv::{Compare, Delete, Get, KeyRange, Put, Txn};
 pub use lease::{Grant, LeaseId, whole_seconds};
 pub use lease_group::{GroupLease, LeaseGroup};
+pub use lease_table::{LeaseFollower, LeasePages, LeaseUpdate};
 pub use lease_watch::{LeaseChanges, LeaseWatcher};
 pub use lock::{Lock, LockError, LockRequest};
 pub use lock_break::BrokenLock;

@@ -17,9 +17,10 @@ use crate::{
     channel::{Client, Repeat},
     clock::Deadline,
     error::ClientError,
+    fallback::AnyGrant,
     keep_alive::{Check, Hold, KeepAlive, Loss, RISK_PARTS},
     lease::LeaseId,
-    leases::{Granted, NewLease, ttl_ms},
+    leases::{NewLease, ttl_ms},
     local::LocalQueues,
     used_tokens::UsedTokens,
 };
@@ -122,35 +123,18 @@ impl SessionOptions {
     pub async fn open(self) -> Result<Session, ClientError> {
         let (holder, forget, reserved) = (self.holder.clone(), self.forget, self.reserved);
         let lease = NewLease { ttl_ms: ttl_ms(self.ttl), holder, forget, reserved, ..NewLease::default() };
-        match self.client.grant_lease(lease).await {
-            Ok(granted) => Ok(self.hold(&granted)),
-            Err(error) if error.needs_upgrade() && !reserved => {
-                let grant = self.client.grant(self.ttl).await?;
-                let alive = self.client.keep_alive_while(&grant, self.check.clone());
-                Ok(self.session(alive))
-            }
-            Err(error) => Err(error),
-        }
+        let grant = self.client.grant_any(lease).await?;
+        Ok(self.hold(&grant))
     }
 
     /// Continues a session that another process has detached; see [`Session::detach`].
     pub async fn resume(self, id: LeaseId) -> Result<Session, ClientError> {
-        match self.client.renew_leases(&[id]).await {
-            Err(error) if error.needs_upgrade() => {
-                let grant = self.client.keep_alive_once(id).await?;
-                let alive = self.client.keep_alive_while(&grant, self.check.clone());
-                Ok(self.session(alive))
-            }
-            renewed => Ok(self.hold(&renewed?.pop().ok_or(ClientError::LeaseNotFound { id })?)),
-        }
+        let grant = self.client.renew_any(&[id]).await?.pop().ok_or(ClientError::LeaseNotFound { id })?;
+        Ok(self.hold(&grant))
     }
 
-    fn hold(self, granted: &Granted) -> Session {
-        let alive = self.client.hold_while(granted, self.limits.clone(), self.check.clone());
-        self.session(alive)
-    }
-
-    fn session(self, alive: KeepAlive) -> Session {
+    fn hold(self, grant: &AnyGrant) -> Session {
+        let alive = self.client.hold_any_while(grant, self.limits, self.check);
         let locks = LocalQueues::default();
         Session(Arc::new(Inner {
             client: self.client,

@@ -99,12 +99,12 @@ impl ConfigSet {
     /// The expired overrides whose leases the cluster still remembers, the oldest first. etcd does not support this.
     pub async fn expired(&self) -> Result<Vec<Expired>, ConfigError> {
         let prefix = overrides_key(&self.name, "");
-        let mut request =
+        let request =
             ListRequest { key_prefix: prefix.clone().into(), ended: true, ..ListRequest::default() };
         let mut expired = Vec::new();
-        loop {
-            let page = self.client.list_leases(request.clone()).await?;
-            for lease in page.leases.iter().filter(|lease| lease.state() == State::Expired) {
+        let mut pages = self.client.lease_pages(request);
+        while let Some(page) = pages.next().await? {
+            for lease in page.iter().filter(|lease| lease.state() == State::Expired) {
                 let names = lease.keys.iter().filter_map(|key| key.strip_prefix(prefix.as_bytes()));
                 let items: BTreeSet<_> =
                     names.map(|name| name.strip_prefix(NEW.as_bytes()).unwrap_or(name)).collect();
@@ -116,12 +116,9 @@ impl ConfigSet {
                     expired_at_unix_ms: lease.end.as_ref().map_or(0, |end| end.at_unix_ms),
                 }));
             }
-            if page.next_page.is_empty() {
-                expired.reverse();
-                return Ok(expired);
-            }
-            request.page = page.next_page;
         }
+        expired.reverse();
+        Ok(expired)
     }
 
     /// Other programs may have attached more keys to the lease, including some that this user may not read.

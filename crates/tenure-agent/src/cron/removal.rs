@@ -35,10 +35,7 @@ fn delete_at(job: &str, mod_revision: i64) -> Txn {
 }
 
 async fn dismiss(client: &Client, session: LeaseId) -> Result<(), ClientError> {
-    let revoked = match client.revoke_all(&[session], REASON).await {
-        Err(error) if error.needs_upgrade() => client.revoke(session).await.map(drop),
-        revoked => revoked.map(drop),
-    };
+    let revoked = client.revoke_any(&[session], REASON, |_, _| ()).await;
     // The lease may have ended, or belong to another user.
     revoked.or_else(|error| if error.is_passing() { Err(error) } else { Ok(()) })
 }

@@ -68,14 +68,11 @@ impl Lease {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let holder = place.to_string();
         let lease = NewLease { ttl_ms: ms(ttl), grace_ms: ms(grace), holder, ..NewLease::default() };
-        match client.grant_lease(lease).await {
-            Ok(granted) => Ok(Lease::Grouped { lease: group.keep(&granted), is_lost: false }),
-            Err(error) if error.needs_upgrade() => {
-                let grant = client.grant(ttl).await?;
-                Ok(Lease::Single { lease: client.keep_alive(&grant), until: grant.deadline, end: None })
-            }
-            Err(error) => Err(error),
-        }
+        let grant = client.grant_any(lease).await?;
+        Ok(match grant.details() {
+            Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false },
+            None => Lease::Single { lease: client.hold_any(&grant), until: grant.deadline(), end: None },
+        })
     }
 
     pub(super) fn id(&self) -> LeaseId {
@@ -133,18 +130,10 @@ impl Lease {
 }
 
 /// All matching rows of the lease table. etcd has none.
-pub(super) async fn rows(client: &Client, mut request: ListRequest) -> Result<Vec<Row>, ClientError> {
-    let mut rows = Vec::new();
-    loop {
-        let page = match client.list_leases(request.clone()).await {
-            Err(error) if error.needs_upgrade() => return Ok(rows),
-            page => page?,
-        };
-        rows.extend(page.leases);
-        if page.next_page.is_empty() {
-            return Ok(rows);
-        }
-        request.page = page.next_page;
+pub(super) async fn rows(client: &Client, request: ListRequest) -> Result<Vec<Row>, ClientError> {
+    match client.lease_pages(request).collect().await {
+        Err(error) if error.needs_upgrade() => Ok(Vec::new()),
+        rows => rows,
     }
 }
 
@@ -195,12 +184,5 @@ pub(super) async fn revoke(client: &Client, id: LeaseId, reason: &str) -> Result
 async fn try_revoke(client: &Client, id: LeaseId, reason: &str) -> Result<(), ClientError> {
     // A write would wait for a member that hangs. This read moves the client to one that answers.
     key_count(client, id).await?;
-    let revoked = match client.revoke_all(&[id], reason).await {
-        Err(error) if error.needs_upgrade() => client.revoke(id).await.map(drop),
-        revoked => revoked.map(drop),
-    };
-    match revoked {
-        Err(error) if error.is_lease_not_found() => Ok(()),
-        revoked => revoked,
-    }
+    client.revoke_any(&[id], reason, |_, _| ()).await
 }

@@ -56,22 +56,6 @@ pub fn print(leases: &[LeaseRow], out: &mut Out) -> Result<()> {
     }
 }
 
-/// Goes through all pages of a request.
-pub async fn each(
-    client: &Client,
-    mut request: ListRequest,
-    mut visit: impl FnMut(LeaseRow),
-) -> Result<(), ClientError> {
-    loop {
-        let page = client.list_leases(request.clone()).await?;
-        page.leases.into_iter().for_each(&mut visit);
-        if page.next_page.is_empty() {
-            return Ok(());
-        }
-        request.page = page.next_page;
-    }
-}
-
 /// A lease, even if it has ended.
 async fn find(client: &Client, id: i64) -> Result<Option<LeaseRow>, ClientError> {
     for ended in [false, true] {

@@ -1,6 +1,7 @@
 //! The `lease` commands, run against real servers: their output in each format, and what they do on servers with only etcd's API.
 
 mod ends;
+mod follower;
 mod live;
 mod old_servers;
 mod renewals;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tenure_client::{Client, LeaseId, leases::NewLease};
+use tenure_client::{AnyGrant, Client, LeaseId, leases::NewLease};
 
 use super::{in_ms, rows};
 use crate::{
@@ -27,7 +27,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         || reserved;
     // With an ID, the command fails if the lease exists, even if it is the same. Only etcd's API does that.
     if let (Some(id), Some(ttl), false) = (id, ttl, needs_tenure) {
-        return grant_seconds(client, id, ttl, out).await;
+        return print_seconds(&client.grant_as(id, rounded_up(ttl)).await?.into(), out);
     }
     let id = id.unwrap_or(LeaseId(0));
     let lease = NewLease {
@@ -42,13 +42,14 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         reserved,
         ..NewLease::default()
     };
-    let granted = match (client.grant_lease(lease).await, ttl) {
-        (Err(error), Some(ttl)) if error.needs_upgrade() && !needs_tenure => {
-            return grant_seconds(client, id, ttl, out).await;
-        }
-        (granted, _) => granted?,
+    let grant =
+        if needs_tenure { client.grant_lease(lease).await?.into() } else { client.grant_any(lease).await? };
+    let Some(granted) = grant.details() else {
+        // For its note.
+        rounded_up(ttl.unwrap_or_default());
+        return print_seconds(&grant, out);
     };
-    let (id, lease) = (granted.id(), granted.lease);
+    let (id, lease) = (granted.id(), granted.lease.clone());
     match out.format() {
         Format::Table => {
             let end = match lease.ttl_ms {
@@ -84,15 +85,14 @@ fn at_least_the_minimum(ttl: Duration) -> u64 {
 }
 
 /// etcd's API has only whole seconds.
-async fn grant_seconds(client: &Client, id: LeaseId, ttl: Duration, out: &mut Out) -> Result<()> {
-    let grant = client.grant_as(id, rounded_up(ttl)).await?;
+fn print_seconds(grant: &AnyGrant, out: &mut Out) -> Result<()> {
     match out.format() {
-        Format::Table => out.line(&format!("lease {} granted, ttl {}", grant.id, show(grant.ttl)))?,
-        Format::Name => out.line(&grant.id.to_string())?,
+        Format::Table => out.line(&format!("lease {} granted, ttl {}", grant.id(), show(grant.ttl())))?,
+        Format::Name => out.line(&grant.id().to_string())?,
         Format::Json | Format::Yaml => out.document(&view::Grant {
-            header: Some(grant.header).into(),
-            id: grant.id.to_string(),
-            ttl: grant.ttl.as_secs(),
+            header: Some(grant.header()).into(),
+            id: grant.id().to_string(),
+            ttl: grant.ttl().as_secs(),
             details: None,
         })?,
     }

@@ -1,11 +1,11 @@
 //! `lease keepalive`. A separate thread prints, so that a blocked pipe or terminal cannot delay the renewals.
 
-use std::{collections::BTreeMap, thread, time::Duration};
+use std::{collections::BTreeSet, thread, time::Duration};
 
 use anyhow::Result;
 use tenure_client::{
-    Client, ClientError, Grant, Hold, KeepAlive, LeaseId, Loss,
-    leases::{Granted, LEASES_PER_REQUEST_MAX, Lease, ListRequest},
+    AnyGrant, Client, ClientError, Hold, KeepAlive, LeaseId, Loss,
+    leases::{Lease, ListRequest},
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -34,36 +34,6 @@ enum Report {
     Lost { id: LeaseId, why: String },
 }
 
-/// A renewed lease, with what is needed to go on.
-enum Renewed {
-    Precise(Box<Granted>),
-    /// Through etcd's API.
-    Seconds(Grant),
-}
-
-impl Renewed {
-    fn id(&self) -> LeaseId {
-        match self {
-            Renewed::Precise(granted) => granted.id(),
-            Renewed::Seconds(grant) => grant.id,
-        }
-    }
-
-    fn ttl(&self) -> Duration {
-        match self {
-            Renewed::Precise(granted) => Duration::from_millis(granted.lease.remaining_ms),
-            Renewed::Seconds(grant) => grant.ttl,
-        }
-    }
-
-    fn keep(&self, client: &Client) -> KeepAlive {
-        match self {
-            Renewed::Precise(granted) => client.hold(granted, None),
-            Renewed::Seconds(grant) => client.keep_alive(grant),
-        }
-    }
-}
-
 /// How long to ask why a lease was lost.
 const PATIENCE: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -85,10 +55,10 @@ pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -
 }
 
 /// Prints the first renewal. A lease that is missing then is reported as not found, not as lost.
-fn show_all(renewed: &[Renewed], missing: &[LeaseId], out: &mut Out) -> Result<()> {
+fn show_all(renewed: &[AnyGrant], missing: &[LeaseId], out: &mut Out) -> Result<()> {
     for lease in renewed {
-        match (lease, out.format()) {
-            (Renewed::Precise(granted), Format::Table) if granted.lease.ttl_ms == 0 => {
+        match (lease.details(), out.format()) {
+            (Some(granted), Format::Table) if granted.lease.ttl_ms == 0 => {
                 let parent = LeaseId(granted.lease.parent);
                 out.line(&format!("lease {} needs no renewals; it ends with lease {parent}", lease.id()))?;
             }
@@ -102,33 +72,10 @@ fn show_all(renewed: &[Renewed], missing: &[LeaseId], out: &mut Out) -> Result<(
 }
 
 /// Renews leases once. Also returns those that do not exist.
-async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<Renewed>, Vec<LeaseId>)> {
-    let mut renewed = Vec::new();
-    let mut missing = Vec::new();
-    for batch in ids.chunks(LEASES_PER_REQUEST_MAX) {
-        let found = match client.renew_leases(batch).await {
-            Err(error) if error.needs_upgrade() => {
-                for &id in batch {
-                    match client.keep_alive_once(id).await {
-                        Ok(grant) => renewed.push(Renewed::Seconds(grant)),
-                        // The other leases must still be renewed.
-                        Err(ClientError::LeaseNotFound { id }) => missing.push(id),
-                        Err(error) => return Err(error.into()),
-                    }
-                }
-                continue;
-            }
-            found => found?,
-        };
-        let mut found: BTreeMap<LeaseId, Granted> =
-            found.into_iter().map(|granted| (granted.id(), granted)).collect();
-        for id in batch {
-            match found.remove(id) {
-                Some(granted) => renewed.push(Renewed::Precise(Box::new(granted))),
-                None => missing.push(*id),
-            }
-        }
-    }
+async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<AnyGrant>, Vec<LeaseId>)> {
+    let renewed = client.renew_any(ids).await?;
+    let found: BTreeSet<_> = renewed.iter().map(AnyGrant::id).collect();
+    let missing = ids.iter().copied().filter(|id| !found.contains(id)).collect();
     Ok((renewed, missing))
 }
 
@@ -161,7 +108,7 @@ async fn keep(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
         return show_all(&leases, &missing, out);
     }
     for lease in &leases {
-        if let Renewed::Precise(granted) = lease
+        if let Some(granted) = lease.details()
             && granted.lease.ttl_ms == 0
         {
             show_all(&leases, &[], out)?;
@@ -175,7 +122,7 @@ async fn keep(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
     let (reports, queue) = mpsc::channel(BACKLOG_MAX + 2 * count);
     let mut renewing = JoinSet::new();
     for lease in &leases {
-        renewing.spawn(report(client.clone(), lease.keep(client), reports.clone(), count, out.format()));
+        renewing.spawn(report(client.clone(), client.hold_any(lease), reports.clone(), count, out.format()));
     }
     drop(reports);
     let (done, printed) = oneshot::channel();

@@ -2,9 +2,7 @@
 
 use anyhow::Result;
 use tenure_client::{
-    Client, ClientError, LeaseId,
-    etcdserverpb::LeaseTimeToLiveResponse,
-    leases::{ListRequest, ListResponse},
+    Client, ClientError, LeaseId, etcdserverpb::LeaseTimeToLiveResponse, leases::ListRequest,
 };
 use tokio::task::JoinSet;
 
@@ -24,15 +22,17 @@ const QUESTIONS_MAX: usize = 16;
 pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()> {
     let needs_tenure = args.on.is_some() || args.holder.is_some() || args.ended;
     let is_document = matches!(out.format(), Format::Json | Format::Yaml);
-    let mut request = ListRequest { keys: is_document, ..request(args) };
+    let request = ListRequest { keys: is_document, ..request(args) };
     let mut document = Vec::new();
-    loop {
-        let ListResponse { mut leases, next_page, .. } = match client.list_leases(request.clone()).await {
+    let mut pages = client.lease_pages(request.clone());
+    let mut is_first = true;
+    while pages.has_more() {
+        let mut leases = match pages.next().await {
             Err(error) if error.needs_upgrade() && !needs_tenure => return ls_seconds(client, out).await,
-            page => page?,
+            page => page?.unwrap_or_default(),
         };
         // Leases that end soon come first, unless there are too many to sort them, or they are in the order of a queue.
-        if request.page.is_empty() && next_page.is_empty() && !request.ended && request.resource.is_empty() {
+        if is_first && !pages.has_more() && !request.ended && request.resource.is_empty() {
             leases.sort_by_key(|lease| (lease.remaining_ms, lease.id));
         }
         match out.format() {
@@ -42,7 +42,7 @@ pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()
                     true => (&rows::ENDED_HEADING, rows::ended_row),
                 };
                 let rows: Vec<_> = leases.iter().map(row).collect();
-                if request.page.is_empty() {
+                if is_first {
                     out.table(heading, &rows)?;
                 } else {
                     out.more_rows(heading, &rows)?;
@@ -57,10 +57,7 @@ pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()
                 document.extend(leases.into_iter().map(|lease| view::Lease::of(lease, true)));
             }
         }
-        if next_page.is_empty() {
-            break;
-        }
-        request.page = next_page;
+        is_first = false;
     }
     if is_document { out.document(&document) } else { Ok(()) }
 }

@@ -8,7 +8,7 @@ use tenure_client::{
     leases::{Lease, ListRequest},
 };
 
-use super::{each, not_found, rows};
+use super::{not_found, rows};
 use crate::{
     cli,
     print::{Format, Out},
@@ -30,11 +30,13 @@ pub async fn tree(client: &Client, args: &cli::LeaseTree, out: &mut Out) -> Resu
         }
     }
     let request = ListRequest { parent: args.id.unwrap_or(LeaseId(0)).0, keys, ..ListRequest::default() };
-    each(client, request, |lease| match lease.parent {
-        0 => roots.push(lease),
-        parent => children.entry(parent).or_default().push(lease),
-    })
-    .await?;
+    client
+        .lease_pages(request)
+        .for_each(|lease| match lease.parent {
+            0 => roots.push(lease),
+            parent => children.entry(parent).or_default().push(lease),
+        })
+        .await?;
     if args.id.is_none() {
         roots.retain(|root| children.contains_key(&root.id));
     }

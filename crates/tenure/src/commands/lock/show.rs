@@ -33,9 +33,8 @@ pub async fn who(client: &Client, name: Bytes, out: &mut Out) -> Result<()> {
 /// The leases that queue for a lock, in order, and the number of other keys in the queue. All holders have nobody ahead.
 pub async fn queue(client: &Client, name: &Bytes) -> Result<(Vec<Lease>, usize), ClientError> {
     let places = places(client, name).await?;
-    let mut leases = Vec::new();
     let request = ListRequest { resource: name.clone(), ..ListRequest::default() };
-    lease::each(client, request, |lease| leases.push(lease)).await?;
+    let leases = client.lease_pages(request).collect().await?;
     let Some(places) = places else { return Ok((leases, 0)) };
     leases.retain_mut(|lease| {
         let Some(claim) = lease.claims.iter_mut().find(|claim| claim.resource == name) else { return false };
@@ -88,13 +87,15 @@ struct Listed {
 
 pub async fn ls(client: &Client, out: &mut Out) -> Result<()> {
     let mut queues = BTreeMap::<Bytes, Vec<Listed>>::new();
-    lease::each(client, ListRequest::default(), |lease| {
-        for Claim { resource, token, ahead } in lease.claims {
-            let listed = Listed { lease: lease.id, holder: lease.holder.clone(), token, ahead };
-            queues.entry(resource).or_default().push(listed);
-        }
-    })
-    .await?;
+    client
+        .lease_pages(ListRequest::default())
+        .for_each(|lease| {
+            for Claim { resource, token, ahead } in lease.claims {
+                let listed = Listed { lease: lease.id, holder: lease.holder.clone(), token, ahead };
+                queues.entry(resource).or_default().push(listed);
+            }
+        })
+        .await?;
     let mut locks = Vec::new();
     for (name, claims) in queues {
         locks.extend(summary(client, name, claims).await?);

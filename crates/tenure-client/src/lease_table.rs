@@ -1,0 +1,96 @@
+//! Reads the lease table page by page, and follows it for programs that keep a copy.
+
+use bytes::Bytes;
+
+use crate::{
+    channel::Client,
+    error::ClientError,
+    lease_watch::LeaseWatcher,
+    leases::{Lease, ListRequest, WatchRequest},
+};
+
+/// The pages of a list; see [`Client::lease_pages`].
+#[must_use = "nothing is read until `next` is called"]
+pub struct LeasePages {
+    client: Client,
+    /// `None` after the last page.
+    request: Option<ListRequest>,
+}
+
+/// Lists leases, reports their changes, and lists them again if changes were missed; see [`Client::follow_leases`].
+#[must_use = "nothing is read until `next` is called"]
+pub struct LeaseFollower {
+    client: Client,
+    key_prefix: Bytes,
+    /// `None` if the leases must be listed.
+    watcher: Option<LeaseWatcher>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct LeaseUpdate {
+    pub leases: Vec<Lease>,
+    /// These are all live leases, and they replace the copy. Otherwise, they are the leases that have changed or ended.
+    pub is_complete: bool,
+}
+
+impl Client {
+    /// All leases that match. `limit` is the size of a page.
+    pub fn lease_pages(&self, request: ListRequest) -> LeasePages {
+        LeasePages { client: self.clone(), request: Some(request) }
+    }
+
+    /// Follows the leases that have a key with this prefix, or all leases if it is empty. Renewals are not reported.
+    pub fn follow_leases(&self, key_prefix: impl Into<Bytes>) -> LeaseFollower {
+        LeaseFollower { client: self.clone(), key_prefix: key_prefix.into(), watcher: None }
+    }
+}
+
+impl LeasePages {
+    /// There is at least one page, and any page may be empty. It is cancel-safe, and can be repeated after an error.
+    pub async fn next(&mut self) -> Result<Option<Vec<Lease>>, ClientError> {
+        let Some(request) = &mut self.request else { return Ok(None) };
+        let response = self.client.list_leases(request.clone()).await?;
+        request.page = response.next_page;
+        self.request.take_if(|request| request.page.is_empty());
+        Ok(Some(response.leases))
+    }
+
+    pub fn has_more(&self) -> bool {
+        self.request.is_some()
+    }
+
+    /// Visits the remaining leases, and holds only one page in memory.
+    pub async fn for_each(mut self, mut visit: impl FnMut(Lease)) -> Result<(), ClientError> {
+        while let Some(page) = self.next().await? {
+            page.into_iter().for_each(&mut visit);
+        }
+        Ok(())
+    }
+
+    pub async fn collect(self) -> Result<Vec<Lease>, ClientError> {
+        let mut leases = Vec::new();
+        self.for_each(|lease| leases.push(lease)).await?;
+        Ok(leases)
+    }
+}
+
+impl LeaseFollower {
+    /// The first update is complete, and so is the first one after an error. It is cancel-safe.
+    pub async fn next(&mut self) -> Result<LeaseUpdate, ClientError> {
+        if let Some(watcher) = &mut self.watcher {
+            let changes = watcher.next().await.inspect_err(|_| self.watcher = None)?;
+            if !changes.history_lost && !changes.reconnected {
+                return Ok(LeaseUpdate { leases: changes.leases, is_complete: false });
+            }
+            self.watcher = None;
+        }
+        let watch = WatchRequest { key_prefix: self.key_prefix.clone(), ..WatchRequest::default() };
+        let list = ListRequest { key_prefix: self.key_prefix.clone(), ..ListRequest::default() };
+        // The watch begins first, so that no change is missed.
+        let watcher = self.client.watch_leases(watch).await?;
+        let leases = self.client.lease_pages(list).collect().await?;
+        self.watcher = Some(watcher);
+        Ok(LeaseUpdate { leases, is_complete: true })
+    }
+}
