@@ -62,9 +62,12 @@ impl From<Granted> for AnyGrant {
 impl Client {
     /// Grants a lease on any server. On etcd, its TTL is rounded up to whole seconds, and it has nothing else. A reserved lease fails there.
     pub async fn grant_any(&self, lease: NewLease) -> Result<AnyGrant, ClientError> {
-        let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));let is_reserved = lease.reserved;
+        let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));
+        let is_reserved = lease.reserved;
         match self.grant_lease(lease).await {
-            Err(error) if error.needs_upgrade() && !is_reserved => self.grant_as(id, ttl).await.map(AnyGrant::from),
+            Err(error) if error.needs_upgrade() && !is_reserved => {
+                self.grant_as(id, ttl).await.map(AnyGrant::from)
+            }
             granted => granted.map(AnyGrant::from),
         }
     }

@@ -2,6 +2,7 @@
 
 mod auth;
 mod backup;
+mod cert;
 mod cluster;
 mod config;
 mod cron;
@@ -20,6 +21,7 @@ pub use auth::{
     UserGet, UserPasswd,
 };
 pub use backup::{Check, Export, Import, NewMember, Restore, Save, Snapshot, SnapshotStatus};
+pub use cert::{Cert, CertInit, CertOptions, MemberHosts};
 pub use cluster::{
     Alarm, Defrag, Endpoint, EndpointHashKv, EndpointHealth, EndpointStatus, Member, MemberAdd, MemberList,
     MemberUpdate, MoveLeader, Named, Status,
@@ -138,6 +140,8 @@ pub enum Command {
     User(User),
     #[command(subcommand)]
     Role(Role),
+    #[command(subcommand)]
+    Cert(Cert),
     Version(Version),
     Completion(Completion),
     #[command(subcommand)]
@@ -272,7 +276,7 @@ pub struct Get {
     /// Print only the number of keys
     #[arg(long, conflicts_with = "keys_only")]
     pub count_only: bool,
-    /// Print only the values, unescaped, each on a line
+    /// Print only the values, each on a line. Control characters are escaped only on a terminal
     #[arg(long, alias = "print-value-only", conflicts_with_all = ["keys_only", "count_only"])]
     pub value_only: bool,
     /// Read the data of the connected member. Works without a leader, but may be out of date
@@ -315,6 +319,8 @@ Examples:
 
 Comparisons: create, mod, version, value or lease of a key, with =, !=, < or >:
   mod(\"config\") > \"12\"        value(\"flag\") = \"on\"
+
+Words are read as by etcdctl. Quotes count only at the start of a word: '…' is literal, and \"…\" has the escapes of Go.
 
 JSON:
   {\"compare\": [{\"key\": \"lock\", \"target\": \"create\", \"op\": \"=\", \"value\": 0}],

@@ -4,6 +4,7 @@ mod alarm;
 mod answers;
 mod around;
 mod auth;
+mod cert;
 mod config;
 mod cron;
 mod defrag;
@@ -73,6 +74,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
         Command::Snapshot(Snapshot::Restore(args)) => return restore::restore(args, out),
         Command::Version(_) => return program::version(out),
         Command::Completion(completion) => return program::completion(&completion, out),
+        Command::Cert(command) => return cert::cert(&command, out),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
         _ => (),
     }
@@ -114,6 +116,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             | Command::Snapshot(_)
             | Command::Version(_)
             | Command::Completion(_)
+            | Command::Cert(_)
             | Command::Bench(_)
             | Command::Supervise(_) => Ok(()),
         }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tenure_client::whole_seconds;
 
+use crate::print;
+
 pub fn parse(text: &str) -> Result<Duration, String> {
     tenure_text::duration(text, Some("s"))
 }
@@ -20,11 +22,11 @@ pub fn parse_ttl(text: &str) -> Result<Duration, String> {
 pub fn rounded_up(ttl: Duration) -> Duration {
     let rounded = Duration::from_secs(whole_seconds(ttl).unsigned_abs());
     if rounded != ttl {
-        eprintln!(
+        print::note(&format!(
             "note: rounded up from {} to {}, because TTLs are whole seconds in etcd's API",
             show(ttl),
             show(rounded)
-        );
+        ));
     }
     rounded
 }

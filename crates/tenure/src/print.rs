@@ -1,6 +1,7 @@
 //! All output of the client commands: tables for people, JSON and YAML for programs, plain names for shells. Colours are used on terminals
-//! only.
+//! only. Control characters are escaped here, so that no command can forget it.
 
+mod escape;
 pub mod notes;
 
 use std::{
@@ -15,6 +16,8 @@ use std::{
 use clap::ValueEnum;
 use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+pub use escape::shown;
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -80,11 +83,32 @@ impl Out {
     }
 
     pub fn line(&mut self, text: &str) -> io::Result<()> {
-        writeln!(self.writer, "{text}")
+        writeln!(self.writer, "{}", escape::line(text))
     }
 
+    /// A part of a line. [`Out::line`] prints the last part.
+    pub fn part(&mut self, colour: impl Into<Option<Colour>>, text: &str) -> io::Result<()> {
+        let colour = colour.into().filter(|_| self.colour);
+        write!(self.writer, "{}", paint(colour, &escape::line(text)))
+    }
+
+    pub fn coloured_line(&mut self, colour: Colour, text: &str) -> io::Result<()> {
+        self.part(colour, text)?;
+        self.line("")
+    }
+
+    /// Data for programs. A pipe or a file gets it unchanged.
     pub fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.terminal {
+            return write!(self.writer, "{}", escape::lines(&String::from_utf8_lossy(bytes)));
+        }
         self.writer.write_all(bytes)
+    }
+
+    /// A value for programs, followed by a line break.
+    pub fn raw_line(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.raw(bytes)?;
+        self.line("")
     }
 
     /// One JSON document over several lines, or one YAML document.
@@ -92,7 +116,7 @@ impl Out {
         if self.format == Format::Yaml {
             self.raw(tenure_text::yaml::write(value)?.as_bytes())?;
         } else {
-            serde_json::to_writer_pretty(&mut self.writer, value).map_err(io::Error::from)?;
+            serde_json::to_writer_pretty(escape::Json(&mut self.writer), value).map_err(io::Error::from)?;
             self.line("")?;
         }
         Ok(())
@@ -104,7 +128,7 @@ impl Out {
             self.line("---")?;
             self.raw(tenure_text::yaml::write(value)?.as_bytes())?;
         } else {
-            serde_json::to_writer(&mut self.writer, value).map_err(io::Error::from)?;
+            serde_json::to_writer(escape::Json(&mut self.writer), value).map_err(io::Error::from)?;
             self.line("")?;
         }
         Ok(self.flush()?)
@@ -113,8 +137,7 @@ impl Out {
     pub fn table(&mut self, heading: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
         let text = self.lay_out(heading, rows);
         let first = text.lines().next().unwrap_or_default();
-        let heading = self.paint(Colour::Heading, first);
-        self.line(&heading)?;
+        self.coloured_line(Colour::Heading, first)?;
         self.writer.write_all(&text.as_bytes()[first.len() + 1..])
     }
 
@@ -150,17 +173,13 @@ impl Out {
         printed.and_then(|()| self.flush())
     }
 
-    pub fn paint(&self, colour: Colour, text: &str) -> String {
-        paint(self.colour, colour, text)
-    }
-
     pub fn flush(&mut self) -> io::Result<()> {
         self.writer.flush()
     }
 }
 
-fn paint(wanted: bool, colour: Colour, text: &str) -> String {
-    if wanted { format!("\x1b[{}m{text}\x1b[0m", colour.code()) } else { text.to_owned() }
+fn paint(colour: Option<Colour>, text: &str) -> String {
+    colour.map_or_else(|| text.to_owned(), |colour| format!("\x1b[{}m{text}\x1b[0m", colour.code()))
 }
 
 /// As defined by no-color.org: a non-empty NO_COLOR turns colours off.
@@ -171,20 +190,20 @@ fn colour_wanted() -> bool {
 
 /// Prints a note on standard error that is not part of the answer.
 pub fn note(text: &str) {
-    notes::write(text);
+    notes::write(&escape::lines(text));
 }
 
 /// Prints a warning on standard error. The command continues.
 pub fn warn(text: &str) {
-    note(&paint_error(text));
+    notes::write(&paint_error(&escape::lines(text)));
 }
 
 pub fn error(error: &anyhow::Error) {
-    note(&format!("{} {error:#}", paint_error("error:")));
+    notes::write(&format!("{} {}", paint_error("error:"), escape::lines(&format!("{error:#}"))));
 }
 
 fn paint_error(text: &str) -> String {
-    paint(io::stderr().is_terminal() && colour_wanted(), Colour::Bad, text)
+    paint((io::stderr().is_terminal() && colour_wanted()).then_some(Colour::Bad), text)
 }
 
 /// Columns as wide as their widest cell, two spaces apart, and nothing after the last one. Widths are those of a terminal, where most
@@ -203,7 +222,7 @@ fn lay_out(heading: &[&str], rows: &[Vec<String>], limit: usize) -> String {
         format!("{}…", &cell[..end])
     };
     let mut lines: Vec<Vec<String>> = vec![heading.iter().map(|&cell| cell.to_owned()).collect()];
-    lines.extend(rows.iter().map(|row| row.iter().map(|cell| cut(cell)).collect()));
+    lines.extend(rows.iter().map(|row| row.iter().map(|cell| cut(&escape::line(cell))).collect()));
     let mut widths = vec![0; heading.len()];
     for line in &lines {
         for (width, cell) in widths.iter_mut().zip(line) {
@@ -218,24 +237,6 @@ fn lay_out(heading: &[&str], rows: &[Vec<String>], limit: usize) -> String {
             padded.extend(iter::repeat_n(' ', width - cell.width() + 2));
         }
         let _ = writeln!(text, "{}", padded.trim_end());
-    }
-    text
-}
-
-/// Bytes as text. Control characters and invalid UTF-8, which would garble a terminal or a table, are escaped.
-pub fn shown(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for one in chunk.valid().chars() {
-            match one {
-                '\\' => text.push_str("\\\\"),
-                control if control.is_control() => text.extend(control.escape_default()),
-                plain => text.push(plain),
-            }
-        }
-        for byte in chunk.invalid() {
-            let _ = write!(text, "\\x{byte:02x}");
-        }
     }
     text
 }
@@ -293,16 +294,9 @@ mod tests {
     }
 
     #[test]
-    fn what_would_garble_a_terminal_is_escaped() {
-        assert_eq!(shown("schlüssel/1".as_bytes()), "schlüssel/1");
-        assert_eq!(shown(b"a\nb\x1b[2J"), "a\\nb\\u{1b}[2J");
-        assert_eq!(shown(b"\\ \xff\x00"), "\\\\ \\xff\\u{0}");
-    }
-
-    #[test]
     fn colours_are_left_out_where_they_are_not_wanted() {
-        assert_eq!(paint(false, Colour::Bad, "x"), "x");
-        assert_eq!(paint(true, Colour::Bad, "x"), "\x1b[31mx\x1b[0m");
+        assert_eq!(paint(None, "x"), "x");
+        assert_eq!(paint(Some(Colour::Bad), "x"), "\x1b[31mx\x1b[0m");
     }
 
     #[test]

@@ -157,8 +157,8 @@ impl Document {
                 out.table(&heading, &rows)?;
                 for row in self.goal_rows() {
                     let colour = if row[2] == "met" { Colour::Good } else { Colour::Bad };
-                    let line = format!("{}  {} ({})", out.paint(colour, &row[2]), row[0], row[1]);
-                    out.line(&line)?;
+                    out.part(colour, &row[2])?;
+                    out.line(&format!("  {} ({})", row[0], row[1]))?;
                 }
             }
         }

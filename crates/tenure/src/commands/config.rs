@@ -134,7 +134,7 @@ async fn get(client: &Client, args: cli::ConfigGet, out: &mut Out) -> Result<()>
         let value = items::get(&items, &item).ok_or_else(no_item)?;
         match out.format() {
             // For scripts, the text itself.
-            Format::Table => out.raw((plain(value) + "\n").as_bytes())?,
+            Format::Table => out.raw_line(plain(value).as_bytes())?,
             Format::Name => out.line(&item)?,
             Format::Json | Format::Yaml => out.document(value)?,
         }
@@ -426,7 +426,7 @@ fn print_changes(changes: &[Change], out: &mut Out) -> Result<()> {
         for (value, sign, colour) in [(old, '-', Colour::Bad), (new, '+', Colour::Good)] {
             if let Some(value) = value {
                 let line = format!("{sign} {} = {}", shown(item.as_bytes()), shown(plain(value).as_bytes()));
-                out.line(&out.paint(colour, &line))?;
+                out.coloured_line(colour, &line)?;
             }
         }
     }

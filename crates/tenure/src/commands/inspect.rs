@@ -61,16 +61,19 @@ fn table(report: &Report, dir: &Path, out: &mut Out) -> Result<()> {
         ],
     ];
     for [name, what] in &rows {
-        out.line(&format!("{} {what}", out.paint(Colour::Heading, &format!("{name:<11}"))))?;
+        out.part(Colour::Heading, &format!("{name:<11}"))?;
+        out.line(&format!(" {what}"))?;
     }
     out.line("")?;
     if findings.is_empty() {
-        let good = out.paint(Colour::Good, "intact");
-        out.line(&format!("{good}: a server can start with it"))?;
+        out.part(Colour::Good, "intact")?;
+        out.line(": a server can start with it")?;
         return Ok(());
     }
-    let bad = out.paint(Colour::Bad, "damaged");
-    out.line(&format!("{bad}: a server refuses to start with it. {}", advice(findings)))?;
+    out.part(Colour::Bad, "damaged")?;
+    for line in format!(": a server refuses to start with it. {}", advice(findings)).lines() {
+        out.line(line)?;
+    }
     let row =
         |finding: &Finding| vec![finding.file.clone(), finding.offset.to_string(), finding.what.clone()];
     out.table(&["FILE", "OFFSET", "WHAT"], &findings.iter().map(row).collect::<Vec<_>>())?;

@@ -128,8 +128,7 @@ pub async fn get(client: &Client, args: cli::Get, out: &mut Out) -> Result<()> {
     let missing = single && response.count == 0;
     if value_only && !missing {
         for kv in &response.kvs {
-            out.raw(&kv.value)?;
-            out.line("")?;
+            out.raw_line(&kv.value)?;
         }
         return Ok(());
     }

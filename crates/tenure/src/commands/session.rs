@@ -174,7 +174,7 @@ async fn describe(client: &Client, sessions: Vec<WebSession>) -> Result<Vec<view
     for part in sessions.chunks(LEASES_PER_REQUEST_MAX) {
         let ids = part.iter().map(|session| session.lease.0).collect();
         let request = ListRequest { ids, ..ListRequest::default() };
-        lease::each(client, request, |lease| drop(leases.insert(lease.id, lease))).await?;
+        client.lease_pages(request).for_each(|lease| drop(leases.insert(lease.id, lease))).await?;
     }
     let describe = |session: WebSession| {
         let lease = leases.remove(&session.lease.0)?;

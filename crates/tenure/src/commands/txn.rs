@@ -70,12 +70,9 @@ fn ask() -> Result<Script> {
 }
 
 fn outcome(out: &mut Out, response: TxnResponse, asked: &TxnRequest) -> Result<()> {
-    let verdict = if response.succeeded {
-        out.paint(Colour::Good, "SUCCESS")
-    } else {
-        out.paint(Colour::Bad, "FAILURE")
-    };
-    out.line(&verdict)?;
+    let (colour, verdict) =
+        if response.succeeded { (Colour::Good, "SUCCESS") } else { (Colour::Bad, "FAILURE") };
+    out.coloured_line(colour, verdict)?;
     let asked = view::branch(asked, response.succeeded);
     for (op, asked) in response.responses.into_iter().zip(asked) {
         let (Some(answer), Some(asked)) = (op.response, &asked.request) else { continue };

@@ -107,13 +107,14 @@ fn show(out: &mut Out, event: view::Event) -> Result<()> {
     match out.format() {
         Format::Table => {
             let key = shown(&event.kv.key.0);
+            out.part(None, &format!("{:>8}  ", event.revision))?;
             let mut text = if event.kind == "PUT" {
-                let kind = out.paint(Colour::Good, "PUT");
+                out.part(Colour::Good, "PUT")?;
                 let value = event.kv.value.as_ref().map(|value| shown(&value.0)).unwrap_or_default();
-                format!("{:>8}  {kind}     {key} = {value}", event.revision)
+                format!("     {key} = {value}")
             } else {
-                let kind = out.paint(Colour::Bad, "DELETE");
-                format!("{:>8}  {kind}  {key}", event.revision)
+                out.part(Colour::Bad, "DELETE")?;
+                format!("  {key}")
             };
             if let Some(lease) = &event.kv.lease {
                 text.push_str(&format!("  (lease {lease})"));

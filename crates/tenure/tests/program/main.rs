@@ -5,9 +5,11 @@
 
 mod auth;
 mod basics;
+mod certificates;
 mod cli;
 mod cluster;
 mod config;
+mod control_characters;
 mod crash;
 mod harness;
 mod leases;

@@ -80,7 +80,7 @@ fn note_end(lease: &Lease, living: &mut BTreeSet<i64>) {
 
 fn print(lease: Lease, position: u64, out: &mut Out) -> Result<()> {
     match out.format() {
-        Format::Table => Ok(out.line(&line(&lease, out))?),
+        Format::Table => print_line(&lease, out),
         Format::Name => Ok(out.line(&LeaseId(lease.id).to_string())?),
         Format::Json | Format::Yaml => {
             out.event(&view::LeaseChange { position, lease: view::Lease::of(lease, true) })
@@ -88,14 +88,15 @@ fn print(lease: Lease, position: u64, out: &mut Out) -> Result<()> {
     }
 }
 
-fn line(lease: &Lease, out: &Out) -> String {
-    let state = format!("{:<7}", view::lease_state(lease));
-    let state = match lease.state() {
-        State::Active => out.paint(Colour::Good, &state),
-        State::Expired | State::Revoked => out.paint(Colour::Bad, &state),
-        _ => state,
+fn print_line(lease: &Lease, out: &mut Out) -> Result<()> {
+    let colour = match lease.state() {
+        State::Active => Some(Colour::Good),
+        State::Expired | State::Revoked => Some(Colour::Bad),
+        _ => None,
     };
-    let mut text = vec![LeaseId(lease.id).to_string(), state];
+    out.part(None, &format!("{}  ", LeaseId(lease.id)))?;
+    out.part(colour, &format!("{:<7}", view::lease_state(lease)))?;
+    let mut text = vec![String::new()];
     if !lease.holder.is_empty() {
         text.push(shown(lease.holder.as_bytes()));
     }
@@ -103,5 +104,5 @@ fn line(lease: &Lease, out: &Out) -> String {
         Some(end) => text.push(story::cause(lease, end.connection.as_ref())),
         None => text.extend(lease.claims.iter().map(rows::place)),
     }
-    text.join("  ")
+    Ok(out.line(&text.join("  "))?)
 }

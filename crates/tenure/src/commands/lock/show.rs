@@ -34,7 +34,7 @@ pub async fn who(client: &Client, name: Bytes, out: &mut Out) -> Result<()> {
 pub async fn queue(client: &Client, name: &Bytes) -> Result<(Vec<Lease>, usize), ClientError> {
     let places = places(client, name).await?;
     let request = ListRequest { resource: name.clone(), ..ListRequest::default() };
-    let leases = client.lease_pages(request).collect().await?;
+    let mut leases = client.lease_pages(request).collect().await?;
     let Some(places) = places else { return Ok((leases, 0)) };
     leases.retain_mut(|lease| {
         let Some(claim) = lease.claims.iter_mut().find(|claim| claim.resource == name) else { return false };

@@ -80,12 +80,9 @@ fn show_change(instance: &Instance, is_removed: bool, out: &mut Out) -> Result<(
         Format::Table => {
             let state =
                 format!("{:<11}", if is_removed { "removed" } else { view::service_state(instance.state) });
-            let state = match colour(instance.state).filter(|_| !is_removed) {
-                Some(colour) => out.paint(colour, &state),
-                None => state,
-            };
+            out.part(colour(instance.state).filter(|_| !is_removed), &state)?;
             let note = if is_removed { String::new() } else { note(instance) };
-            let line = format!("{state}  {name}  {}  {note}", shown(record.endpoint().as_bytes()));
+            let line = format!("  {name}  {}  {note}", shown(record.endpoint().as_bytes()));
             Ok(out.line(line.trim_end())?)
         }
         Format::Name => Ok(out.line(&name)?),

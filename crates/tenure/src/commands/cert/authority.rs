@@ -1,0 +1,128 @@
+//! A CA, and the contents of the certificates that it signs.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, SerialNumber,
+};
+use time::OffsetDateTime;
+use x509_parser::parse_x509_certificate;
+
+use crate::cli::MemberHosts;
+
+/// A host name that all members have, and no client. Members allow only this name, so they accept a new member without a restart.
+pub const MEMBER_HOST: &str = "member.tenure.invalid";
+
+const CA_VALID_FOR: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
+
+/// Certificates are valid from this long ago, because the clocks of other machines may be behind.
+const BACKDATED_BY: Duration = Duration::from_secs(60 * 60);
+
+#[derive(Clone, Copy)]
+pub enum Subject<'a> {
+    Member(&'a MemberHosts),
+    Client(&'a str),
+}
+
+pub struct Signed {
+    pub pem: String,
+    pub expires: OffsetDateTime,
+}
+
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its name in DER.
+    subject: Vec<u8>,
+    expires: OffsetDateTime,
+}
+
+impl Authority {
+    /// Also returns the certificate of the new CA.
+    pub fn create(key: KeyPair) -> Result<(Authority, Signed)> {
+        // With a unique name, errors show that a certificate is from another CA.
+        let name = format!("Tenure CA {:08x}", rand::random::<u32>());
+        let mut params = params(&name, Vec::new(), CA_VALID_FOR)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let certificate = params.self_signed(&key)?;
+        let authority = Authority::open(&[certificate.der().to_vec()], key)?;
+        Ok((authority, Signed { pem: certificate.pem(), expires: params.not_after }))
+    }
+
+    /// Uses the certificate that belongs to the key. During a change of CA, the file has several.
+    pub fn open(certificates: &[Vec<u8>], key: KeyPair) -> Result<Authority> {
+        let (der, certificate) = certificates
+            .iter()
+            .filter_map(|der| Some((der, parse_x509_certificate(der).ok()?.1)))
+            .filter(|(_, one)| *one.public_key().subject_public_key.data == *key.public_key_raw())
+            .max_by_key(|(_, one)| one.validity().not_after)
+            .context("ca.key is not its key")?;
+        ensure!(certificate.is_ca(), "it is not marked as a CA");
+        let expires = certificate.validity().not_after.to_datetime();
+        ensure!(expires > OffsetDateTime::now_utc(), "it expired on {}", expires.date());
+        let issuer = Issuer::from_ca_cert_der(&der.as_slice().into(), key)?;
+        Ok(Authority { issuer, subject: certificate.subject().as_raw().to_vec(), expires })
+    }
+
+    pub fn sign(&self, subject: Subject<'_>, key: &KeyPair, valid_for: Duration) -> Result<Signed> {
+        let mut params = params(subject.name(), subject.hosts(), valid_for)?;
+        params.not_after = params.not_after.min(self.expires);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if let Subject::Member(_) = subject {
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        let certificate = params.signed_by(key, &self.issuer)?;
+        // rcgen keeps one attribute of each type, so it would shorten a name such as `DC=example,DC=com`.
+        ensure!(
+            parse_x509_certificate(certificate.der())?.1.issuer().as_raw() == self.subject,
+            "the name of this CA repeats an attribute; sign with the program that created the CA"
+        );
+        Ok(Signed { pem: certificate.pem(), expires: params.not_after })
+    }
+}
+
+fn params(name: &str, hosts: Vec<String>, valid_for: Duration) -> Result<CertificateParams> {
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    // By default, it depends on the key, so a CRL could not tell a renewed certificate from the old one.
+    params.serial_number = Some(SerialNumber::from_slice(&rand::random::<[u8; 16]>()));
+    let now = OffsetDateTime::now_utc();
+    (params.not_before, params.not_after) = (now - BACKDATED_BY, now + valid_for);
+    Ok(params)
+}
+
+impl<'a> Subject<'a> {
+    pub fn name(self) -> &'a str {
+        match self {
+            Subject::Member(member) => &member.name,
+            Subject::Client(user) => user,
+        }
+    }
+
+    pub fn kind(self) -> &'static str {
+        match self {
+            Subject::Member(_) => "member",
+            Subject::Client(_) => "client",
+        }
+    }
+
+    /// A renewal must not turn a client into a member, or the reverse.
+    pub fn may_replace(self, old: &[u8]) -> bool {
+        let is_member = matches!(self, Subject::Member(_));
+        parse_x509_certificate(old).is_ok_and(|(_, old)| {
+            old.extended_key_usage().ok().flatten().is_none_or(|usage| usage.value.server_auth == is_member)
+        })
+    }
+
+    fn hosts(self) -> Vec<String> {
+        let Subject::Member(MemberHosts { hosts, .. }) = self else { return Vec::new() };
+        let implied = ["localhost", "127.0.0.1", "::1", MEMBER_HOST].map(str::to_owned);
+        hosts.iter().cloned().chain(implied.into_iter().filter(|host| !hosts.contains(host))).collect()
+    }
+}
