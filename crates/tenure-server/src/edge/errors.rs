@@ -126,9 +126,10 @@ pub(crate) fn failure(failure: Failure) -> Status {
         Failure::TooManyRequests => Status::new(Code::Unknown, "etcdserver: too many requests"),
         Failure::TimedOut => Status::new(Code::Unavailable, "etcdserver: request timed out"),
         // `tenure.v1` names the member, too.
-        Failure::OldMembers { .. } => {
-            Status::new(Code::FailedPrecondition, "tenure: some members run an older version")
-        }
+        Failure::OldMembers { .. } => Status::new(
+            Code::FailedPrecondition,
+            "tenure: some members run an older version, or have not connected yet",
+        ),
         Failure::TooLarge => Invalid::TooLarge.into(),
         Failure::Stopped => stopped(),
         Failure::NotLeader => Status::new(Code::FailedPrecondition, "etcdserver: not leader"),

@@ -104,7 +104,8 @@ async fn puts_and_transactions_are_accepted_up_to_their_limits() {
         served.kv().put(request).await
     };
     check(Max(1_572_864), "too large", sized).await;
-    let transactions: [(_, fn(usize) -> etcd::TxnRequest); 5] = [
+    type WithCount = fn(usize) -> etcd::TxnRequest;
+    let transactions: [(_, WithCount); 5] = [
         (128, |count| then((0..count).map(|key| op_put(key.to_string(), "v")).collect())),
         (128, |count| etcd::TxnRequest { failure: vec![op_range("a"); count], ..Default::default() }),
         (128, |count| {

@@ -9,7 +9,7 @@ use tenure_client::{
     leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 
-use super::{input, lease};
+use super::input;
 use crate::{
     cli::{self, Session, SessionEnd},
     duration::show,

@@ -230,7 +230,7 @@ fn users_wait_until_the_last_member_knows_them() {
     let via = cluster.follower();
     assert!(cluster.write(via, add_role()).is_ok());
     cluster.assert_equal();
-    assert_eq!(switches(&cluster, leader), [LEASES_FORMAT, AUTH_FORMAT]);
+    assert_eq!(switches(&cluster, leader), [LEASES_FORMAT, NEWEST]);
 }
 
 #[test]
