@@ -381,6 +381,10 @@ impl ConfigSet {
                     let what = format!("the set {}", self.name);
                     return Err(ConfigError::TooLarge { what, bytes: value.len(), max: SET_BYTES_MAX });
                 }
+                // serde_json reserves some names, and limits nesting.
+                if !serde_json::from_slice::<Items>(&value).is_ok_and(|read| encode(&read) == value) {
+                    return Err(ConfigError::Unreadable(self.name.clone()));
+                }
                 Txn::new().then(Put::new(key.clone(), value))
             }
             None => {

@@ -72,7 +72,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// Including IP addresses.
-    pub(crate) fn host_names(&self) -> Vec<String> {
+    pub fn host_names(&self) -> Vec<String> {
         let Ok(Some(names)) = self.0.subject_alternative_name() else { return Vec::new() };
         let text = |name: &GeneralName<'_>| match *name {
             GeneralName::DNSName(name) => Some(name.to_owned()),

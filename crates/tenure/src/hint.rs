@@ -17,7 +17,8 @@ pub fn warn(text: &str) {
 fn of_denial(text: &str) -> Option<&'static str> {
     text.contains("etcdserver: permission denied").then_some(
         "`tenure user get NAME --detail` shows what a user may do, and the server's log shows which permission is missing. \
-         `tenure role allow` grants what a service, set, job, lock or list needs. Changes to users, roles and members need the role root",
+         `tenure role allow` grants what a service, set, job, lock or list needs. Changes to users, roles and members need the role root, \
+         and so do the reserved leases of other users",
     )
 }
 
@@ -34,7 +35,9 @@ pub fn of(error: &anyhow::Error) -> Option<&'static str> {
         return Some(hint);
     }
     if matches!(error, ClientError::Connect { .. }) {
-        return Some("start a server with `tenure dev`, or set --endpoints or TENURE_ENDPOINTS");
+        // If a certificate was refused, a server has answered, and the error has the remedy.
+        return (!error.to_string().contains("certificate"))
+            .then_some("start a server with `tenure dev`, or set --endpoints or TENURE_ENDPOINTS");
     }
     let (ClientError::Server { message, .. } | ClientError::WatchEnded { reason: message }) = error else {
         return None;

@@ -37,6 +37,8 @@ pub enum ConfigError {
     Client(#[from] ClientError),
     #[error("{set} extends {parent}, which this user may not read: etcdserver: permission denied")]
     ParentDenied { set: String, parent: String },
+    #[error("{0} would be unreadable: it is nested too deeply, or a name starts with $serde_json")]
+    Unreadable(String),
 }
 
 fn range(versions: &[u64]) -> String {

@@ -148,6 +148,9 @@ pub struct NewMember {
     /// URLs where the other members reach this one
     #[arg(long, value_name = "LIST")]
     pub initial_advertise_peer_urls: Option<String>,
+    /// Read the five settings above from the member's configuration file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "data_dir", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls"])]
+    pub config_file: Option<String>,
     /// Add this number to the revision, instead of the jump to the current time. Fencing tokens fall if it is too small
     #[arg(long, value_name = "N")]
     pub bump_revision: Option<u64>,

@@ -56,12 +56,12 @@ pub struct CertInit {
 #[command(after_help = "\
 Examples:
   tenure cert member n4=db-4.example.com,10.0.0.4
-  tenure cert member n1=10.0.0.1 n2=10.0.0.2 --renew")]
+  tenure cert member n1 n2 n3 --renew")]
 pub struct CertMember {
     /// The name of a member, and all host names or IP addresses at which it is reached
-    #[arg(value_name = "NAME=HOST,...", value_parser = member, required = true)]
+    #[arg(value_name = "NAME=HOST,...", value_parser = member_or_name, required = true)]
     pub members: Vec<MemberHosts>,
-    /// Replace existing certificates, and keep their keys
+    /// Replace existing certificates, and keep their keys and hosts. Given hosts are added
     #[arg(long)]
     pub renew: bool,
     #[command(flatten)]
@@ -101,7 +101,7 @@ pub struct CertOptions {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberHosts {
     pub name: String,
-    /// At least one, and the first is no wildcard.
+    /// The first is no wildcard. Only a renewal needs none.
     pub hosts: Vec<String>,
 }
 
@@ -125,6 +125,10 @@ fn name(text: &str) -> Result<String, String> {
         }
         name => Ok(name.to_owned()),
     }
+}
+
+fn member_or_name(text: &str) -> Result<MemberHosts, String> {
+    if text.contains('=') { member(text) } else { Ok(MemberHosts { name: name(text)?, hosts: Vec::new() }) }
 }
 
 fn member(text: &str) -> Result<MemberHosts, String> {

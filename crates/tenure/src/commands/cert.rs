@@ -45,10 +45,18 @@ pub fn cert(command: &Cert, out: &mut Out) -> Result<()> {
             add(args.clients.iter().map(|user| Subject::Client(user)), args.renew, &args.options, out)
         }
         Cert::Member(args) => {
+            if let Some(member) = args.members.iter().find(|member| member.hosts.is_empty() && !args.renew) {
+                return Err(Failure::Usage(format!(
+                    "a new member needs its hosts: {}=HOST,...",
+                    member.name
+                ))
+                .into());
+            }
             add(args.members.iter().map(Subject::Member), args.renew, &args.options, out)?;
             if !args.renew {
                 print::note(&format!(
-                    "note: start members with --peer-cert-allowed-hostname {MEMBER_HOST}, so that clients cannot act as members"
+                    "note: start members with --peer-cert-allowed-hostname {MEMBER_HOST}, so that clients cannot act as members. \
+                     docs/securing.md shows how to add a member"
                 ));
             }
             Ok(())
@@ -91,7 +99,7 @@ fn add<'a>(
     let mut directory = Directory::new(&options.dir)?;
     let path = directory.path("ca", "pem");
     if !directory.has("ca", "pem") {
-        let text = format!("there is no CA in {path}; create one with `tenure cert init`, or set --dir");
+        let text = format!("there is no CA in {path}; set --dir, or create one with `tenure cert init`");
         return Err(Failure::NotFound(text).into());
     }
     let authority = Authority::open(&directory.certificates("ca")?, directory.key("ca")?)
@@ -116,7 +124,7 @@ fn create(
             Failure::Conflict(format!("{path} exists; `tenure cert {kind} --renew` replaces it")).into()
         );
     }
-    let signed = authority.sign(subject, &new_key(directory, name)?, valid_for)?;
+    let signed = authority.sign(subject, &[], &new_key(directory, name)?, valid_for)?;
     let created = Created::new(directory, name, subject.kind(), &signed);
     directory.add(name, "pem", signed.pem)?;
     Ok(created)
@@ -134,10 +142,10 @@ fn renew(
     if !directory.has(name, "pem") {
         return Err(Failure::NotFound(format!("{path} does not exist; to create it, omit --renew")).into());
     }
-    if !subject.may_replace(&directory.certificates(name)?[0]) {
-        return Err(Failure::Conflict(format!("{path} is not the certificate of a {kind}")).into());
-    }
-    let signed = authority.sign(subject, &directory.key(name)?, valid_for)?;
+    let hosts = subject.hosts_of(&directory.certificates(name)?[0]).ok_or_else(|| {
+        Failure::Conflict(format!("{path} is not the certificate of a {kind} named {name}"))
+    })?;
+    let signed = authority.sign(subject, &hosts, &directory.key(name)?, valid_for)?;
     let created = Created::new(directory, name, kind, &signed);
     directory.replace(name, "pem", signed.pem)?;
     Ok(created)
@@ -145,7 +153,7 @@ fn renew(
 
 /// A P-256 key, which all of etcd's clients support.
 fn new_key(directory: &mut Directory, name: &str) -> Result<KeyPair> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     directory.add(name, "key", key.serialize_pem())?;
     Ok(key)
 }

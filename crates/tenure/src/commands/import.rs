@@ -117,7 +117,9 @@ fn explain_logins(report: &Report, data_dir: &Path) {
         ));
     }
     if *is_auth_enabled {
-        print::note("start the cluster, and run this on the machine of this member, with its --endpoints:");
+        print::note(
+            "unless root has a certificate, start the cluster, and run this on the machine of this member, with its --endpoints:",
+        );
         print::note(&format!(
             "  tenure auth recover --data-dir {}   # sets root's password; --disable turns authentication off",
             data_dir.display()

@@ -51,6 +51,8 @@ impl Plan {
                 .ok_or_else(|| Failure::Usage("--data-dir must be valid UTF-8".to_owned()))
         });
         for (flag, value) in [
+            // The server then ignores all other flags.
+            ("config-file", args.config_file.clone()),
             ("data-dir", data_dir.transpose()?),
             ("initial-cluster", args.initial_cluster.clone()),
             ("initial-cluster-token", args.initial_cluster_token.clone()),
@@ -139,6 +141,9 @@ impl Plan {
                     more,
                 })?;
             }
+        }
+        if self.fresh.members.len() == 1 {
+            print::note("the cluster has only this member; for more, set --initial-cluster or --config-file");
         }
         explain_restore(source, self.options.advance, lock_ttl_max);
         Ok(())

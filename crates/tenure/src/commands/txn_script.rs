@@ -5,7 +5,7 @@ mod words;
 
 use std::{ffi::OsString, os::unix::ffi::OsStringExt};
 
-use clap::Parser;
+use clap::{Parser, error::ErrorKind};
 use serde::Deserialize;
 use tenure_client::{
     Compare, Delete, Get, KeyRange, LeaseId, Put, Txn,
@@ -89,7 +89,7 @@ fn comparison(line: &str) -> Result<Compare, String> {
     let op_len = rest.find(|one: char| !"=!<>".contains(one)).filter(|len| *len > 0).ok_or_else(shape)?;
     let (op, rest) = rest.split_at(op_len);
     let value = match words::operand(rest.trim(), None)? {
-        (value, "") => value,
+        (value, rest) if rest.is_empty() || rest.trim_start().starts_with('#') => value,
         _ => return Err(shape()),
     };
     compare(target.trim(), key, op, &value)
@@ -135,7 +135,11 @@ fn operation(line: &str) -> Result<RequestOp, String> {
     // The first line of clap's message says what is wrong. The others are about the command line.
     let operation = Operation::try_parse_from(words).map_err(|error| {
         let text = error.to_string();
-        text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+        let why = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        match error.kind() {
+            ErrorKind::UnknownArgument => format!("{why}; if a key or value has spaces, put it in quotes"),
+            _ => why.to_owned(),
+        }
     })?;
     let built = match operation {
         Operation::Put(cli::Put { ttl: Some(_), .. }) => {
@@ -314,7 +318,7 @@ del old/ --prefix --prev-kv
         {
             assert!(comparison(line).is_ok(), "{line}: {:?}", comparison(line));
         }
-        assert_eq!(comparison(r"value('k') = `a\b`"), Ok(Compare::value("k").equal("a\\b")));
+        assert_eq!(comparison(r"value('k') = `a\b` # note"), Ok(Compare::value("k").equal("a\\b")));
         assert_eq!(comparison("MOD(\"k\") = 1"), Ok(Compare::mod_revision("k").equal(1)));
         assert_eq!(comparison(r#"value("a)b") = "c\nd""#), Ok(Compare::value("a)b").equal("c\nd")));
     }
@@ -330,6 +334,7 @@ del old/ --prefix --prev-kv
             ("mod(k) = 1 2 3", "invalid digit"),
             ("\nput k", "line 2: put needs a value"),
             ("\nput k v --ttl 5s", "cannot grant a lease"),
+            ("\nput k a b", "put it in quotes"),
             ("\nfly k", "unrecognized subcommand"),
             ("\nput 'k v", "a quote is not closed"),
             ("\n\n\nget k", "line 4: there are more than three parts"),

@@ -19,7 +19,8 @@ impl Shell {
 
     fn command(&self, line: &str) -> Command {
         let mut command = tenure(&line.split(' ').collect::<Vec<_>>());
-        command.current_dir(self.dir.path()).envs(self.exported.clone()).env("TENURE_COMMAND_TIMEOUT", "60s");
+        command.current_dir(self.dir.path()).envs(self.exported.clone());
+        command.env("TENURE_COMMAND_TIMEOUT", "60s").env("TENURE_DIAL_TIMEOUT", "60s");
         command
     }
 
@@ -39,7 +40,7 @@ impl Shell {
 
 /// The commands are those of docs/securing.md.
 #[test]
-fn nine_commands_start_a_secure_cluster_of_three() {
+fn ten_commands_start_a_secure_cluster_of_three() {
     let mut shell = Shell::new();
     let (client_port, peer_port) = (free_port(), free_port());
     let (_, _, steps) = run(shell.command(&format!(
@@ -73,6 +74,19 @@ fn nine_commands_start_a_secure_cluster_of_three() {
         Process::start(shell.command(&format!("{as_shop} get k --endpoints 127.0.0.1:{peer_port}")));
     let refusal = members[0].stderr.wait_for("refused a certificate");
     assert!(refusal.contains("CN=shop"), "{refusal}");
+
+    // The same files restore the cluster.
+    done(shell.command("snapshot save backup"));
+    drop(members);
+    let members = ["n1", "n2", "n3"].map(|name| {
+        fs::remove_dir_all(shell.dir.path().join(format!("{name}.tenure"))).expect(name);
+        done(shell.command(&format!("snapshot restore backup --config-file certs/{name}.yaml")));
+        Process::start(shell.command(&format!("serve --config-file certs/{name}.yaml")))
+    });
+    for member in &members {
+        member.stderr.wait_for("ready to serve client requests");
+    }
+    assert_eq!(done(shell.command(&format!("{as_shop} member list -o name"))).lines().count(), 3);
 }
 
 #[test]
@@ -92,11 +106,19 @@ fn a_renewal_changes_only_the_certificate_and_ends_with_the_ca() {
         let created: serde_json::Value = serde_json::from_str(&done(shell.command(line))).expect("JSON");
         created[0]["expires"].as_str().expect("a date").to_owned()
     };
-    let of_ca = expiry("cert init n1=localhost -o json");
+    let of_ca = expiry("cert init n1=db-0,10.0.0.1 -o json");
     let before = shell.files();
     assert_eq!(expiry("cert member n1=db-1 --renew --valid-for 100y -o json"), of_ca);
     let changed = shell.files().into_iter().filter(|(name, bytes)| before.get(name) != Some(bytes));
     assert_eq!(changed.map(|(name, _)| name).collect::<Vec<_>>(), ["n1.pem"]);
+
+    done(shell.command("cert member n1 --renew"));
+    let read = |name: &str| shell.files().remove(&OsString::from(name)).expect(name);
+    let der = tenure_text::pem::certificates(&read("n1.pem")).expect("PEM").remove(0);
+    let hosts = tenure_x509::Certificate::parse(&der).expect("a certificate").host_names();
+    assert!(["db-0", "db-1", "10.0.0.1"].iter().all(|host| hosts.contains(&host.to_string())), "{hosts:?}");
+    let key = rcgen::KeyPair::from_pem(&String::from_utf8_lossy(&read("n1.key"))).expect("a key");
+    assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
 }
 
 #[test]
@@ -111,6 +133,18 @@ fn a_refused_command_changes_no_file() {
     shell.refuses("cert client root ann --renew", 3, "omit --renew");
     shell.refuses("cert client n1 --renew", 4, "not the certificate of a client");
     let certs = shell.dir.path().join("certs");
+    shell.refuses("cert member n2", 2, "n2=HOST");
+    fs::copy(certs.join("root.pem"), certs.join("bob.pem")).expect("a copy");
+    shell.refuses("cert client bob --renew", 4, "named bob");
+
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut only_servers = rcgen::CertificateParams::default();
+    only_servers.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    only_servers.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    fs::write(certs.join("ca.pem"), only_servers.self_signed(&key).expect("a CA").pem()).expect("a file");
+    fs::write(certs.join("ca.key"), key.serialize_pem()).expect("a file");
+    shell.refuses("cert client ann", 1, "cannot sign a usable certificate");
+
     fs::copy(certs.join("n1.key"), certs.join("ca.key")).expect("a copy");
     shell.refuses("cert client ann", 2, "ca.key is not its key");
     fs::remove_file(certs.join("ca.key")).expect("a file");

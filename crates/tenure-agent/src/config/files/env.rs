@@ -57,14 +57,22 @@ fn assignment(rest: &mut &str) -> Result<Option<(String, String)>, String> {
         *rest = rest.trim_start_matches(is_blank);
         quoted(rest)
     } else {
-        unquoted(rest).and_then(|value| {
-            match is_for_shell && value.split_whitespace().skip(1).any(is_assignment) {
-                true => Err("write one variable per line, or put the value in quotes"),
-                false => Ok(value),
-            }
-        })
+        unquoted(rest).and_then(|value| check_unquoted(&value, is_for_shell).map(|()| value))
     };
     Ok(Some((name.to_owned(), value.map_err(|why| format!("{name}: {why}"))?)))
+}
+
+/// Refuses a value that a shell reads differently, if the line was written for one.
+fn check_unquoted(value: &str, is_for_shell: bool) -> Result<(), &'static str> {
+    let has_second_command =
+        value.split(';').skip(1).any(|command| command.trim_start().starts_with("export "));
+    if has_second_command || is_for_shell && value.split_whitespace().skip(1).any(is_assignment) {
+        return Err("write one variable per line, or put the value in quotes");
+    }
+    if is_for_shell && value.contains([';', '\\', '"', '\'']) {
+        return Err("shells and other programs read this value differently; put all of it in quotes");
+    }
+    Ok(())
 }
 
 /// Also an empty line. systemd has comments with `;`.
@@ -84,6 +92,9 @@ fn unquoted(rest: &mut &str) -> Result<String, &'static str> {
         // `#` begins a comment only after a space, because values such as #ff0000 contain it.
         let comment = line.match_indices('#').find(|(at, _)| line[..*at].ends_with([' ', '\t']));
         value += comment.map_or(line, |(at, _)| &line[..at]);
+        if comment.is_some_and(|(at, _)| line[at..].contains('"')) && value.matches('"').count() % 2 == 1 {
+            return Err("`#` may begin a comment or be part of the value; put the value in single quotes");
+        }
         let next = take_line(&mut { *rest });
         let backslash_count = line.bytes().rev().take_while(|byte| *byte == b'\\').count();
         if comment.is_some() || backslash_count.is_multiple_of(2) {
@@ -143,7 +154,11 @@ fn double_quoted(rest: &mut &str) -> Result<String, &'static str> {
     let mut value = String::new();
     // In `"C:\temp"` and `"logs\app\new"`, nobody means a control character.
     let mut is_path =
-        matches!(rest.as_bytes(), [b'A'..=b'Z' | b'a'..=b'z', b':', b'\\', b'n' | b'r' | b't', ..]);
+        matches!(rest.as_bytes(), [b'A'..=b'Z' | b'a'..=b'z', b':', b'\\', b'n' | b'r' | b't', ..])
+            || matches!(
+                rest.as_bytes(),
+                [b'.', b'\\', b'n' | b'r' | b't', ..] | [b'.', b'.', b'\\', b'n' | b'r' | b't', ..]
+            );
     let mut has_control = false;
     loop {
         match take(rest).ok_or(UNCLOSED)? {

@@ -7,9 +7,7 @@ use tenure_replica::entry::Proposal;
 use tenure_replica::input::Input;
 use tenure_replica::{Config, formats};
 use tenure_state::applied::{EndCause, Granted, Reply};
-use tenure_state::command::{
-    AUTH_FORMAT, AuthChange, Command, LEASES_FORMAT, LeaseTerms, NewLease, Renewal, Write,
-};
+use tenure_state::command::{AuthChange, Command, LEASES_FORMAT, LeaseTerms, NewLease, Renewal, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos};
 
 use super::hand::{Cluster, Disk, add, ms};
@@ -225,7 +223,7 @@ fn users_wait_until_the_last_member_knows_them() {
     cluster.kill(MemberId(3));
     cluster.restart(MemberId(3));
     cluster.until("the format of users is in use", |cluster| {
-        cluster.nodes.values().all(|node| node.replica.state().format() == AUTH_FORMAT)
+        cluster.nodes.values().all(|node| node.replica.state().format() == NEWEST)
     });
     let via = cluster.follower();
     assert!(cluster.write(via, add_role()).is_ok());

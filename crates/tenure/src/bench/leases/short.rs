@@ -122,7 +122,7 @@ impl Drop for StallWatcher {
 fn watch(stop: &AtomicBool) -> Stalls {
     let mut stalls = Stalls::default();
     let mut before = clock::now_ns();
-    while !stop.load(Ordering::Relaxed) {
+    loop {
         thread::sleep(NAP);
         let now = clock::now_ns();
         // The nap counts too, because the stall may have begun at its start.
@@ -131,8 +131,10 @@ fn watch(stop: &AtomicBool) -> Stalls {
         }
         stalls.max_ns = stalls.max_ns.max(now - before);
         before = now;
+        if stop.load(Ordering::Relaxed) {
+            return stalls;
+        }
     }
-    stalls
 }
 
 /// Keeps this thread on one of the cores that this process may use.
@@ -171,7 +173,6 @@ mod tests {
     #[test]
     fn a_thread_that_sleeps_sees_how_long_it_slept() {
         let watcher = StallWatcher::start().unwrap();
-        thread::sleep(NAP * 2);
         let stalls = watcher.stop();
         assert!(stalls.max_ns >= clock::nanos(NAP), "{stalls:?}");
         assert!(stalls.long.iter().all(|stall| stall.end - stall.start <= stalls.max_ns), "{stalls:?}");

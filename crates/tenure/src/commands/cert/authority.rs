@@ -1,12 +1,14 @@
 //! A CA, and the contents of the certificates that it signs.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, SerialNumber,
 };
+use rustls::pki_types::{ServerName, UnixTime};
+use tenure_x509::{Certificate, Trust};
 use time::OffsetDateTime;
 use x509_parser::parse_x509_certificate;
 
@@ -35,6 +37,7 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// Its name in DER.
     subject: Vec<u8>,
+    trust: Trust,
     expires: OffsetDateTime,
 }
 
@@ -63,11 +66,20 @@ impl Authority {
         let expires = certificate.validity().not_after.to_datetime();
         ensure!(expires > OffsetDateTime::now_utc(), "it expired on {}", expires.date());
         let issuer = Issuer::from_ca_cert_der(&der.as_slice().into(), key)?;
-        Ok(Authority { issuer, subject: certificate.subject().as_raw().to_vec(), expires })
+        let trust = Trust::new(vec![der.clone()]).map_err(|why| anyhow!(why))?;
+        Ok(Authority { issuer, trust, subject: certificate.subject().as_raw().to_vec(), expires })
     }
 
-    pub fn sign(&self, subject: Subject<'_>, key: &KeyPair, valid_for: Duration) -> Result<Signed> {
-        let mut params = params(subject.name(), subject.hosts(), valid_for)?;
+    /// `kept` are the hosts of the certificate that this one replaces.
+    pub fn sign(
+        &self,
+        subject: Subject<'_>,
+        kept: &[String],
+        key: &KeyPair,
+        valid_for: Duration,
+    ) -> Result<Signed> {
+        let hosts: BTreeSet<_> = subject.hosts().into_iter().chain(kept.iter().cloned()).collect();
+        let mut params = params(subject.name(), hosts.into_iter().collect(), valid_for)?;
         params.not_after = params.not_after.min(self.expires);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
@@ -82,7 +94,21 @@ impl Authority {
             parse_x509_certificate(certificate.der())?.1.issuer().as_raw() == self.subject,
             "the name of this CA repeats an attribute; sign with the program that created the CA"
         );
+        self.check(subject, certificate.der())?;
         Ok(Signed { pem: certificate.pem(), expires: params.not_after })
+    }
+
+    /// A CA from another program may restrict names or usages.
+    fn check(&self, subject: Subject<'_>, certificate: &[u8]) -> Result<()> {
+        let verify = |host| {
+            self.trust.verify(certificate, &[], host, UnixTime::now()).map_err(|refusal| anyhow!("this CA cannot sign a usable certificate; use the program that created it. Members would say: {refusal}"))
+        };
+        let host = ServerName::try_from(MEMBER_HOST)?;
+        verify(None)?;
+        if let Subject::Member(_) = subject {
+            verify(Some(&host))?;
+        }
+        Ok(())
     }
 }
 
@@ -112,17 +138,19 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// A renewal must not turn a client into a member, or the reverse.
-    pub fn may_replace(self, old: &[u8]) -> bool {
+    /// The hosts in an earlier certificate. `None` if it has another subject: a renewal must not change the user, or make it a member.
+    pub fn hosts_of(self, old: &[u8]) -> Option<Vec<String>> {
         let is_member = matches!(self, Subject::Member(_));
-        parse_x509_certificate(old).is_ok_and(|(_, old)| {
-            old.extended_key_usage().ok().flatten().is_none_or(|usage| usage.value.server_auth == is_member)
-        })
+        let (_, fields) = parse_x509_certificate(old).ok()?;
+        let is_same_kind =
+            fields.extended_key_usage().ok()?.is_none_or(|usage| usage.value.server_auth == is_member);
+        let old = Certificate::parse(old).ok()?;
+        (is_same_kind && old.common_name()? == self.name()).then(|| old.host_names())
     }
 
     fn hosts(self) -> Vec<String> {
         let Subject::Member(MemberHosts { hosts, .. }) = self else { return Vec::new() };
         let implied = ["localhost", "127.0.0.1", "::1", MEMBER_HOST].map(str::to_owned);
-        hosts.iter().cloned().chain(implied.into_iter().filter(|host| !hosts.contains(host))).collect()
+        hosts.iter().cloned().chain(implied).collect()
     }
 }

@@ -299,3 +299,12 @@ fn an_override_does_not_keep_a_removed_item() {
     assert_eq!(server.json(&["config", "get", "shop"]), json!({}));
     assert_eq!(server.fails(&["config", "set", "shop", "extends", "other", "--for", "1h"]).0, 2);
 }
+
+#[test]
+fn a_set_that_nobody_could_read_is_not_published() {
+    let server = Server::start();
+    server.done(&["config", "set", "shop", "kept", "1"]);
+    let (_, why) = server.fails(&["config", "set", "shop", "a.$serde_json::private::RawValue", "x y"]);
+    assert!(why.contains("would be unreadable"), "{why}");
+    assert_eq!(server.done(&["config", "get", "shop", "kept"]), "1\n");
+}
