@@ -294,12 +294,10 @@ impl Caller {
 
     /// Renews one lease with one key until the end of the run, and then revokes it.
     async fn keep(mut self, ttl: Duration) {
-        let lease = self.unique();
+        let mut lease = self.unique();
         while !matches!(self.call(Ask::Grant { lease, ttl }).await, Told::Lives { .. }) {
-            // An earlier attempt may have created the lease. A renewal shows whether it did.
-            if matches!(self.call(Ask::Renew { lease }).await, Told::Lives { .. }) {
-                break;
-            }
+            // The failed attempt may still create its lease, and the checker expects one life per ID.
+            lease = self.unique();
             sleep(TRY_AGAIN).await;
         }
         while !matches!(self.put(format!("lease/kept/{lease}"), lease).await, Told::Done { .. }) {
