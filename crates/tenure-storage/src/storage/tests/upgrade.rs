@@ -4,7 +4,7 @@ use tenure_replica::effect::Effect;
 use tenure_replica::row::{self, Row};
 use tenure_replica::{Config, Replica, formats};
 use tenure_state::applied::{EndCause, EndedLease};
-use tenure_state::command::{AuthChange, LEASES_FORMAT, LeaseDetails, NewLease, PasswordHash};
+use tenure_state::command::{AUTH_FORMAT, AuthChange, LEASES_FORMAT, LeaseDetails, NewLease, PasswordHash};
 
 use super::install::{receive, stream};
 use super::*;
@@ -95,7 +95,7 @@ fn a_directory_of_an_older_version_is_upgraded_and_keeps_ended_leases_from_then_
 
     let again = Alone::start(dir.path(), 3, formats::NEWEST);
     assert_eq!(again.ended(), ended);
-    assert_eq!(format_of_rows(&again.running), 2);
+    assert_eq!(format_of_rows(&again.running), row::FORMAT);
     let other = tempfile::tempdir().expect("a place for temporary files");
     let (_, receiver) = open(other.path());
     let snapshot = receive(&receiver, &stream(&again.running), 1000).expect("it is whole");
@@ -103,18 +103,18 @@ fn a_directory_of_an_older_version_is_upgraded_and_keeps_ended_leases_from_then_
     assert_eq!(snapshot.state.format(), formats::NEWEST);
 }
 
-/// Until then, the version before this one can still start with the directory.
+/// Until then, a version without users can still start with the directory.
 #[test]
 fn the_first_user_changes_the_format_of_the_checkpoint() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let mut alone = Alone::start(dir.path(), 1, formats::NEWEST);
+    let mut alone = Alone::start(dir.path(), 1, AUTH_FORMAT);
     alone.write(Write::grant(LeaseId(1), Nanos::from_secs(60)));
     alone.stop();
     let (_, running) = open(dir.path());
     assert_eq!(format_of_rows(&running), 2);
     drop(running);
 
-    let mut alone = Alone::start(dir.path(), 2, formats::NEWEST);
+    let mut alone = Alone::start(dir.path(), 2, AUTH_FORMAT);
     let name = || "ann".to_owned();
     alone.write(Write::Auth(AuthChange::AddRole { name: "staff".into() }));
     let password = Some(PasswordHash("hash".into()));
