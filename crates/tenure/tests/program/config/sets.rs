@@ -5,7 +5,7 @@ use std::{fs, thread};
 use serde_json::json;
 use tenure_agent::config::{Author, ConfigSet};
 
-use crate::harness::{Endpoints, Server, block_on, wait_for};
+use crate::harness::{Endpoints, Server, block_on, run_with_input, wait_for};
 
 #[test]
 fn a_set_is_published_read_and_rolled_back() {
@@ -304,7 +304,8 @@ fn an_override_does_not_keep_a_removed_item() {
 fn a_set_that_nobody_could_read_is_not_published() {
     let server = Server::start();
     server.done(&["config", "set", "shop", "kept", "1"]);
-    let (_, why) = server.fails(&["config", "set", "shop", "a.$serde_json::private::RawValue", "x y"]);
+    let import = server.command(&["config", "import", "shop", "--format", "yaml"]);
+    let (_, _, why) = run_with_input(import, "a: {$serde_json::private::RawValue: x y}");
     assert!(why.contains("would be unreadable"), "{why}");
     assert_eq!(server.done(&["config", "get", "shop", "kept"]), "1\n");
 }
