@@ -236,7 +236,7 @@ pub(crate) fn refuses_token(message: &str) -> bool {
     [
         "etcdserver: invalid auth token",
         "etcdserver: revision of auth store is old",
-        // The request had no token, because authentication was off when the client asked for one.
+        // The server ignored the token, because authentication was off when the request or its stream began.
         "etcdserver: user name is empty",
     ]
     .iter()

@@ -20,8 +20,7 @@ use tonic::{
 /// The proof that a client has logged in.
 #[derive(Debug)]
 pub struct Token {
-    /// `None` if the cluster does not ask for one.
-    value: Option<HeaderValue>,
+    value: HeaderValue,
     is_refused: AtomicBool,
 }
 
@@ -32,11 +31,13 @@ impl Token {
         let mut value = HeaderValue::from_str(text).ok().filter(|_| is_sound)?;
         // `Debug` then hides it.
         value.set_sensitive(true);
-        Some(Token { value: Some(value), is_refused: AtomicBool::new(false) })
+        Some(Token { value, is_refused: AtomicBool::new(false) })
     }
 
+    /// For a cluster without authentication, which ignores tokens. Once it is enabled, servers refuse this one, so the client logs in.
+    /// Without a token, they would take the name in the client's certificate for the user.
     pub fn not_needed() -> Token {
-        Token { value: None, is_refused: AtomicBool::new(false) }
+        Token { value: HeaderValue::from_static("none"), is_refused: AtomicBool::new(false) }
     }
 
     pub fn refuse(&self) {
@@ -72,8 +73,8 @@ impl Service<Request<Body>> for ClientChannel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
-        if let Some(token) = self.token.as_ref().and_then(|token| token.value.as_ref()) {
-            request.headers_mut().insert("token", token.clone());
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("token", token.value.clone());
         }
         self.channel.call(request)
     }

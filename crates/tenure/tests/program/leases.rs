@@ -12,11 +12,16 @@ use tenure_client::{
     leases::{Lease, ListRequest},
 };
 
-use crate::harness::{Endpoints, Server, block_on, eventually};
+use crate::harness::{Endpoints, Server, block_on, eventually, is_secured};
 
 /// Grants a lease and returns its ID.
 fn grant(server: &Server, arguments: &[&str]) -> String {
     server.done(&[&["lease", "grant", "-o", "name"], arguments].concat()).trim().to_owned()
+}
+
+/// How messages name the user of the tests.
+fn revoker() -> &'static str {
+    if is_secured() { "user app" } else { "a client" }
 }
 
 /// Waits until a lease has ended.

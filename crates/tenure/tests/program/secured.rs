@@ -16,7 +16,7 @@ const SAMPLE: [&str; 11] = [
     "a_deleted_or_overwritten_key_is_repaired_until_the_instance_is_deregistered",
     "a_semaphore_has_as_many_holders_as_permits",
     "concurrent_requests_keep_their_changes_after_a_compaction",
-    "situations::the_keys_are_deleted",
+    "situations::authentication_is_enabled",
 ];
 
 #[test]

@@ -2,7 +2,7 @@
 
 use tenure_client::{LeaseId, leases::WatchRequest};
 
-use super::{ended, grant};
+use super::{ended, grant, revoker};
 use crate::harness::{Cluster, Endpoints, QUICK, Server, block_on};
 
 /// The first line.
@@ -86,7 +86,10 @@ fn the_end_of_a_parent_and_a_revoke_are_explained() {
     let explained = server.done(&["lease", "explain", &revoked]);
     assert_eq!(
         sentence(&explained),
-        format!("Lease {revoked} of node-3 was revoked by a client with the reason \"node-3 is replaced\".")
+        format!(
+            "Lease {revoked} of node-3 was revoked by {} with the reason \"node-3 is replaced\".",
+            revoker()
+        )
     );
     let expected = ["granted with a TTL of 1m", "revoked; its key was deleted", "locks/a became free"];
     assert_eq!(events(&explained), expected, "{explained}");

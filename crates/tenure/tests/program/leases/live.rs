@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::grant;
+use super::{grant, revoker};
 use crate::harness::{Endpoints, Process, Server, TENURE, free_address, program, wait_for};
 
 fn next_json(process: &Process) -> Value {
@@ -66,7 +66,7 @@ fn a_watch_prints_each_change_of_a_lease() {
     // A later watch continues before the end.
     let position = waits["position"].to_string();
     let lines = server.done(&["lease", "watch", "--after", &position, "--count", "1"]);
-    let expected = format!("{first}  revoked  one  was revoked by a client with the reason \"done\"\n");
+    let expected = format!("{first}  revoked  one  was revoked by {} with the reason \"done\"\n", revoker());
     assert_eq!(lines, expected);
     let ids = server.done(&["lease", "watch", &first, "--after", &position, "--count", "1", "-o", "name"]);
     assert_eq!(ids.trim(), first);
@@ -83,7 +83,8 @@ fn a_keepalive_renews_in_milliseconds_and_says_why_the_lease_was_lost() {
     }
     server.done(&["lease", "revoke", &id, "--reason", "for a test"]);
     assert_eq!(keeper.wait().code(), Some(75));
-    let expected = format!("lease {id} lost: it was revoked by a client with the reason \"for a test\"\n");
+    let expected =
+        format!("lease {id} lost: it was revoked by {} with the reason \"for a test\"\n", revoker());
     assert_eq!(keeper.stderr.rest(), expected);
     let (code, why) = server.fails(&["lease", "keepalive", &id]);
     assert!(code == 3 && why.contains("not found"), "{why}");
