@@ -180,6 +180,7 @@ fn local_ip(hex: &str) -> Option<IpAddr> {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+    use crate::bench::clock::{nanos, now_ns};
 
     #[test]
     fn processor_time_is_found_behind_any_name() {
@@ -222,7 +223,13 @@ mod tests {
     fn this_process_is_found_by_the_port_that_it_listens_on() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
-        assert_eq!(listening(address), [std::process::id()]);
+        // Other tests start children, which share the socket from fork until exec.
+        let deadline_ns = now_ns() + nanos(Duration::from_secs(30));
+        let mut found = listening(address);
+        while found.len() > 1 && now_ns() < deadline_ns {
+            found = listening(address);
+        }
+        assert_eq!(found, [std::process::id()]);
         let elsewhere = SocketAddr::new(Ipv4Addr::new(192, 0, 2, 1).into(), address.port());
         assert!(listening(elsewhere).is_empty());
     }
