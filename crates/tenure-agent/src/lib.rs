@@ -7,9 +7,12 @@
 //! | publish or follow the configuration of an application | [`config::ConfigSet`] |
 //! | run a job on a schedule, once in the whole cluster | [`cron::Job`] |
 //! | store the sessions of a website | [`web_session::WebSessions`] |
+//! | show leases, locks and members as the commands do | [`reports`], [`view`] |
 
 pub mod config;
 pub mod cron;
 mod names;
+pub mod reports;
 pub mod services;
+pub mod view;
 pub mod web_session;

@@ -1,13 +1,15 @@
 //! Reads what people type, and files as their programs save them. All crates use these functions, so that flags, settings, scripts and
-//! certificates accept the same spellings. Errors are sentences for the user.
+//! certificates accept the same spellings. Errors are sentences for the user. [`show`] and [`escape`] write text for people.
 
 mod decode;
 mod duration;
+pub mod escape;
 #[cfg(feature = "yaml")]
 pub mod json;
 #[cfg(feature = "yaml")]
 pub mod node;
 pub mod pem;
+pub mod show;
 mod typed;
 #[cfg(feature = "yaml")]
 pub mod yaml;

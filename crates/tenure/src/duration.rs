@@ -6,6 +6,8 @@ use tenure_client::whole_seconds;
 
 use crate::print;
 
+pub use tenure_text::show::duration as show;
+
 pub fn parse(text: &str) -> Result<Duration, String> {
     tenure_text::duration(text, Some("s"))
 }
@@ -29,26 +31,6 @@ pub fn rounded_up(ttl: Duration) -> Duration {
         ));
     }
     rounded
-}
-
-/// Formats a duration as `10d`, `1h30m` or `250ms`, which `parse` can read. There are no spaces, so that it is one
-/// word. Months and years are not used, because their length varies.
-pub fn show(duration: Duration) -> String {
-    let mut rest = duration.as_secs();
-    let mut text = String::new();
-    for (unit, seconds) in [("d", 24 * 60 * 60), ("h", 60 * 60), ("m", 60), ("s", 1)] {
-        if rest >= seconds {
-            text.push_str(&format!("{}{unit}", rest / seconds));
-            rest %= seconds;
-        }
-    }
-    let parts = [("ms", duration.subsec_millis()), ("us", duration.subsec_micros() % 1000)];
-    for (unit, count) in parts.into_iter().chain([("ns", duration.subsec_nanos() % 1000)]) {
-        if count > 0 {
-            text.push_str(&format!("{count}{unit}"));
-        }
-    }
-    if text.is_empty() { "0s".to_owned() } else { text }
 }
 
 /// Formats a number of seconds from a server.

@@ -1,7 +1,7 @@
 //! All output of the client commands: tables for people, JSON and YAML for programs, plain names for shells. Colours are used on terminals
 //! only. Control characters are escaped here, so that no command can forget it.
 
-mod escape;
+mod json;
 pub mod notes;
 
 use std::{
@@ -10,14 +10,14 @@ use std::{
     fs::File,
     io::{self, BufWriter, IsTerminal, Write},
     iter,
-    time::{Duration, SystemTime},
 };
 
 use clap::ValueEnum;
 use serde::Serialize;
+use tenure_text::escape;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-pub use escape::shown;
+pub use tenure_text::{escape::shown, show::date};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -119,7 +119,7 @@ impl Out {
         if self.format == Format::Yaml {
             self.raw(tenure_text::yaml::write(value)?.as_bytes())?;
         } else {
-            serde_json::to_writer_pretty(escape::Json(&mut self.writer), value).map_err(io::Error::from)?;
+            serde_json::to_writer_pretty(json::Escaped(&mut self.writer), value).map_err(io::Error::from)?;
             self.line("")?;
         }
         Ok(())
@@ -131,7 +131,7 @@ impl Out {
             self.line("---")?;
             self.raw(tenure_text::yaml::write(value)?.as_bytes())?;
         } else {
-            serde_json::to_writer(escape::Json(&mut self.writer), value).map_err(io::Error::from)?;
+            serde_json::to_writer(json::Escaped(&mut self.writer), value).map_err(io::Error::from)?;
             self.line("")?;
         }
         Ok(self.flush()?)
@@ -244,18 +244,6 @@ fn lay_out(heading: &[&str], rows: &[Vec<String>], limit: usize) -> String {
     text
 }
 
-/// A date from a server, as in log lines.
-pub fn date(unix_ms: i64) -> String {
-    let since_1970 = Duration::from_millis(unix_ms.max(0).unsigned_abs());
-    match SystemTime::UNIX_EPOCH.checked_add(since_1970) {
-        Some(date) if since_1970 < DATE_MAX => humantime::format_rfc3339_millis(date).to_string(),
-        _ => "-".to_owned(),
-    }
-}
-
-/// The year 9999 ends soon after it.
-const DATE_MAX: Duration = Duration::from_secs(253_402_300_000);
-
 /// A size in KiB, MiB, GiB or TiB.
 pub fn size(bytes: i64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
@@ -319,12 +307,6 @@ mod tests {
         let answers = vec![Answer::Get { zebra: u64::MAX, ape: "x" }];
         let yaml = tenure_text::yaml::write(&answers).expect("plain data");
         assert_eq!(yaml, "- get:\n    zebra: 18446744073709551615\n    ape: x\n");
-    }
-
-    #[test]
-    fn dates_are_those_of_log_lines() {
-        assert_eq!(date(1_766_493_725_926), "2025-12-23T12:42:05.926Z");
-        assert_eq!((date(i64::MAX).as_str(), date(-1).as_str()), ("-", "1970-01-01T00:00:00.000Z"));
     }
 
     #[test]

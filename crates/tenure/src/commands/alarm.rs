@@ -82,9 +82,5 @@ async fn disarm(client: &Client, out: &mut Out) -> Result<()> {
 }
 
 fn views(alarms: &[pb::AlarmMember]) -> Vec<view::Alarm> {
-    let one = |alarm: &pb::AlarmMember| view::Alarm {
-        member_id: alarm.member_id,
-        alarm: alarm.alarm().as_str_name(),
-    };
-    alarms.iter().map(one).collect()
+    alarms.iter().copied().map(view::Alarm::from).collect()
 }

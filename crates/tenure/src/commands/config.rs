@@ -5,23 +5,24 @@ mod watch;
 use std::{collections::HashMap, fs, path::Path};
 
 use anyhow::{Context, Error, Result};
-use serde::Serialize;
 use tenure_agent::config::{
     Author, Complete, ConfigError, ConfigSet, EXTENDS, Expired, Origins,
     files::{FileFormat, read_yaml_document},
     items::{self, Change, Items, diff, leaves, plain, typed},
 };
 use tenure_client::{
-    Client, LeaseId,
+    Client,
     leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
+use tenure_text::show::rough;
 
-use super::{input, lease, user_and_host, while_read};
+use super::{input, user_and_host, while_read};
 use crate::{
     cli::{self, By, Config, Which},
     duration::show,
     exit::Failure,
     print::{self, Colour, Format, Out, date, shown},
+    view,
 };
 
 pub async fn config(client: &Client, command: Config, out: &mut Out) -> Result<()> {
@@ -81,19 +82,13 @@ fn author(by: By) -> Author {
 
 /// Prints the number of a new version.
 fn published(set: &ConfigSet, version: Option<u64>, out: &mut Out) -> Result<()> {
-    #[derive(Serialize)]
-    struct Published<'a> {
-        set: &'a str,
-        /// `null` if nothing has changed.
-        version: Option<u64>,
-    }
     match (out.format(), version) {
         (Format::Table, Some(version)) => {
             out.line(&format!("published version {version} of {}", set.name()))?
         }
         (Format::Table, None) => out.line(&format!("{} has not changed", set.name()))?,
         (Format::Name, version) => version.iter().try_for_each(|version| out.line(&version.to_string()))?,
-        (Format::Json | Format::Yaml, version) => out.document(&Published { set: set.name(), version })?,
+        (Format::Json | Format::Yaml, version) => out.document(&view::Published::new(set.name(), version))?,
     }
     Ok(())
 }
@@ -186,7 +181,7 @@ fn origin(origins: &Origins, leases: &HashMap<i64, Lease>, item: &str) -> String
             Some(lease) if !lease.holder.is_empty() => {
                 format!(
                     ", overridden for {} by {}",
-                    lease::rough(lease.remaining_ms),
+                    rough(lease.remaining_ms),
                     shown(lease.holder.as_bytes())
                 )
             }
@@ -251,22 +246,10 @@ async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result<()>
         }
         Format::Name => out.line(&lease.to_string())?,
         Format::Json | Format::Yaml => {
-            out.document(&Overridden { set: set.name(), item, value, lease: id(lease) })?
+            out.document(&view::Overridden::new(set.name(), &item, value, lease))?
         }
     }
     Ok(())
-}
-
-#[derive(Serialize)]
-struct Overridden<'a> {
-    set: &'a str,
-    item: String,
-    value: serde_json::Value,
-    lease: String,
-}
-
-fn id(lease: LeaseId) -> String {
-    lease.to_string()
 }
 
 async fn rm(client: &Client, args: cli::ConfigRm, out: &mut Out) -> Result<()> {
@@ -323,7 +306,7 @@ async fn expired(set: &ConfigSet, out: &mut Out) -> Result<()> {
         Format::Table => {
             let row = |one: &Expired| {
                 let (item, by) = (shown(one.item.as_bytes()), shown(one.by.as_bytes()));
-                vec![item, date(one.set_at_unix_ms), date(one.expired_at_unix_ms), id(one.lease), by]
+                vec![item, date(one.set_at_unix_ms), date(one.expired_at_unix_ms), one.lease.to_string(), by]
             };
             out.table(
                 &["ITEM", "SET", "EXPIRED", "LEASE", "BY"],
@@ -332,28 +315,10 @@ async fn expired(set: &ConfigSet, out: &mut Out) -> Result<()> {
         }
         Format::Name => expired.iter().try_for_each(|one| out.line(&shown(one.item.as_bytes())))?,
         Format::Json | Format::Yaml => {
-            let document = |one: &Expired| {
-                serde_json::json!({
-                    "item": one.item,
-                    "by": one.by,
-                    "lease": id(one.lease),
-                    "set_at_unix_ms": one.set_at_unix_ms,
-                    "expired_at_unix_ms": one.expired_at_unix_ms,
-                })
-            };
-            out.document(&expired.iter().map(document).collect::<Vec<_>>())?;
+            out.document(&expired.into_iter().map(view::Expired::from).collect::<Vec<_>>())?;
         }
     }
     Ok(())
-}
-
-#[derive(Serialize)]
-struct Forgotten {
-    item: String,
-    /// How many versions contained it.
-    versions: usize,
-    /// Older revisions still contain it.
-    revision: i64,
 }
 
 async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -> Result<()> {
@@ -366,7 +331,7 @@ async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -> Re
         match out.format() {
             Format::Table => out.line(&format!("removed {item} from {count} versions"))?,
             Format::Name => out.line(&item)?,
-            Format::Json | Format::Yaml => out.document(&Forgotten { item, versions: count, revision })?,
+            Format::Json | Format::Yaml => out.document(&view::Forgotten::new(&item, count, revision))?,
         }
         print::note(&format!(
             "requests for old revisions still return it until you run `tenure compact {revision}`, and backups keep it"

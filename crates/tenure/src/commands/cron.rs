@@ -7,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Error, Result};
 use tenure_agent::cron::{self, CronError, Gap, Listed, Listing, Status};
 use tenure_client::Client;
+use tenure_text::show::rough;
 
-use super::lease::rough;
 use crate::{
     cli::{self, Cron},
     exit::Failure,

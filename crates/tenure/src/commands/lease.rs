@@ -28,7 +28,6 @@ use crate::{
     view,
 };
 
-pub use rows::{ordinal, rough};
 pub use story::name;
 
 pub async fn lease(client: &Client, command: Lease, out: &mut Out) -> Result<()> {

@@ -254,7 +254,7 @@ pub async fn move_leader(client: &Client, to: &Named, out: &mut Out) -> Result<(
         Format::Table if from == to => out.line(&format!("member {to:016x} is the leader already"))?,
         Format::Table => out.line(&format!("leadership moved from {from:016x} to {to:016x}"))?,
         Format::Name => out.line(&format!("{to:016x}"))?,
-        Format::Json | Format::Yaml => out.document(&view::MovedLeader { from, to })?,
+        Format::Json | Format::Yaml => out.document(&view::MovedLeader::new(from, to))?,
     }
     Ok(())
 }

@@ -3,10 +3,11 @@
 mod register;
 mod watch;
 
-use std::collections::BTreeMap;
-
 use anyhow::{Error, Result};
-use tenure_agent::services::{Instance, ServiceError, Services, State};
+use tenure_agent::{
+    reports::services::counts,
+    services::{Instance, ServiceError, Services, State},
+};
 use tenure_client::Client;
 
 use super::while_read;
@@ -45,22 +46,11 @@ fn failure(error: ServiceError) -> Error {
 }
 
 async fn ls(services: &Services, out: &mut Out) -> Result<()> {
-    let mut found = BTreeMap::<String, view::Service>::new();
-    for Instance { service, state, .. } in services.list(None).await.map_err(failure)? {
-        let counts = found.entry(service.clone()).or_default();
-        counts.service = service;
-        *match state {
-            State::Healthy => &mut counts.healthy,
-            State::Critical => &mut counts.critical,
-            State::Late => &mut counts.late,
-            State::Maintenance => &mut counts.maintenance,
-        } += 1;
-    }
-    let found: Vec<_> = found.into_values().collect();
+    let found = counts(&services.list(None).await.map_err(failure)?);
     match out.format() {
         Format::Table => {
             let row = |service: &view::Service| {
-                let view::Service { service, healthy, critical, late, maintenance } = service;
+                let view::Service { service, healthy, critical, late, maintenance, .. } = service;
                 let counts = [healthy, critical, late, maintenance].map(ToString::to_string);
                 [vec![shown(service.as_bytes())], counts.to_vec()].concat()
             };
@@ -151,9 +141,7 @@ fn done(service: &str, id: &str, status: &'static str, out: &mut Out) -> Result<
             Ok(out.line(&format!("{}/{}: {status}", shown(service.as_bytes()), shown(id.as_bytes())))?)
         }
         Format::Name => Ok(out.line(&shown(id.as_bytes()))?),
-        Format::Json | Format::Yaml => {
-            out.document(&view::ServiceChange { service: service.to_owned(), id: id.to_owned(), status })
-        }
+        Format::Json | Format::Yaml => out.document(&view::ServiceChange::new(service, id, status)),
     }
 }
 

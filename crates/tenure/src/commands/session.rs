@@ -1,20 +1,20 @@
 //! `session`: the sessions of a website.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
 use anyhow::Result;
-use tenure_agent::web_session::{Content, SessionId, Token, WebSession, WebSessionError, WebSessions};
-use tenure_client::{
-    Client,
-    leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
+use tenure_agent::{
+    reports::sessions::describe,
+    web_session::{Content, SessionId, Token, WebSession, WebSessionError, WebSessions},
 };
+use tenure_client::Client;
 
 use super::input;
 use crate::{
     cli::{self, Session, SessionEnd},
     duration::show,
     exit::Failure,
-    print::{self, Format, Out, date, shown},
+    print::{self, Format, Out, shown},
     view,
 };
 
@@ -164,33 +164,6 @@ fn row(session: &view::WebSession) -> Vec<String> {
 fn print_end(count: usize, text: &str, out: &mut Out) -> Result<()> {
     match out.format() {
         Format::Table | Format::Name => Ok(out.line(text)?),
-        Format::Json | Format::Yaml => out.document(&serde_json::json!({ "ended": count })),
+        Format::Json | Format::Yaml => out.document(&view::EndedSessions::new(count)),
     }
-}
-
-/// Adds what the lease table says. Sessions that have just ended are left out.
-async fn describe(client: &Client, sessions: Vec<WebSession>) -> Result<Vec<view::WebSession>> {
-    let mut leases = HashMap::<i64, Lease>::new();
-    for part in sessions.chunks(LEASES_PER_REQUEST_MAX) {
-        let ids = part.iter().map(|session| session.lease.0).collect();
-        let request = ListRequest { ids, ..ListRequest::default() };
-        client.lease_pages(request).for_each(|lease| drop(leases.insert(lease.id, lease))).await?;
-    }
-    let describe = |session: WebSession| {
-        let lease = leases.remove(&session.lease.0)?;
-        let Content { user, idle, data } = session.content;
-        Some(view::WebSession {
-            token: None,
-            id: session.id.to_string(),
-            user,
-            data,
-            idle_ms: u64::try_from(idle.as_millis()).unwrap_or(u64::MAX),
-            left_ms: lease.remaining_ms,
-            lifetime_ms: lease.lifetime_ms,
-            created_at: date(lease.granted_at_unix_ms),
-            lease: session.lease.to_string(),
-            revision: session.revision,
-        })
-    };
-    Ok(sessions.into_iter().filter_map(describe).collect())
 }

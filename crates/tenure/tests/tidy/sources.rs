@@ -22,7 +22,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure/src/child/relay.rs", "when a signal arrived"),
     ("crates/tenure/src/child/witness.rs", "when a signal reached the process group"),
     ("crates/tenure/src/pauses.rs", "how long the process was paused"),
-    ("crates/tenure/src/print.rs", "shows dates from a server, and does not read the clock"),
+    ("crates/tenure-text/src/show.rs", "shows dates from a server, and does not read the clock"),
     ("crates/tenure/src/commands/config/watch/reload.rs", "when to repeat a failed command"),
     ("crates/tenure/src/commands/cron.rs", "how long a job has been running, for people"),
     ("crates/tenure/src/commands/endpoint.rs", "how long an endpoint took to answer"),

@@ -5,6 +5,7 @@ use tenure_client::{
     Client, LeaseId,
     leases::{Lease, ListRequest},
 };
+use tenure_text::show::{left, rough};
 
 use super::{not_found, rows};
 use crate::{
@@ -28,7 +29,7 @@ pub async fn get(client: &Client, args: &cli::LeaseGet, out: &mut Out) -> Result
         Format::Table => {
             let left = match lease.ttl_ms {
                 0 => format!("ends with lease {}", LeaseId(lease.parent)),
-                _ => format!("{} left of {}", rows::left(lease.remaining_ms), rows::ttl(&lease)),
+                _ => format!("{} left of {}", left(lease.remaining_ms), rows::ttl(&lease)),
             };
             out.line(&format!("lease {}, {left}", args.id))?;
             for (name, value) in fields(&lease) {
@@ -40,8 +41,8 @@ pub async fn get(client: &Client, args: &cli::LeaseGet, out: &mut Out) -> Result
         }
         Format::Name => names(&lease.keys, out)?,
         Format::Json | Format::Yaml => {
-            let header = page.header.map(|header| Some(header).into());
-            out.document(&view::Lease { header, ..view::Lease::of(lease, args.keys) })?;
+            let header = page.header;
+            out.document(&view::Lease::of(lease, args.keys).with_header(header))?;
         }
     }
     Ok(())
@@ -56,9 +57,9 @@ fn fields(lease: &Lease) -> Vec<(&'static str, String)> {
     add("reserved", !lease.reserved_for.is_empty(), format!("for {}", shown(lease.reserved_for.as_bytes())));
     add("hidden", lease.hidden, rows::HIDDEN.to_owned());
     add("parent", lease.parent != 0, LeaseId(lease.parent).to_string());
-    add("grace", lease.grace_ms > 0, rows::rough(lease.grace_ms));
-    add("late", lease.late_ms > 0, rows::rough(lease.late_ms));
-    add("lifetime", lease.lifetime_ms > 0, rows::rough(lease.lifetime_ms));
+    add("grace", lease.grace_ms > 0, rough(lease.grace_ms));
+    add("late", lease.late_ms > 0, rough(lease.late_ms));
+    add("lifetime", lease.lifetime_ms > 0, rough(lease.lifetime_ms));
     add("granted", true, date(lease.granted_at_unix_ms));
     add("renewed", !lease.renewed_from.is_empty(), format!("from {}", lease.renewed_from));
     add("keys", true, lease.key_count.to_string());
@@ -82,15 +83,7 @@ fn missing(args: &cli::LeaseGet, out: &mut Out) -> Result<()> {
     if matches!(out.format(), Format::Table | Format::Name) {
         return Ok(());
     }
-    let keys = args.keys.then(Vec::new);
-    out.document(&view::Lease {
-        header: None,
-        id: args.id.to_string(),
-        ttl: 0,
-        left: -1,
-        keys,
-        details: None,
-    })
+    out.document(&view::Lease::missing(args.id, args.keys))
 }
 
 /// In etcd's API, times are whole seconds.
@@ -114,8 +107,8 @@ async fn get_seconds(client: &Client, args: &cli::LeaseGet, out: &mut Out) -> Re
         }
         Format::Name => names(&lease.keys, out)?,
         Format::Json | Format::Yaml => {
-            let header = lease.header.map(|header| Some(header).into());
-            out.document(&view::Lease { header, ..view::Lease::of_seconds(lease, args.keys) })?;
+            let header = lease.header;
+            out.document(&view::Lease::of_seconds(lease, args.keys).with_header(header))?;
         }
     }
     Ok(())

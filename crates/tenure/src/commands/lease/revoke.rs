@@ -71,7 +71,7 @@ fn report(
         Format::Table => out.line(&format!("lease {id} revoked"))?,
         Format::Name => out.line(&id.to_string())?,
         Format::Json | Format::Yaml => {
-            revoked.push(view::Revoked { header: header.into(), id: id.to_string() });
+            revoked.push(view::Revoked::new(header, id));
         }
     }
     Ok(())

@@ -6,6 +6,7 @@ use tenure_client::{
     LeaseId,
     leases::{Cause, Claim, Lease, State},
 };
+use tenure_text::show::{left, ordinal, rough};
 
 use crate::{
     duration::show,
@@ -97,26 +98,6 @@ pub fn place(claim: &Claim) -> String {
     }
 }
 
-/// In tenths of a second, and from a minute in seconds. It is rounded down.
-pub fn left(ms: u64) -> String {
-    if ms < 60_000 { format!("{}.{}s", ms / 1000, ms % 1000 / 100) } else { rough(ms) }
-}
-
-/// In seconds, unless it is less than one.
-pub fn rough(ms: u64) -> String {
-    show(Duration::from_millis(if ms < 1000 { ms } else { ms / 1000 * 1000 }))
-}
-
-pub fn ordinal(number: u32) -> String {
-    let ending = match (number % 10, number % 100) {
-        (1, 1..=10 | 12..) => "st",
-        (2, 1..=11 | 13..) => "nd",
-        (3, 1..=12 | 14..) => "rd",
-        _ => "th",
-    };
-    format!("{number}{ending}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -143,14 +124,5 @@ mod tests {
         ] {
             assert_eq!(row(&lease).join("|"), text);
         }
-    }
-
-    #[test]
-    fn places_and_times_are_written_as_people_say_them() {
-        let ordinals = [1, 2, 3, 4, 11, 12, 13, 21, 22, 23, 111, 112, 113, 1002].map(ordinal);
-        let expected = "1st 2nd 3rd 4th 11th 12th 13th 21st 22nd 23rd 111th 112th 113th 1002nd";
-        assert_eq!(ordinals.join(" "), expected);
-        assert_eq!([250, 59_999, 60_999].map(left), ["0.2s", "59.9s", "1m"]);
-        assert_eq!([250, 59_999].map(rough), ["250ms", "59s"]);
     }
 }

@@ -6,8 +6,8 @@ use tenure_client::{
     LeaseId,
     leases::{Cause, Claim, Connection, End, Lease, State},
 };
+use tenure_text::show;
 
-use super::rows;
 use crate::{
     duration::show,
     print::{date, shown},
@@ -112,7 +112,7 @@ fn present(lease: &Lease) -> String {
     let resources: Vec<_> = lease.claims.iter().map(|claim| shown(&claim.resource)).collect();
     let resources = resources.join(" and ");
     let state = match lease.state() {
-        State::Late => format!("has not been renewed in time and is {} late", rows::rough(lease.late_ms)),
+        State::Late => format!("has not been renewed in time and is {} late", show::rough(lease.late_ms)),
         State::Pending if resources.is_empty() && lease.hidden => "has not ended".to_owned(),
         State::Pending if resources.is_empty() => {
             "has not ended, but lost its place in the queue, because the key of its claim was deleted"
@@ -125,7 +125,7 @@ fn present(lease: &Lease) -> String {
                 (0, resource) => format!("holds {resource}"),
                 // A lease of a lock is active even while it waits.
                 (ahead, resource) => {
-                    format!("is {} in the queue for {resource}", rows::ordinal(ahead.saturating_add(1)))
+                    format!("is {} in the queue for {resource}", show::ordinal(ahead.saturating_add(1)))
                 }
             };
             let places: Vec<_> = lease.claims.iter().map(place).collect();
@@ -139,7 +139,7 @@ fn present(lease: &Lease) -> String {
         State::Late => lease.grace_ms.saturating_sub(lease.late_ms),
         _ => lease.remaining_ms,
     };
-    format!("{state}; it will expire in {} unless it is renewed", rows::left(left))
+    format!("{state}; it will expire in {} unless it is renewed", show::left(left))
 }
 
 /// The events in the life of a lease. `then` is what happened at its end to the resources that it held.

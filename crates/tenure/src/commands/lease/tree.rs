@@ -98,5 +98,5 @@ fn add_ids(children: &Children, parent: i64, ids: &mut Vec<i64>) {
 fn view(children: &mut Children, lease: Lease) -> view::LeaseTree {
     let below = children.remove(&lease.id).unwrap_or_default();
     let below = below.into_iter().map(|child| view(children, child)).collect();
-    view::LeaseTree { lease: view::Lease::of(lease, true), children: below }
+    view::LeaseTree::new(lease, below)
 }

@@ -42,9 +42,8 @@ pub async fn watch(client: &Client, args: cli::LeaseWatch, out: &mut Out) -> Res
         outages.tell();
         let LeaseChanges { leases, position, history_lost, reconnected } = changes;
         if history_lost || reconnected {
-            let changes_missing = if history_lost { "all" } else { "all but ends" };
             match out.format() {
-                Format::Json | Format::Yaml => out.event(&view::LostChanges { position, changes_missing })?,
+                Format::Json | Format::Yaml => out.event(&view::LostChanges::new(position, history_lost))?,
                 _ if history_lost => print::warn(
                     "some changes are missing, because the server no longer has them; `tenure lease ls` shows the current leases",
                 ),
@@ -82,9 +81,7 @@ fn print(lease: Lease, position: u64, out: &mut Out) -> Result<()> {
     match out.format() {
         Format::Table => print_line(&lease, out),
         Format::Name => Ok(out.line(&LeaseId(lease.id).to_string())?),
-        Format::Json | Format::Yaml => {
-            out.event(&view::LeaseChange { position, lease: view::Lease::of(lease, true) })
-        }
+        Format::Json | Format::Yaml => out.event(&view::LeaseChange::new(position, lease)),
     }
 }
 

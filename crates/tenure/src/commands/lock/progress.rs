@@ -11,13 +11,11 @@ use tenure_client::{
     leases::{Lease, ListRequest},
     mvccpb::KeyValue,
 };
+use tenure_text::show::{ordinal, rough};
 use tokio::time::{Instant, sleep};
 
 use super::is_claim;
-use crate::{
-    commands::lease,
-    print::{self, shown},
-};
+use crate::print::{self, shown};
 
 /// A wait that is shorter than this is not worth a message.
 const SILENCE: Duration = Duration::from_millis(200);
@@ -47,7 +45,7 @@ pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId) -> Infallibl
             && let Some(place) = place(&queue, &own_key)
         {
             (seen, queue_len) = (Some(first.create_revision), queue.places().len());
-            let (holder, place) = (describe(client, name, &first).await, lease::ordinal(place));
+            let (holder, place) = (describe(client, name, &first).await, ordinal(place));
             print::note(&format!("waiting for {}: {holder}; you are {place}", shown(name)));
         }
         sleep(pause(began.elapsed(), queue_len)).await;
@@ -93,7 +91,7 @@ fn present(holder: &Lease) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
     let age_ms = now.saturating_sub(holder.granted_at_unix_ms.cast_unsigned());
     let renewed_ms = holder.ttl_ms.saturating_sub(holder.remaining_ms);
-    let (age, renewed) = (lease::rough(age_ms), lease::rough(renewed_ms));
+    let (age, renewed) = (rough(age_ms), rough(renewed_ms));
     format!("held by {who}, whose lease is {age} old and was renewed {renewed} ago")
 }
 

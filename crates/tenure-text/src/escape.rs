@@ -1,11 +1,7 @@
-//! The one place that escapes control characters for the terminal. Names, values and messages come from other users and programs. They
-//! must not move the cursor, or pose as further lines.
+//! Escapes control characters. Names, values and messages come from other users and programs. They must not move the cursor of a terminal,
+//! or pose as further lines.
 
-use std::{
-    borrow::Cow,
-    fmt::Write as _,
-    io::{self, Write},
-};
+use std::{borrow::Cow, fmt::Write as _};
 
 /// For text that must stay on one line.
 pub fn line(text: &str) -> Cow<'_, str> {
@@ -44,26 +40,6 @@ fn escape(text: &str, must_escape: impl Fn(char) -> bool) -> Cow<'_, str> {
     escaped.into()
 }
 
-/// Escapes the control characters that JSON allows in strings, U+007F to U+009F. Each write must consist of whole characters.
-pub struct Json<W>(pub W);
-
-impl<W: Write> Write for Json<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let text = str::from_utf8(bytes).map_err(io::Error::other)?;
-        let mut done = 0;
-        for (at, control) in text.char_indices().filter(|(_, one)| matches!(one, '\u{7f}'..='\u{9f}')) {
-            write!(self.0, "{}\\u{:04x}", &text[done..at], u32::from(control))?;
-            done = at + control.len_utf8();
-        }
-        self.0.write_all(&bytes[done..])?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -84,12 +60,5 @@ mod tests {
     #[test]
     fn messages_keep_their_lines() {
         assert_eq!(lines("a\n\tb\r\x07"), "a\n\tb\\r\\u{7}");
-    }
-
-    #[test]
-    fn json_has_no_control_characters() {
-        let mut json = Json(Vec::new());
-        serde_json::to_writer(&mut json, "é\u{9b}2J\u{7f}\x1b").expect("plain data");
-        assert_eq!(json.0, r#""é\u009b2J\u007f\u001b""#.as_bytes());
     }
 }

@@ -1,9 +1,10 @@
-//! The JSON and YAML output about web sessions.
+//! Web sessions.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct WebSession {
     /// Only when it was just created.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -18,4 +19,17 @@ pub struct WebSession {
     pub created_at: String,
     pub lease: String,
     pub revision: i64,
+}
+
+/// How many sessions a request has ended.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct EndedSessions {
+    pub ended: usize,
+}
+
+impl EndedSessions {
+    pub fn new(ended: usize) -> EndedSessions {
+        EndedSessions { ended }
+    }
 }

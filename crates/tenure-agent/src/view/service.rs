@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tenure_agent::services::{self, State};
+
+use crate::services::{self, State};
 
 /// The number of instances in each state.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
 pub struct Service {
     pub service: String,
     pub healthy: usize,
@@ -15,7 +17,8 @@ pub struct Service {
     pub maintenance: usize,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct Instance {
     pub service: String,
     pub id: String,
@@ -51,9 +54,16 @@ pub fn service_state(state: State) -> &'static str {
 }
 
 /// The result of a command that changes an instance.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct ServiceChange {
     pub service: String,
     pub id: String,
     pub status: &'static str,
+}
+
+impl ServiceChange {
+    pub fn new(service: &str, id: &str, status: &'static str) -> ServiceChange {
+        ServiceChange { service: service.to_owned(), id: id.to_owned(), status }
+    }
 }

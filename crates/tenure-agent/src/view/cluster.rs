@@ -1,0 +1,186 @@
+//! Members and endpoints.
+
+use serde::Serialize;
+use tenure_client::etcdserverpb as pb;
+
+use super::{Header, hex};
+
+/// The output of `status`.
+#[derive(Debug, Clone, Serialize)]
+pub struct Cluster {
+    #[serde(serialize_with = "hex")]
+    pub cluster_id: u64,
+    /// 0 if there is none, or if no majority follows it.
+    #[serde(serialize_with = "hex")]
+    pub leader: u64,
+    pub voters: usize,
+    pub voters_reached: usize,
+    pub members: Vec<MemberStatus>,
+    /// Given endpoints that belong to other clusters.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub strangers: Vec<Stranger>,
+}
+
+/// An endpoint of another cluster.
+#[derive(Debug, Clone, Serialize)]
+pub struct Stranger {
+    pub endpoint: String,
+    #[serde(serialize_with = "hex")]
+    pub cluster_id: u64,
+}
+
+/// One member, with its status or an error. It has both if it answers, but not at its advertised URL.
+#[derive(Debug, Clone, Serialize)]
+pub struct MemberStatus {
+    #[serde(flatten)]
+    pub member: Member,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<Status>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Member {
+    #[serde(serialize_with = "hex")]
+    pub id: u64,
+    /// Empty until the first start.
+    pub name: String,
+    pub peer_urls: Vec<String>,
+    pub client_urls: Vec<String>,
+    pub is_learner: bool,
+}
+
+impl From<pb::Member> for Member {
+    fn from(member: pb::Member) -> Member {
+        Member {
+            id: member.id,
+            name: member.name,
+            peer_urls: member.peer_ur_ls,
+            client_urls: member.client_ur_ls,
+            is_learner: member.is_learner,
+        }
+    }
+}
+
+/// One endpoint, with its status or an error.
+#[derive(Debug, Clone, Serialize)]
+pub struct Endpoint {
+    pub endpoint: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<Status>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Status {
+    pub header: Header,
+    pub version: String,
+    pub storage_version: String,
+    #[serde(serialize_with = "hex")]
+    pub leader: u64,
+    pub is_leader: bool,
+    pub is_learner: bool,
+    pub raft_index: u64,
+    pub raft_applied_index: u64,
+    pub db_size: i64,
+    pub db_size_in_use: i64,
+    pub db_size_quota: i64,
+    pub errors: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_warning: Option<QuotaWarning>,
+}
+
+impl From<pb::StatusResponse> for Status {
+    fn from(response: pb::StatusResponse) -> Status {
+        let header = Header::from(response.header);
+        Status {
+            quota_warning: QuotaWarning::of(&response),
+            is_leader: response.leader != 0 && response.leader == header.member_id,
+            header,
+            version: response.version,
+            storage_version: response.storage_version,
+            leader: response.leader,
+            is_learner: response.is_learner,
+            raft_index: response.raft_index,
+            raft_applied_index: response.raft_applied_index,
+            db_size: response.db_size,
+            db_size_in_use: response.db_size_in_use,
+            db_size_quota: response.db_size_quota,
+            errors: response.errors,
+        }
+    }
+}
+
+/// The quota of a member is nearly used up.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct QuotaWarning {
+    pub used_percent: u32,
+    /// This and the time are `null` if they are unknown.
+    pub history_bytes: Option<u64>,
+    pub seconds_left: Option<u64>,
+    pub message: String,
+    pub remedy: String,
+}
+
+impl QuotaWarning {
+    /// The same level as that of the server.
+    const USED_PERCENT_MIN: u32 = 70;
+
+    pub fn of(status: &pb::StatusResponse) -> Option<QuotaWarning> {
+        let Some(told) = status.quota_warning.clone() else { return QuotaWarning::of_sizes(status) };
+        let pb::QuotaWarning { used_percent, history_bytes, seconds_left, message, remedy } = told;
+        Some(QuotaWarning { used_percent, history_bytes: Some(history_bytes), seconds_left, message, remedy })
+    }
+
+    /// etcd and older members send no warning.
+    fn of_sizes(status: &pb::StatusResponse) -> Option<QuotaWarning> {
+        let percent = (i128::from(status.db_size_in_use) * 100).checked_div(status.db_size_quota.into())?;
+        let used_percent =
+            u32::try_from(percent).ok().filter(|percent| *percent >= Self::USED_PERCENT_MIN)?;
+        Some(QuotaWarning {
+            used_percent,
+            history_bytes: None,
+            seconds_left: None,
+            message: format!("the store uses {used_percent} % of its quota"),
+            remedy: "Set --auto-compaction-retention, delete keys and run `tenure compact REVISION`, or raise --quota-backend-bytes"
+                .to_owned(),
+        })
+    }
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Alarm {
+    #[serde(serialize_with = "hex")]
+    pub member_id: u64,
+    /// NOSPACE or CORRUPT, as in etcd.
+    pub alarm: &'static str,
+}
+
+impl From<pb::AlarmMember> for Alarm {
+    fn from(alarm: pb::AlarmMember) -> Alarm {
+        Alarm { member_id: alarm.member_id, alarm: alarm.alarm().as_str_name() }
+    }
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct MovedLeader {
+    #[serde(serialize_with = "hex")]
+    pub from: u64,
+    #[serde(serialize_with = "hex")]
+    pub to: u64,
+}
+
+impl MovedLeader {
+    pub fn new(from: u64, to: u64) -> MovedLeader {
+        MovedLeader { from, to }
+    }
+}

@@ -1,0 +1,271 @@
+//! Leases and locks.
+
+use serde::Serialize;
+use tenure_client::{
+    LeaseId, claim_key,
+    etcdserverpb::{LeaseTimeToLiveResponse, ResponseHeader},
+    leases::{self, Cause, State},
+};
+use tenure_text::show::date;
+
+use super::{Header, Text, lease_text};
+
+/// One lease. As in etcd, `left` is -1 if the lease does not exist. Both times are in seconds.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Lease {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub header: Option<Header>,
+    pub id: String,
+    pub ttl: i64,
+    pub left: i64,
+    /// `None` if they were not requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<Text>>,
+    /// `None` if the server knows only etcd's API.
+    #[serde(flatten)]
+    pub details: Option<LeaseDetails>,
+}
+
+/// What `tenure.v1` says about a lease. Numbers and texts that are not set are left out.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct LeaseDetails {
+    pub state: &'static str,
+    pub ttl_ms: u64,
+    pub left_ms: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub late_ms: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub grace_ms: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub lifetime_ms: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub holder: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<Claim>,
+    pub key_count: u32,
+    pub granted_at: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub renewed_from: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reserved_for: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hidden: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end: Option<End>,
+}
+
+/// A lock that is held.
+#[derive(Debug, Clone, Serialize)]
+pub struct Lock {
+    pub name: Text,
+    pub lease: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub holder: String,
+    /// The fencing token of the first holder.
+    pub token: i64,
+    /// More than one if the lock is shared or a semaphore.
+    pub holders: usize,
+    /// How many others wait for it.
+    pub waiting: usize,
+}
+
+/// The place in the queue for a resource.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Claim {
+    pub resource: Text,
+    pub key: Text,
+    /// The fencing token, which is the create revision of the key.
+    pub token: i64,
+    /// Of an ended lease, this is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<u32>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct End {
+    pub cause: &'static str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub revoked_by: String,
+    pub revision: i64,
+    pub at: String,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// As etcd's API shows it: rounded down, but never 0, because that means that the lease has expired.
+pub fn seconds_left(left_ms: u64) -> u64 {
+    (left_ms / 1000).max(1)
+}
+
+impl Lease {
+    pub fn of(lease: leases::Lease, with_keys: bool) -> Lease {
+        let left = match lease.end {
+            None => seconds_left(lease.remaining_ms.min(lease.ttl_ms)).cast_signed(),
+            Some(_) => -1,
+        };
+        Lease {
+            header: None,
+            id: LeaseId(lease.id).to_string(),
+            ttl: lease.ttl_ms.div_ceil(1000).cast_signed(),
+            left,
+            // A watch does not return the names of the keys.
+            keys: (with_keys && (lease.key_count == 0 || !lease.keys.is_empty()))
+                .then(|| lease.keys.iter().cloned().map(Text).collect()),
+            details: Some(lease.into()),
+        }
+    }
+
+    /// A lease that does not exist.
+    pub fn missing(id: LeaseId, with_keys: bool) -> Lease {
+        Lease {
+            header: None,
+            id: id.to_string(),
+            ttl: 0,
+            left: -1,
+            keys: with_keys.then(Vec::new),
+            details: None,
+        }
+    }
+
+    pub fn with_header(self, header: Option<ResponseHeader>) -> Lease {
+        Lease { header: header.map(|header| Some(header).into()), ..self }
+    }
+
+    /// A lease of etcd's API.
+    pub fn of_seconds(response: LeaseTimeToLiveResponse, with_keys: bool) -> Lease {
+        Lease {
+            header: None,
+            id: LeaseId(response.id).to_string(),
+            ttl: response.granted_ttl,
+            left: response.ttl,
+            keys: with_keys.then(|| response.keys.into_iter().map(Text).collect()),
+            details: None,
+        }
+    }
+}
+
+impl From<leases::Lease> for LeaseDetails {
+    fn from(lease: leases::Lease) -> LeaseDetails {
+        let (state, is_over) = (lease_state(&lease), lease.end.is_some());
+        let claim = |claim: leases::Claim| Claim {
+            key: Text(claim_key(&claim.resource, LeaseId(lease.id))),
+            resource: Text(claim.resource),
+            token: claim.token,
+            ahead: (!is_over).then_some(claim.ahead),
+        };
+        LeaseDetails {
+            state,
+            ttl_ms: lease.ttl_ms,
+            left_ms: lease.remaining_ms,
+            late_ms: lease.late_ms,
+            grace_ms: lease.grace_ms,
+            lifetime_ms: lease.lifetime_ms,
+            holder: lease.holder,
+            parent: lease_text(lease.parent),
+            claims: lease.claims.into_iter().map(claim).collect(),
+            key_count: lease.key_count,
+            granted_at: date(lease.granted_at_unix_ms),
+            renewed_from: lease.renewed_from,
+            reserved_for: lease.reserved_for,
+            hidden: lease.hidden,
+            end: lease.end.map(|end| End {
+                cause: cause(&end),
+                revision: end.revision,
+                at: date(end.at_unix_ms),
+                reason: end.reason,
+                revoked_by: end.revoked_by,
+            }),
+        }
+    }
+}
+
+/// The name of a state, in tables, too.
+pub fn lease_state(lease: &leases::Lease) -> &'static str {
+    match lease.state() {
+        State::Unspecified => "unknown",
+        State::Pending => "pending",
+        State::Active => "active",
+        State::Late => "late",
+        State::Expired => "expired",
+        State::Revoked => "revoked",
+    }
+}
+
+fn cause(end: &leases::End) -> &'static str {
+    match end.cause() {
+        Cause::Unspecified => "unknown",
+        Cause::NotRenewed => "not_renewed",
+        Cause::RevokedByClient => "revoked",
+        Cause::ParentEnded => "parent_ended",
+        Cause::LifetimeOver => "lifetime_over",
+    }
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Revoked {
+    pub header: Header,
+    pub id: String,
+}
+
+impl Revoked {
+    pub fn new(header: Option<ResponseHeader>, id: LeaseId) -> Revoked {
+        Revoked { header: header.into(), id: id.to_string() }
+    }
+}
+
+/// A lease with all leases below it.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct LeaseTree {
+    #[serde(flatten)]
+    pub lease: Lease,
+    pub children: Vec<LeaseTree>,
+}
+
+impl LeaseTree {
+    pub fn new(lease: leases::Lease, children: Vec<LeaseTree>) -> LeaseTree {
+        LeaseTree { lease: Lease::of(lease, true), children }
+    }
+}
+
+/// A lease whose state has changed.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct LeaseChange {
+    /// Where a later watch can continue.
+    pub position: u64,
+    #[serde(flatten)]
+    pub lease: Lease,
+}
+
+impl LeaseChange {
+    pub fn new(position: u64, lease: leases::Lease) -> LeaseChange {
+        LeaseChange { position, lease: Lease::of(lease, true) }
+    }
+}
+
+/// Between the changes before and after this, others may be missing.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct LostChanges {
+    pub position: u64,
+    pub changes_missing: &'static str,
+}
+
+impl LostChanges {
+    /// If the history is not lost, the watch has only reconnected, and still reports all leases that have ended.
+    pub fn new(position: u64, is_history_lost: bool) -> LostChanges {
+        LostChanges { position, changes_missing: if is_history_lost { "all" } else { "all but ends" } }
+    }
+}
