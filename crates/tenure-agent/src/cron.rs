@@ -46,6 +46,8 @@ pub use run::{Record, Run};
 pub use schedule::{Schedule, ScheduleError};
 pub use status::{Gap, Status, status, statuses};
 
+pub(crate) use clock::local_ms;
+
 use std::time::Duration;
 
 const DAY_S: i64 = 24 * 60 * 60;

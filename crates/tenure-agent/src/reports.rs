@@ -1,4 +1,15 @@
 //! Answers to the questions of operators, as plain data. Commands and the agent's routes present the same reports.
+//!
+//! Causes, events and problems are enums. They serialize with their name in `kind`, next to their parameters, so that a front end can
+//! translate them. `Display` gives the English text of the commands.
 
+mod error;
+pub mod explain;
+pub mod jobs;
+pub mod locks;
+pub mod members;
 pub mod services;
 pub mod sessions;
+pub mod status;
+
+pub use error::ReportError;

@@ -9,10 +9,13 @@ mod lease;
 mod service;
 mod session;
 
+use std::fmt;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use tenure_client::{LeaseId, etcdserverpb as pb};
+use tenure_text::escape::shown;
 
 pub use cluster::{
     Alarm, Cluster, Endpoint, Member, MemberStatus, MovedLeader, QuotaWarning, Status, Stranger,
@@ -29,6 +32,13 @@ pub use session::{EndedSessions, WebSession};
 /// A key or a value: a string, or `{"base64": "…"}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Text(pub Bytes);
+
+/// Escapes control characters, backslashes and invalid UTF-8.
+impl fmt::Display for Text {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&shown(&self.0))
+    }
+}
 
 impl Serialize for Text {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

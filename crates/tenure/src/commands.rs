@@ -2,7 +2,6 @@
 
 mod alarm;
 mod answers;
-mod around;
 mod auth;
 mod cert;
 mod compare;

@@ -2,8 +2,10 @@
 
 use std::{fmt, io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
+use tenure_agent::reports::ReportError;
 use tenure_client::ClientError;
 use tenure_storage::{backup::BackupError, import::ImportError, inspect::InspectError};
+use tenure_text::escape::shown;
 use tonic::Code;
 
 pub const ERROR: u8 = 1;
@@ -49,6 +51,21 @@ impl fmt::Display for Failure {
 }
 
 impl std::error::Error for Failure {}
+
+/// Gives the error of a report its exit code.
+pub fn of_report(error: ReportError) -> anyhow::Error {
+    let text = error.to_string();
+    match error {
+        ReportError::Client(error) => error.into(),
+        ReportError::UnknownLease(_) | ReportError::Free { .. } => Failure::NotFound(text).into(),
+        ReportError::UnlistedHolder { .. } | ReportError::Blocked { .. } => Failure::Conflict(text).into(),
+        ReportError::Released { lock } | ReportError::HolderChanged { lock, .. } => {
+            Failure::Conflict(format!("{text}; `tenure lock who {} -o json` shows the tokens", shown(&lock)))
+                .into()
+        }
+        other => other.into(),
+    }
+}
 
 /// Ends with the exit code of a command.
 pub fn like(status: ExitStatus) -> anyhow::Result<()> {

@@ -10,7 +10,7 @@ use tenure_client::etcdserverpb::{self as pb, request_op, response_op};
 
 pub use auth::{AuthChange, AuthStatus, Permission, Role, Roles, User, Users, allowed};
 pub use cluster::{Alarms, Defragmented, Disarmed, HashKv, Health, Members, Start};
-pub use lease::{Explanation, Grant, Moment, Renewal};
+pub use lease::{Grant, Renewal};
 pub use tenure_agent::view::*;
 
 #[derive(Debug, Serialize)]

@@ -7,6 +7,7 @@ use super::{Header, hex};
 
 /// The output of `status`.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct Cluster {
     #[serde(serialize_with = "hex")]
     pub cluster_id: u64,
@@ -23,6 +24,7 @@ pub struct Cluster {
 
 /// An endpoint of another cluster.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct Stranger {
     pub endpoint: String,
     #[serde(serialize_with = "hex")]
@@ -31,6 +33,7 @@ pub struct Stranger {
 
 /// One member, with its status or an error. It has both if it answers, but not at its advertised URL.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct MemberStatus {
     #[serde(flatten)]
     pub member: Member,
@@ -68,6 +71,7 @@ impl From<pb::Member> for Member {
 
 /// One endpoint, with its status or an error.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct Endpoint {
     pub endpoint: String,
     #[serde(skip_serializing_if = "Option::is_none")]

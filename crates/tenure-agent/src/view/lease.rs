@@ -60,6 +60,7 @@ pub struct LeaseDetails {
 
 /// A lock that is held.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct Lock {
     pub name: Text,
     pub lease: String,

@@ -3,6 +3,7 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::{Args, Subcommand};
+use tenure_agent::reports::locks::Reason;
 
 use super::lease::{holder, resource};
 use crate::duration;
@@ -123,19 +124,14 @@ pub struct LockBreak {
     #[arg(value_parser = resource())]
     pub name: OsString,
     /// Tell the holder why. At most 256 bytes. If the store is full, the lock is taken without the reason
-    #[arg(long, value_name = "TEXT", value_parser = reason)]
-    pub reason: Option<String>,
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<Reason>,
     /// Take the lock only from the holder with this fencing token
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
     pub token: Option<i64>,
     /// Take a shared lock or a semaphore from all its current holders
     #[arg(long, conflicts_with = "token")]
     pub all: bool,
-}
-
-/// The limit is that of `lease revoke --reason`.
-fn reason(text: &str) -> Result<String, String> {
-    if text.len() > 256 { Err("must be at most 256 bytes".into()) } else { Ok(text.to_owned()) }
 }
 
 /// Become the leader of a group, or show who leads

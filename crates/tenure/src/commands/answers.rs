@@ -1,9 +1,8 @@
 //! The answers of several endpoints, taken together: warnings and the exit code.
 
 use anyhow::Result;
-use tenure_client::ClientError;
+use tenure_agent::reports::members::mixed;
 
-use super::around::mixed;
 use crate::{
     exit::{self, Failure},
     print, view,
@@ -15,10 +14,6 @@ pub fn verdict(is_mixed: bool, fine: usize, answered: usize, all: usize) -> Resu
         return Err(Failure::NoCluster("no endpoint answered".into()).into());
     }
     if is_mixed || fine < all { Err(Failure::Silent(exit::ERROR).into()) } else { Ok(()) }
-}
-
-pub fn is_answered<T>(answer: &Result<T, ClientError>) -> bool {
-    matches!(answer, Ok(_) | Err(ClientError::Server { .. }))
 }
 
 /// Whether the endpoints belong to different clusters. If so, it prints a warning.
@@ -35,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_counts_as_an_answer() {
+    fn the_exit_code_tells_how_many_endpoints_answered() {
         let code = |fine, answered, all| {
             verdict(false, fine, answered, all).map_or_else(|error| exit::code(&error), |()| 0)
         };
@@ -46,8 +41,5 @@ mod tests {
         assert_eq!(code(0, 0, 3), exit::NO_CLUSTER);
         let mixed = verdict(true, 3, 3, 3).expect_err("of two clusters");
         assert_eq!(exit::code(&mixed), exit::ERROR);
-        let refusal = ClientError::Server { code: tonic::Code::OutOfRange, message: String::new() };
-        assert!(is_answered(&Err::<(), _>(refusal)) && is_answered(&Ok(())));
-        assert!(!is_answered(&Err::<(), _>(ClientError::Connect { tried: Vec::new() })));
     }
 }

@@ -2,10 +2,11 @@
 
 mod run;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use anyhow::{Error, Result};
-use tenure_agent::cron::{self, CronError, Gap, Listed, Listing, Status};
+use tenure_agent::{
+    cron::{self, CronError, Gap, Listed, Status},
+    reports::jobs::{self, Entry, Job, Run},
+};
 use tenure_client::Client;
 use tenure_text::show::rough;
 
@@ -36,11 +37,11 @@ fn failure(error: CronError) -> Error {
 }
 
 async fn ls(client: &Client, out: &mut Out) -> Result<()> {
-    let jobs = cron::statuses(client).await.map_err(failure)?;
+    let jobs = jobs::list(client).await.map_err(failure)?;
     match out.format() {
         Format::Table => {
             let seconds = |time: Option<i64>| time.map_or("-".to_owned(), |time| date(time * 1000));
-            let row = |status: &Status| {
+            let row = |Job { status, missed_count, last_result, .. }: &Job| {
                 let Listed { job, stored, next, last_run } = &status.listed;
                 let last = last_run.as_ref();
                 vec![
@@ -49,10 +50,10 @@ async fn ls(client: &Client, out: &mut Out) -> Result<()> {
                     shown(stored.zone.as_bytes()),
                     seconds(*next),
                     runners(status),
-                    status.missed.iter().map(|gap| gap.count).sum::<usize>().to_string(),
+                    missed_count.to_string(),
                     seconds(last.map(|last| last.record.scheduled)),
                     last.map_or("-".to_owned(), |last| shown(last.record.host.as_bytes())),
-                    last.map_or("-".to_owned(), result),
+                    last_result.as_ref().map_or("-".to_owned(), ToString::to_string),
                 ]
             };
             let rows: Vec<_> = jobs.iter().map(row).collect();
@@ -61,35 +62,25 @@ async fn ls(client: &Client, out: &mut Out) -> Result<()> {
                 &rows,
             )?;
         }
-        Format::Name => jobs.iter().try_for_each(|job| out.line(&shown(job.listed.job.as_bytes())))?,
+        Format::Name => jobs.iter().try_for_each(|job| out.line(&shown(job.status.listed.job.as_bytes())))?,
         Format::Json | Format::Yaml => out.document(&jobs)?,
     }
     Ok(())
 }
 
 async fn history(client: &Client, name: &str, out: &mut Out) -> Result<()> {
-    let runs = cron::history(client, name).await.map_err(failure)?;
+    let runs = jobs::runs(client, name).await.map_err(failure)?;
     match out.format() {
         Format::Table => {
-            let row = |run: &Listing| {
-                let record = &run.record;
-                let host = shown(record.host.as_bytes());
-                vec![
-                    date(record.scheduled * 1000),
-                    host,
-                    date(record.started_at_unix_ms),
-                    took(run),
-                    result(run),
-                ]
-            };
             // The runs are shown even if the job's own key is missing, or this user may not read it.
             let status = cron::status(client, name).await;
-            let gaps =
-                status.iter().flat_map(|status| &status.missed).map(|gap| (gap.first, missed_row(gap)));
-            let mut rows: Vec<_> =
-                runs.iter().map(|run| (run.record.scheduled, row(run))).chain(gaps).collect();
-            rows.sort_by_key(|(time, _)| *time);
-            let rows: Vec<_> = rows.into_iter().map(|(_, row)| row).collect();
+            let missed = status.as_ref().map_or(&[][..], |status| &status.missed);
+            let row = |entry: &Entry| match entry {
+                Entry::Run(run) => Some(run_row(run)),
+                Entry::Missed(gap) => Some(missed_row(gap)),
+                _ => None,
+            };
+            let rows: Vec<_> = jobs::timeline(runs, missed).iter().filter_map(row).collect();
             match status {
                 Ok(status) if status.runners.as_ref().is_some_and(Vec::is_empty) => {
                     print::warn("nobody runs this job")
@@ -99,7 +90,9 @@ async fn history(client: &Client, name: &str, out: &mut Out) -> Result<()> {
             }
             out.table(&["SCHEDULED", "HOST", "STARTED", "TOOK", "RESULT"], &rows)?;
         }
-        Format::Name => runs.iter().try_for_each(|run| out.line(&run.record.scheduled.to_string()))?,
+        Format::Name => {
+            runs.iter().try_for_each(|run| out.line(&run.listing.record.scheduled.to_string()))?
+        }
         Format::Json | Format::Yaml => out.document(&runs)?,
     }
     Ok(())
@@ -114,31 +107,21 @@ fn runners(status: &Status) -> String {
     }
 }
 
+fn run_row(run: &Run) -> Vec<String> {
+    let record = &run.listing.record;
+    vec![
+        date(record.scheduled * 1000),
+        shown(record.host.as_bytes()),
+        date(record.started_at_unix_ms),
+        run.took_ms.map_or("-".to_owned(), rough),
+        run.result.to_string(),
+    ]
+}
+
 fn missed_row(gap: &Gap) -> Vec<String> {
     let result = match gap.count {
         1 => "missed".to_owned(),
         count => format!("missed {count} times, until {}", date(gap.last * 1000)),
     };
     vec![date(gap.first * 1000), "-".to_owned(), "-".to_owned(), "-".to_owned(), result]
-}
-
-fn result(run: &Listing) -> String {
-    match run.record.exit_code {
-        Some(code) => format!("exit code {code}"),
-        None if run.is_lost => "lost contact".to_owned(),
-        None => "running".to_owned(),
-    }
-}
-
-fn took(run: &Listing) -> String {
-    let end = match run.record.ended_at_unix_ms {
-        Some(end) => end,
-        None if run.is_lost => return "-".to_owned(),
-        None => now_ms(),
-    };
-    rough((end - run.record.started_at_unix_ms).max(0).unsigned_abs())
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
 }

@@ -1,9 +1,10 @@
 //! `defrag`: one endpoint after the other, so that never more than one member is busy with it.
 
 use anyhow::Result;
+use tenure_agent::reports::members::{Around, is_answered, why};
 use tenure_client::{Client, ClientError};
 
-use super::{answers, around::Around, status};
+use super::answers;
 use crate::{
     cli::Defrag,
     exit::{self, Failure},
@@ -12,18 +13,18 @@ use crate::{
 };
 
 pub async fn defrag(client: &Client, args: &Defrag, out: &mut Out) -> Result<()> {
-    let Around { client, unasked } = if args.asked.cluster {
+    let Around { client, unasked, .. } = if args.asked.cluster {
         Around::of(client, client.member_list(false).await?).await?
     } else {
-        Around { client: client.clone(), unasked: Vec::new() }
+        Around::given(client)
     };
     let (mut all, mut answered) = (Vec::new(), 0);
     for (endpoint, alone) in client.endpoints().zip(client.each()) {
         let done = one(&alone).await;
-        answered += usize::from(answers::is_answered(&done));
+        answered += usize::from(is_answered(&done));
         let (sizes, error) = match done {
             Ok(sizes) => (Some(sizes), None),
-            Err(error) => (None, Some(status::why(error))),
+            Err(error) => (None, Some(why(error))),
         };
         all.push(view::Defragmented {
             endpoint: endpoint.to_owned(),

@@ -4,11 +4,11 @@
 use std::{collections::BTreeMap, future::Future, time::Instant};
 
 use anyhow::Result;
+use tenure_agent::reports::members::{Around, error_of, is_answered, why};
 use tenure_client::{Client, ClientError, Get, etcdserverpb as pb};
 
 use super::{
-    answers::{is_answered, verdict, warn_of_mixed},
-    around::Around,
+    answers::{verdict, warn_of_mixed},
     status,
 };
 use crate::{
@@ -22,11 +22,11 @@ pub async fn endpoint(client: &Client, command: Endpoint, out: &mut Out) -> Resu
     let (Endpoint::Status(EndpointStatus { asked })
     | Endpoint::Health(EndpointHealth { asked })
     | Endpoint::HashKv(EndpointHashKv { asked, .. })) = &command;
-    let Around { client, unasked } = if asked.cluster {
+    let Around { client, unasked, .. } = if asked.cluster {
         // A serializable read, because there may be no leader.
         Around::of(client, client.member_list(false).await?).await?
     } else {
-        Around { client: client.clone(), unasked: Vec::new() }
+        Around::given(client)
     };
     let verdict = match command {
         Endpoint::Status(_) => status::endpoints(&client, out).await,
@@ -77,7 +77,7 @@ async fn health(client: &Client, out: &mut Out) -> Result<()> {
         all.push(match answer {
             Ok((header, took, errors)) => {
                 heads.push((endpoint.clone(), header));
-                let errors: Vec<_> = errors.iter().map(|error| status::error_of(error, None)).collect();
+                let errors: Vec<_> = errors.iter().map(|error| error_of(error, None)).collect();
                 view::Health {
                     endpoint,
                     health: errors.is_empty(),
@@ -86,7 +86,7 @@ async fn health(client: &Client, out: &mut Out) -> Result<()> {
                 }
             }
             Err(error) => {
-                let error = Some(status::why(error));
+                let error = Some(why(error));
                 view::Health { endpoint, health: false, took_ms: 0.0, error }
             }
         });
@@ -171,7 +171,7 @@ fn hash_view((endpoint, answer): (String, Result<pb::HashKvResponse, ClientError
             hash: None,
             hash_revision: None,
             compact_revision: None,
-            error: Some(status::why(error)),
+            error: Some(why(error)),
         },
     }
 }

@@ -8,17 +8,13 @@ mod live;
 mod ls;
 mod revoke;
 mod rows;
-mod story;
 mod tree;
 mod watch;
 
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::Result;
-use tenure_client::{
-    Client, ClientError, LeaseId,
-    leases::{Lease as LeaseRow, ListRequest},
-};
+use tenure_client::{Client, LeaseId, leases::Lease as LeaseRow};
 
 use super::while_read;
 use crate::{
@@ -27,8 +23,6 @@ use crate::{
     print::{Format, Out},
     view,
 };
-
-pub use story::name;
 
 pub async fn lease(client: &Client, command: Lease, out: &mut Out) -> Result<()> {
     match command {
@@ -53,17 +47,6 @@ pub fn print(leases: &[LeaseRow], out: &mut Out) -> Result<()> {
             out.document(&leases.collect::<Vec<_>>())
         }
     }
-}
-
-/// A lease, even if it has ended.
-async fn find(client: &Client, id: i64) -> Result<Option<LeaseRow>, ClientError> {
-    for ended in [false, true] {
-        let request = ListRequest { ids: vec![id], ended, limit: 1, ..ListRequest::default() };
-        if let Some(lease) = client.list_leases(request).await?.leases.pop() {
-            return Ok(Some(lease));
-        }
-    }
-    Ok(None)
 }
 
 fn not_found(ids: &[LeaseId]) -> Result<()> {

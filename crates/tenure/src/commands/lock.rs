@@ -13,11 +13,7 @@ mod wait;
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_client::{
-    Client, LeaseId, claim_key,
-    leases::{Claim, Lease},
-    mvccpb::KeyValue,
-};
+use tenure_client::Client;
 
 use super::{bytes, while_read};
 use crate::{
@@ -52,13 +48,4 @@ pub async fn elect(client: &Client, args: cli::Elect, out: &mut Out) -> Result<(
         return run::run(client, name, Kind::Exclusive { value }, hold, command).await;
     }
     while_read(observe::observe(client, name, out)).await
-}
-
-fn claim<'a>(lease: &'a Lease, name: &Bytes) -> Option<&'a Claim> {
-    lease.claims.iter().find(|claim| claim.resource == name)
-}
-
-/// Other keys in a queue belong to programs that do not use the name as a lock.
-fn is_claim(name: &[u8], key: &KeyValue) -> bool {
-    key.key == claim_key(name, LeaseId(key.lease))
 }

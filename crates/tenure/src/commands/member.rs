@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use tenure_agent::reports::members::Around;
 use tenure_client::{Client, ClientError, etcdserverpb as pb};
 use tokio::task::JoinSet;
 use tonic::Code;
 
-use super::around::Around;
 use crate::{
     cli::{Member, MemberAdd, MemberList, MemberUpdate, Named},
     exit::Failure,
@@ -232,7 +232,7 @@ pub async fn move_leader(client: &Client, to: &Named, out: &mut Out) -> Result<(
         return Err(Failure::Conflict(format!("member {to:016x} is a learner; only a voter can lead")).into());
     }
     // Only the leader can transfer the leadership, and it may not be among the given endpoints.
-    let Around { client: every, unasked } = Around::of(client, list).await?;
+    let Around { client: every, unasked, .. } = Around::of(client, list).await?;
     let Some((alone, from)) = leader(&every).await else {
         // The leader may be one of these.
         unasked.iter().for_each(|why| print::warn(why));

@@ -1,8 +1,8 @@
-//! The JSON and YAML output of the commands that grant, renew and explain leases.
+//! The JSON and YAML output of the commands that grant and renew leases.
 
 use serde::Serialize;
 
-use super::{Header, Lease, LeaseDetails};
+use super::{Header, LeaseDetails};
 
 #[derive(Debug, Serialize)]
 pub struct Grant {
@@ -22,18 +22,4 @@ pub struct Renewal {
     pub ttl_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Explanation {
-    pub explanation: String,
-    pub timeline: Vec<Moment>,
-    pub unknown: Vec<String>,
-    pub lease: Lease,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Moment {
-    pub at: String,
-    pub event: String,
 }

@@ -24,7 +24,6 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure/src/pauses.rs", "how long the process was paused"),
     ("crates/tenure-text/src/show.rs", "shows dates from a server, and does not read the clock"),
     ("crates/tenure/src/commands/config/watch/reload.rs", "when to repeat a failed command"),
-    ("crates/tenure/src/commands/cron.rs", "how long a job has been running, for people"),
     ("crates/tenure/src/commands/endpoint.rs", "how long an endpoint took to answer"),
     ("crates/tenure/src/commands/lock/progress.rs", "how long a lock has been held, for people"),
     ("crates/tenure-agent/src/config.rs", "when a version was published, for people"),

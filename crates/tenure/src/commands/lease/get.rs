@@ -1,6 +1,7 @@
 //! `lease get`.
 
 use anyhow::Result;
+use tenure_agent::reports::explain::Unknown;
 use tenure_client::{
     Client, LeaseId,
     leases::{Lease, ListRequest},
@@ -55,7 +56,7 @@ fn fields(lease: &Lease) -> Vec<(&'static str, String)> {
     let mut add = |name, is_set: bool, value: String| fields.extend(is_set.then_some((name, value)));
     add("holder", !lease.holder.is_empty(), shown(lease.holder.as_bytes()));
     add("reserved", !lease.reserved_for.is_empty(), format!("for {}", shown(lease.reserved_for.as_bytes())));
-    add("hidden", lease.hidden, rows::HIDDEN.to_owned());
+    add("hidden", lease.hidden, Unknown::Hidden.to_string());
     add("parent", lease.parent != 0, LeaseId(lease.parent).to_string());
     add("grace", lease.grace_ms > 0, rough(lease.grace_ms));
     add("late", lease.late_ms > 0, rough(lease.late_ms));

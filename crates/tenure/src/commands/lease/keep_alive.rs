@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, thread, time::Duration};
 
 use anyhow::Result;
+use tenure_agent::reports::explain::Cause;
 use tenure_client::{
     AnyGrant, Client, ClientError, Hold, KeepAlive, LeaseId, Loss,
     leases::{Lease, ListRequest},
@@ -13,7 +14,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{distinct, not_found, story};
+use super::{distinct, not_found};
 use crate::{
     abandoned, cli,
     commands::while_read,
@@ -183,7 +184,7 @@ fn show_reports(mut queue: mpsc::Receiver<Report>, out: &mut Out) -> Result<()> 
 async fn explained(client: &Client, loss: Loss) -> String {
     let (Loss::Gone { id } | Loss::Unanswered { id, .. }) = loss else { return loss.to_string() };
     match timeout(PATIENCE, ended(client, id)).await {
-        Ok(Some(lease)) => format!("lease {id} lost: it {}", story::cause(&lease, None)),
+        Ok(Some(lease)) => format!("lease {id} lost: it {}", Cause::of(&lease, None)),
         _ => loss.to_string(),
     }
 }

@@ -19,9 +19,6 @@ pub const HEADING: [&str; 7] = ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESO
 pub const ENDED_HEADING: [&str; 8] =
     ["LEASE", "STATE", "ENDED", "TTL", "HOLDER", "RESOURCE", "KEYS", "REASON"];
 
-/// What is missing in a hidden lease.
-pub const HIDDEN: &str = "its holder and other details, because you may not see this lease";
-
 pub fn row(lease: &Lease) -> Vec<String> {
     let left = match lease.state() {
         State::Late => format!("-{}/{}", rough(lease.late_ms), rough(lease.grace_ms)),

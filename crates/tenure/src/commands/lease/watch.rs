@@ -3,12 +3,13 @@
 use std::{collections::BTreeSet, mem};
 
 use anyhow::Result;
+use tenure_agent::reports::explain::{Cause, find};
 use tenure_client::{
     Client, LeaseChanges, LeaseId,
     leases::{Lease, State, WatchRequest},
 };
 
-use super::{find, not_found, rows, story};
+use super::{not_found, rows};
 use crate::{
     cli,
     commands::{bytes, watch::Outages},
@@ -52,7 +53,7 @@ pub async fn watch(client: &Client, args: cli::LeaseWatch, out: &mut Out) -> Res
         }
         // The watch has begun, so no change is missed after these states.
         for id in mem::take(&mut unseen) {
-            let Some(lease) = find(client, id.0).await? else { return not_found(&[id]) };
+            let Some(lease) = find(client, id).await? else { return not_found(&[id]) };
             note_end(&lease, &mut living);
             print(lease, position, out)?;
         }
@@ -98,7 +99,7 @@ fn print_line(lease: &Lease, out: &mut Out) -> Result<()> {
         text.push(shown(lease.holder.as_bytes()));
     }
     match &lease.end {
-        Some(end) => text.push(story::cause(lease, end.connection.as_ref())),
+        Some(end) => text.push(Cause::of(lease, end.connection.as_ref()).to_string()),
         None => text.extend(lease.claims.iter().map(rows::place)),
     }
     Ok(out.line(&text.join("  "))?)

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use tenure_agent::reports::locks::is_claim;
 use tenure_client::{
     Client, Get, LeaseId, LockQueue, claim_key,
     leases::{Lease, ListRequest},
@@ -14,7 +15,6 @@ use tenure_client::{
 use tenure_text::show::{ordinal, rough};
 use tokio::time::{Instant, sleep};
 
-use super::is_claim;
 use crate::print::{self, shown};
 
 /// A wait that is shorter than this is not worth a message.

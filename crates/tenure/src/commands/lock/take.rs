@@ -1,14 +1,17 @@
-//! `lock break`. It deletes only claims, because a holder may use its lease for other things.
+//! `lock break`.
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_client::{Client, LeaseId, leases::Lease};
+use tenure_agent::reports::{
+    explain::Name,
+    locks::{Broken, Taken, Target, break_lock},
+};
+use tenure_client::Client;
 
-use super::{claim, show};
 use crate::{
     cli,
     commands::{bytes, lease},
-    exit::Failure,
+    exit,
     print::{self, Format, Out, shown},
     view,
 };
@@ -16,52 +19,25 @@ use crate::{
 pub async fn take_away(client: &Client, args: cli::LockBreak, out: &mut Out) -> Result<()> {
     let cli::LockBreak { name, reason, token, all } = args;
     let (name, reason) = (Bytes::from(bytes(name)), reason.unwrap_or_default());
-    let mut holders = holders(client, &name).await?;
-    let holder_count = holders.len();
-    holders.retain(|(_, held)| token.is_none_or(|token| token == *held));
-    if !all {
-        holders.truncate(1);
-    }
-    let spared = holder_count - holders.len();
-
-    let mut taken = Vec::new();
-    for (holder, token) in holders {
-        let Some(broken) = client.break_lock(&name, LeaseId(holder.id), token, &reason).await? else {
-            continue;
-        };
-        if let Some(error) = broken.reason_error {
-            print::warn(&format!("{} does not get the reason: {error}", lease::name(&holder)));
+    let target = token.map_or(if all { Target::All } else { Target::Oldest }, Target::Token);
+    let Broken { taken, spared_count, .. } =
+        break_lock(client, &name, target, &reason).await.map_err(exit::of_report)?;
+    let mut holders = Vec::new();
+    for Taken { lease, reason_error, .. } in taken {
+        if let Some(error) = reason_error {
+            print::warn(&format!("{} does not get the reason: {error}", Name::of(&lease)));
         }
-        taken.push(holder);
+        holders.push(lease);
     }
     let name = shown(&name);
-    if taken.is_empty() {
-        let why = token
-            .map_or("has just been released".to_owned(), |token| format!("has no holder with token {token}"));
-        return Err(Failure::Conflict(format!(
-            "{name} {why}, so nothing was changed; `tenure lock who {name} -o json` shows the tokens"
-        ))
-        .into());
-    }
-    if spared > 0 && token.is_none() {
-        print::note(&format!("{name} is still held by {spared} more; --all takes it from all holders"));
+    if spared_count > 0 && token.is_none() {
+        print::note(&format!("{name} is still held by {spared_count} more; --all takes it from all holders"));
     }
     match out.format() {
-        Format::Table => Ok(taken
+        Format::Table => Ok(holders
             .iter()
-            .try_for_each(|holder| out.line(&format!("took {name} from {}", lease::name(holder))))?),
-        Format::Json | Format::Yaml if !all => out.document(&view::Lease::of(taken.remove(0), false)),
-        _ => lease::print(&taken, out),
+            .try_for_each(|holder| out.line(&format!("took {name} from {}", Name::of(holder))))?),
+        Format::Json | Format::Yaml if !all => out.document(&view::Lease::of(holders.remove(0), false)),
+        _ => lease::print(&holders, out),
     }
-}
-
-/// The holders with their tokens, the oldest first. Fails if there is none.
-async fn holders(client: &Client, name: &Bytes) -> Result<Vec<(Lease, i64)>> {
-    let held = |lease: Lease| {
-        let token = claim(&lease, name).filter(|claim| claim.ahead == 0)?.token;
-        Some((lease, token))
-    };
-    let (queue, _) = show::queue(client, name).await?;
-    let holders: Vec<_> = queue.into_iter().filter_map(held).collect();
-    if holders.is_empty() { Err(show::without_holder(client, name).await) } else { Ok(holders) }
 }

@@ -1,0 +1,222 @@
+//! What happened to a lease, and why. The readers may have been woken up by it.
+
+mod cause;
+mod outlook;
+mod renewals;
+#[cfg(test)]
+mod tests;
+mod timeline;
+
+use std::{fmt, time::Duration};
+
+use serde::Serialize;
+use tenure_client::{
+    Client, ClientError, LeaseId,
+    leases::{self, Claim, Connection, Lease, ListRequest},
+    oldest_claim,
+};
+use tenure_text::{escape::shown, show};
+
+use super::ReportError;
+use crate::view::{self, Text};
+use renewals::{last_renewals, was_never_renewed};
+
+pub use cause::Cause;
+pub use outlook::{Outlook, Place, Standing};
+pub use timeline::{Event, Holder, Moment};
+
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Explanation {
+    /// The cause or the outlook as an English sentence.
+    pub explanation: String,
+    /// Only of a lease that has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
+    /// Only of a lease that has not ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outlook: Option<Outlook>,
+    pub timeline: Vec<Moment>,
+    /// `unknown_details` in English.
+    pub unknown: Vec<String>,
+    pub unknown_details: Vec<Unknown>,
+    pub lease: view::Lease,
+}
+
+/// What the cluster cannot tell about a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Unknown {
+    /// The user may not see the details of the lease.
+    Hidden,
+    /// The client may have been connected to this member, which does not answer.
+    SilentMember { member: String, why: String },
+    /// No member remembers the connection of the client.
+    ForgottenConnection,
+    /// The next holder of a resource cannot be read, usually because of a compaction.
+    NextHolder { resource: Text, why: String },
+}
+
+/// A lease with its holder: `lease 694d81b2a1c3f05e of billing@node-5`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Name {
+    pub id: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub holder: String,
+}
+
+/// Collects what the cluster knows about a lease. If the lease was not renewed, this asks all members.
+pub async fn explain(client: &Client, id: LeaseId) -> Result<Explanation, ReportError> {
+    let mut lease = find(client, id).await?.ok_or(ReportError::UnknownLease(id))?;
+    let mut above = first_to_end(client, &lease).await?;
+    let first = above.as_mut().unwrap_or(&mut lease);
+    let mut unknown = Vec::new();
+    let mut connection = None;
+    if let Some(end) =
+        first.end.as_mut().filter(|end| !first.hidden && end.cause() == leases::Cause::NotRenewed)
+    {
+        let last = last_renewals(client, first.id).await?;
+        end.refused = last.refused;
+        if end.refused.is_empty() && !was_never_renewed(first.granted_at_unix_ms, end) {
+            (connection, unknown) = (last.connection, last.unknown);
+        }
+    }
+    unknown.extend(lease.hidden.then_some(Unknown::Hidden));
+    let mut then = Vec::new();
+    if let Some(end) = &lease.end {
+        for claim in &lease.claims {
+            match next_in_queue(client, claim, end.revision).await? {
+                Ok(event) => then.push(event),
+                Err(why) => unknown.push(why),
+            }
+        }
+    }
+    Ok(Explanation::new(lease, above.as_ref(), connection.as_ref(), then, unknown))
+}
+
+/// A lease, even if it has ended.
+pub async fn find(client: &Client, id: LeaseId) -> Result<Option<Lease>, ClientError> {
+    for ended in [false, true] {
+        let request = ListRequest { ids: vec![id.0], ended, limit: 1, ..ListRequest::default() };
+        if let Some(lease) = client.list_leases(request).await?.leases.pop() {
+            return Ok(Some(lease));
+        }
+    }
+    Ok(None)
+}
+
+/// The lease above this one that ended it. `None` if that was not the cause, or is unknown.
+async fn first_to_end(client: &Client, lease: &Lease) -> Result<Option<Lease>, ClientError> {
+    let mut above: Option<Lease> = None;
+    loop {
+        let last = above.as_ref().unwrap_or(lease);
+        if last.end.as_ref().is_none_or(|end| end.cause() != leases::Cause::ParentEnded) {
+            return Ok(above);
+        }
+        match find(client, LeaseId(last.parent)).await? {
+            Some(parent) if parent.end.is_some() => above = Some(parent),
+            _ => return Ok(above),
+        }
+    }
+}
+
+/// Who held a resource after the lease with this claim had ended, or why that is unknown.
+async fn next_in_queue(
+    client: &Client,
+    claim: &Claim,
+    revision: i64,
+) -> Result<Result<Event, Unknown>, ClientError> {
+    let resource = Text(claim.resource.clone());
+    let oldest = match client.get(oldest_claim(&claim.resource).revision(revision)).await {
+        Ok(range) => range.kvs.into_iter().next(),
+        // Compacted.
+        Err(ClientError::Server { message, .. }) => {
+            return Ok(Err(Unknown::NextHolder { resource, why: message }));
+        }
+        Err(error) => return Err(error),
+    };
+    let Some(oldest) = oldest else { return Ok(Ok(Event::BecameFree { resource })) };
+    let id = LeaseId(oldest.lease);
+    let next = match find(client, id).await? {
+        Some(lease) => Holder::Lease(Name::of(&lease)),
+        None if oldest.lease == 0 => Holder::Key(Text(oldest.key)),
+        None => Holder::Lease(Name { id: id.to_string(), holder: String::new() }),
+    };
+    let was_ahead = oldest.create_revision < claim.token;
+    Ok(Ok(if was_ahead {
+        Event::StillHeld { resource, by: next }
+    } else {
+        Event::Passed { resource, to: next }
+    }))
+}
+
+impl Explanation {
+    /// `above` is the ended lease that ended this one, if that is known. `connection` belongs to the lease that ended first.
+    fn new(
+        lease: Lease,
+        above: Option<&Lease>,
+        connection: Option<&Connection>,
+        then: Vec<Event>,
+        unknown: Vec<Unknown>,
+    ) -> Explanation {
+        let (predicate, cause, outlook) = if lease.end.is_some() {
+            let cause = match above {
+                Some(above) => Cause::from_above(&lease, above, connection),
+                None => Cause::of(&lease, connection),
+            };
+            (cause.to_string(), Some(cause), None)
+        } else {
+            let outlook = Outlook::of(&lease);
+            (outlook.to_string(), None, Some(outlook))
+        };
+        let mut explanation = format!("{} {predicate}.", Name::of(&lease));
+        explanation[..1].make_ascii_uppercase();
+        Explanation {
+            explanation,
+            cause,
+            outlook,
+            timeline: timeline::of(&lease, connection.filter(|_| above.is_none()), then),
+            unknown: unknown.iter().map(Unknown::to_string).collect(),
+            unknown_details: unknown,
+            lease: view::Lease::of(lease, true),
+        }
+    }
+}
+
+impl fmt::Display for Unknown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unknown::Hidden => {
+                f.write_str("its holder and other details, because you may not see this lease")
+            }
+            Unknown::SilentMember { member, why } => {
+                write!(f, "whether the client was connected to {member}, which does not answer ({why})")
+            }
+            Unknown::ForgottenConnection => {
+                f.write_str("whether the client was connected; no member remembers its connection")
+            }
+            Unknown::NextHolder { resource, why } => write!(f, "who held {resource} afterwards ({why})"),
+        }
+    }
+}
+
+impl Name {
+    pub fn of(lease: &Lease) -> Name {
+        Name { id: LeaseId(lease.id).to_string(), holder: lease.holder.clone() }
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.holder.as_bytes() {
+            [] => write!(f, "lease {}", self.id),
+            holder => write!(f, "lease {} of {}", self.id, shown(holder)),
+        }
+    }
+}
+
+fn time(ms: u64) -> String {
+    show::duration(Duration::from_millis(ms))
+}

@@ -1,0 +1,75 @@
+//! Asks the members about the last renewals of a lease.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tenure_client::{
+    Client, ClientError,
+    leases::{Connection, End, ListRequest},
+};
+use tokio::task::JoinSet;
+
+use super::Unknown;
+use crate::reports::members::{NO_KNOWN_ENDPOINT, name, why};
+
+/// What members remember of the last attempts to renew a lease.
+pub struct LastRenewals {
+    /// The last connection that renewed it.
+    pub connection: Option<Connection>,
+    /// Why attempts were refused. Empty if there were none.
+    pub refused: String,
+    pub unknown: Vec<Unknown>,
+}
+
+/// Only the members that the client was connected to remember its renewals, so all are asked.
+pub async fn last_renewals(client: &Client, id: i64) -> Result<LastRenewals, ClientError> {
+    let list = client.member_list(false).await?;
+    let cluster_id = list.header.unwrap_or_default().cluster_id;
+    let known = list.members.iter().flat_map(|member| &member.client_ur_ls).map(String::as_str);
+    let endpoints: BTreeSet<&str> = known.chain(client.endpoints()).collect();
+    let mut asked = JoinSet::new();
+    for endpoint in endpoints {
+        let Ok(member) = client.with_endpoints([endpoint]) else { continue };
+        let request = ListRequest { ids: vec![id], ended: true, limit: 1, ..ListRequest::default() };
+        let endpoint = endpoint.to_owned();
+        asked.spawn(async move { (endpoint, member.list_leases(request).await) });
+    }
+    let mut connections = Vec::new();
+    let mut refused = String::new();
+    let mut answered = BTreeSet::new();
+    let mut failed = BTreeMap::new();
+    while let Some(answer) = asked.join_next().await {
+        match answer.expect("the task neither panics nor is aborted") {
+            (_, Ok(mut page)) => {
+                let header = page.header.unwrap_or_default();
+                if header.cluster_id == cluster_id && answered.insert(header.member_id) {
+                    let end = page.leases.pop().and_then(|lease| lease.end).unwrap_or_default();
+                    connections.extend(end.connection);
+                    if refused.is_empty() {
+                        refused = end.refused;
+                    }
+                }
+            }
+            (endpoint, Err(error)) => drop(failed.insert(endpoint, why(error))),
+        }
+    }
+    let connection = connections.into_iter().min_by_key(|connection| connection.closed_ms_before);
+    if connection.as_ref().is_some_and(|connection| connection.closed_ms_before == 0) {
+        return Ok(LastRenewals { connection, refused, unknown: Vec::new() });
+    }
+    let mut unknown = Vec::new();
+    for member in list.members.iter().filter(|member| !answered.contains(&member.id)) {
+        let why = member.client_ur_ls.iter().find_map(|url| failed.get(url));
+        let why = why.map_or(NO_KNOWN_ENDPOINT, String::as_str);
+        unknown.push(Unknown::SilentMember { member: name(member.id, &member.name), why: why.to_owned() });
+    }
+    if connection.is_none() && unknown.is_empty() {
+        unknown.push(Unknown::ForgottenConnection);
+    }
+    Ok(LastRenewals { connection, refused, unknown })
+}
+
+/// Then, the time of the last renewal is that of the grant.
+pub fn was_never_renewed(granted_at_unix_ms: i64, end: &End) -> bool {
+    end.renewed_ms_before > 0
+        && end.at_unix_ms.saturating_sub_unsigned(end.renewed_ms_before) <= granted_at_unix_ms
+}

@@ -1,0 +1,148 @@
+//! The events in the life of a lease.
+
+use std::fmt;
+
+use serde::Serialize;
+use tenure_client::{
+    LeaseId,
+    leases::{Connection, Lease},
+};
+use tenure_text::show::date;
+
+use super::{Name, renewals::was_never_renewed, time};
+use crate::view::{Text, lease_state};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Moment {
+    pub at: String,
+    /// `details` in English.
+    pub event: String,
+    #[serde(flatten)]
+    pub details: Event,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Event {
+    /// Times that are not set are 0.
+    Granted {
+        ttl_ms: u64,
+        grace_ms: u64,
+        lifetime_ms: u64,
+        parent: Option<String>,
+    },
+    LastRenewal,
+    NewLeader,
+    ConnectionClosed {
+        address: String,
+    },
+    /// The client was still connected when the lease ended.
+    ConnectionOpen {
+        address: String,
+    },
+    /// `state` is `expired` or `revoked`. The keys were deleted.
+    Ended {
+        state: &'static str,
+        key_count: u32,
+    },
+    BecameFree {
+        resource: Text,
+    },
+    Passed {
+        resource: Text,
+        to: Holder,
+    },
+    /// The lease had only waited for this resource.
+    StillHeld {
+        resource: Text,
+        by: Holder,
+    },
+}
+
+/// The first in the queue for a resource.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Holder {
+    Lease(Name),
+    /// A key without a lease.
+    Key(Text),
+}
+
+/// `then` is what happened at the end of the lease to the resources that it claimed.
+pub fn of(lease: &Lease, connection: Option<&Connection>, then: Vec<Event>) -> Vec<Moment> {
+    let Lease { ttl_ms, grace_ms, lifetime_ms, key_count, .. } = *lease;
+    let parent = (lease.parent != 0).then(|| LeaseId(lease.parent).to_string());
+    let mut events =
+        vec![(lease.granted_at_unix_ms, Event::Granted { ttl_ms, grace_ms, lifetime_ms, parent })];
+    if let Some(end) = &lease.end {
+        let mut add = |ms_before: u64, event: Event| {
+            events.push((end.at_unix_ms.saturating_sub_unsigned(ms_before), event));
+        };
+        if end.renewed_ms_before > 0 && !was_never_renewed(lease.granted_at_unix_ms, end) {
+            add(end.renewed_ms_before, Event::LastRenewal);
+        }
+        if end.new_leader_ms_before > 0 {
+            add(end.new_leader_ms_before, Event::NewLeader);
+        }
+        match connection.cloned() {
+            Some(Connection { address, closed_ms_before: 0 }) => add(0, Event::ConnectionOpen { address }),
+            Some(Connection { address, closed_ms_before }) => {
+                add(closed_ms_before, Event::ConnectionClosed { address })
+            }
+            None => {}
+        }
+        add(0, Event::Ended { state: lease_state(lease), key_count });
+        then.into_iter().for_each(|event| add(0, event));
+    }
+    // Events at the same time stay in their order.
+    events.sort_by_key(|(at, _)| *at);
+    events
+        .into_iter()
+        .map(|(at, details)| Moment { at: date(at), event: details.to_string(), details })
+        .collect()
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Event::Granted { ttl_ms, grace_ms, lifetime_ms, parent } => {
+                match ttl_ms {
+                    0 => f.write_str("granted without a TTL")?,
+                    _ => write!(f, "granted with a TTL of {}", time(*ttl_ms))?,
+                }
+                for (name, ms) in [("grace period", *grace_ms), ("lifetime", *lifetime_ms)] {
+                    if ms > 0 {
+                        write!(f, ", a {name} of {}", time(ms))?;
+                    }
+                }
+                parent.iter().try_for_each(|parent| write!(f, ", as a child of lease {parent}"))
+            }
+            Event::LastRenewal => f.write_str("renewed for the last time"),
+            Event::NewLeader => f.write_str("a new leader took over"),
+            Event::ConnectionClosed { address } => {
+                write!(f, "the client's connection from {address} was closed")
+            }
+            Event::ConnectionOpen { address } => {
+                write!(f, "the client's connection from {address} was still open")
+            }
+            Event::Ended { state, key_count: 0 } => f.write_str(state),
+            Event::Ended { state, key_count: 1 } => write!(f, "{state}; its key was deleted"),
+            Event::Ended { state, key_count } => write!(f, "{state}; its {key_count} keys were deleted"),
+            Event::BecameFree { resource } => write!(f, "{resource} became free"),
+            Event::Passed { resource, to } => write!(f, "{resource} passed to {to}"),
+            Event::StillHeld { resource, by } => write!(f, "{resource} was still held by {by}"),
+        }
+    }
+}
+
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Holder::Lease(name) => name.fmt(f),
+            Holder::Key(key) => write!(f, "key {key}"),
+        }
+    }
+}

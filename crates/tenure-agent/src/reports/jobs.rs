@@ -1,0 +1,104 @@
+//! Scheduled jobs and their runs, with the conclusions that `cron ls` shows.
+
+use std::fmt;
+
+use serde::Serialize;
+use tenure_client::Client;
+
+use crate::cron::{self, CronError, Gap, Listing, Status, local_ms};
+
+/// A job in the list of all jobs.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Job {
+    #[serde(flatten)]
+    pub status: Status,
+    /// The number of times in all gaps.
+    pub missed_count: usize,
+    /// `None` if it has not run in the last 7 days.
+    pub last_result: Option<Outcome>,
+}
+
+/// A run in the history of a job.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Run {
+    #[serde(flatten)]
+    pub listing: Listing,
+    pub result: Outcome,
+    /// Until now, if it is still running. `None` if it is lost.
+    pub took_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Outcome {
+    Running,
+    Exited {
+        code: i32,
+    },
+    /// Its process has lost its lease.
+    Lost,
+}
+
+/// A run, or successive times without one.
+#[derive(Debug, Clone, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Entry {
+    Run(Run),
+    Missed(Gap),
+}
+
+/// All jobs, sorted by name.
+pub async fn list(client: &Client) -> Result<Vec<Job>, CronError> {
+    let job = |status: Status| Job {
+        missed_count: status.missed.iter().map(|gap| gap.count).sum(),
+        last_result: status.listed.last_run.as_ref().map(Outcome::of),
+        status,
+    };
+    Ok(cron::statuses(client).await?.into_iter().map(job).collect())
+}
+
+/// The runs of a job in the last 7 days, the oldest first.
+pub async fn runs(client: &Client, job: &str) -> Result<Vec<Run>, CronError> {
+    let run = |listing: Listing| {
+        let record = &listing.record;
+        let end = record.ended_at_unix_ms.or_else(|| (!listing.is_lost).then(local_ms));
+        let took_ms = end.map(|end| end.saturating_sub(record.started_at_unix_ms).max(0).unsigned_abs());
+        Run { result: Outcome::of(&listing), took_ms, listing }
+    };
+    Ok(cron::history(client, job).await?.into_iter().map(run).collect())
+}
+
+/// Merges runs with the gaps from [`cron::status`], in the order of their scheduled times.
+pub fn timeline(runs: Vec<Run>, missed: &[Gap]) -> Vec<Entry> {
+    let mut entries: Vec<_> =
+        runs.into_iter().map(Entry::Run).chain(missed.iter().cloned().map(Entry::Missed)).collect();
+    entries.sort_by_key(|entry| match entry {
+        Entry::Run(run) => run.listing.record.scheduled,
+        Entry::Missed(gap) => gap.first,
+    });
+    entries
+}
+
+impl Outcome {
+    fn of(run: &Listing) -> Outcome {
+        match run.record.exit_code {
+            Some(code) => Outcome::Exited { code },
+            None if run.is_lost => Outcome::Lost,
+            None => Outcome::Running,
+        }
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Outcome::Running => f.write_str("running"),
+            Outcome::Exited { code } => write!(f, "exit code {code}"),
+            Outcome::Lost => f.write_str("lost contact"),
+        }
+    }
+}

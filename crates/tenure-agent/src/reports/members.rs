@@ -1,0 +1,150 @@
+//! Finds the endpoints of all members, for reports that ask each member, and describes their errors.
+
+use tenure_client::{Client, ClientError, etcdserverpb as pb};
+
+/// The cluster learns the client URLs of a member when the member first starts and has a leader.
+pub(super) const NO_KNOWN_ENDPOINT: &str = "it has no known endpoint; has it been started?";
+
+/// A client for all known endpoints of all members.
+#[non_exhaustive]
+pub struct Around {
+    pub client: Client,
+    /// The members that cannot be asked, each with the reason.
+    pub unasked: Vec<String>,
+}
+
+impl Around {
+    /// Only the endpoints that the client has.
+    pub fn given(client: &Client) -> Around {
+        Around { client: client.clone(), unasked: Vec::new() }
+    }
+
+    /// If the cluster knows no endpoint of a member, the given endpoints are searched for it. If no endpoint is known at all, the given
+    /// ones are used.
+    pub async fn of(client: &Client, known: pb::MemberListResponse) -> Result<Around, ClientError> {
+        let cluster_id = known.header.map(|header| header.cluster_id);
+        let (placed, mut lost): (Vec<_>, Vec<_>) =
+            known.members.into_iter().partition(|member| !member.client_ur_ls.is_empty());
+        let mut urls = Vec::new();
+        let mut unasked = Vec::new();
+        for member in placed {
+            for url in &member.client_ur_ls {
+                // An unusable URL must not prevent the others from being asked.
+                match client.with_endpoints([url]) {
+                    Ok(_) => urls.push(url.clone()),
+                    Err(error) => {
+                        unasked.push(format!("{} was not asked: {error}", name(member.id, &member.name)))
+                    }
+                }
+            }
+        }
+        if !lost.is_empty() {
+            for (endpoint, answer) in client.status_of_each().await {
+                let Some(header) = answer.ok().and_then(|status| status.header) else { continue };
+                let is_it = |member: &pb::Member| {
+                    member.id == header.member_id && cluster_id == Some(header.cluster_id)
+                };
+                if let Some(at) = lost.iter().position(is_it) {
+                    lost.remove(at);
+                    urls.push(endpoint);
+                }
+            }
+        }
+        unasked.extend(
+            lost.iter().map(|member| {
+                format!("{} was not asked: {NO_KNOWN_ENDPOINT}", name(member.id, &member.name))
+            }),
+        );
+        let client = if urls.is_empty() { client.clone() } else { client.with_endpoints(urls)? };
+        Ok(Around { client, unasked })
+    }
+}
+
+/// The name of a member, or its ID if it has not started yet.
+pub fn name(id: u64, name: &str) -> String {
+    if name.is_empty() { format!("{id:016x}") } else { name.to_owned() }
+}
+
+/// A refusal counts as an answer.
+pub fn is_answered<T>(answer: &Result<T, ClientError>) -> bool {
+    matches!(answer, Ok(_) | Err(ClientError::Server { .. }))
+}
+
+/// The reason of an error, for output that names the endpoint already.
+pub fn why(error: ClientError) -> String {
+    match error {
+        ClientError::Connect { tried } => {
+            let mut reasons: Vec<_> = tried.into_iter().map(|(_, why)| why).collect();
+            reasons.dedup();
+            reasons.join("; ")
+        }
+        ClientError::Timeout { after, .. } => format!("no answer within {after:?}"),
+        error => error.to_string(),
+    }
+}
+
+/// An error that a member reports. etcd's text for an alarm has the member ID in decimal. It is converted to hex, as in all other output, or
+/// left out if it is the ID of the row itself.
+pub fn error_of(error: &str, own: Option<u64>) -> String {
+    let alarm = error.strip_prefix("memberID:").and_then(|rest| rest.split_once(" alarm:"));
+    match alarm.and_then(|(id, kind)| Some((id.trim().parse::<u64>().ok()?, kind.trim()))) {
+        Some((id, kind)) if own == Some(id) => kind.to_owned(),
+        Some((id, kind)) => format!("{kind} of {id:016x}"),
+        None => error.to_owned(),
+    }
+}
+
+/// A message if the endpoints belong to different clusters. Then the list of endpoints is wrong, or a member was started wrongly. An answer
+/// without a cluster ID matches any cluster.
+pub fn mixed<'a>(clusters: impl Iterator<Item = (&'a str, u64)>) -> Option<String> {
+    let named: Vec<_> = clusters.filter(|(_, cluster_id)| *cluster_id != 0).collect();
+    let (_, first) = named.first()?;
+    if named.iter().all(|(_, other)| other == first) {
+        return None;
+    }
+    let each = named.iter().map(|(endpoint, cluster_id)| format!("{endpoint} to {cluster_id:016x}"));
+    Some(format!("the endpoints belong to different clusters: {}", each.collect::<Vec<_>>().join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_of_two_clusters_are_told_apart() {
+        assert_eq!(mixed([("a", 1), ("b", 0), ("c", 1)].into_iter()), None);
+        assert_eq!(mixed([("a", 0)].into_iter()), None);
+        assert_eq!(
+            mixed([("a", 1), ("b", 0), ("c", 0x2f)].into_iter()).as_deref(),
+            Some("the endpoints belong to different clusters: a to 0000000000000001, c to 000000000000002f")
+        );
+    }
+
+    #[test]
+    fn an_alarm_is_recognized_with_one_or_two_spaces() {
+        // The protobuf library of etcd varies its spacing between builds.
+        for error in ["memberID:255 alarm:NOSPACE ", "memberID:255  alarm:NOSPACE"] {
+            assert_eq!(error_of(error, None), "NOSPACE of 00000000000000ff");
+        }
+    }
+
+    #[test]
+    fn alarms_are_shown_with_the_id_that_every_list_has() {
+        let own = 0x9040_2bb6_0a2f_77b7;
+        let alarm = format!("memberID:{own} alarm:NOSPACE");
+        assert_eq!(error_of(&alarm, Some(own)), "NOSPACE");
+        assert_eq!(error_of(&alarm, None), "NOSPACE of 90402bb60a2f77b7");
+        // etcd's text has a space at the end.
+        assert_eq!(error_of("memberID:5 alarm:CORRUPT ", Some(1)), "CORRUPT of 0000000000000005");
+        for other in ["etcdserver: no leader", "memberID:x alarm:NOSPACE", "memberID:5"] {
+            assert_eq!(error_of(other, Some(own)), other);
+        }
+    }
+
+    #[test]
+    fn a_refusal_counts_as_an_answer() {
+        let refusal = ClientError::Server { code: tonic::Code::OutOfRange, message: String::new() };
+        assert!(is_answered(&Err::<(), _>(refusal)) && is_answered(&Ok(())));
+        assert!(!is_answered(&Err::<(), _>(ClientError::Connect { tried: Vec::new() })));
+    }
+}
