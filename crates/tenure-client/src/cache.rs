@@ -25,7 +25,7 @@ use crate::{
     clock::{Deadline, Moment},
     error::ClientError,
     kv::{Get, KeyRange},
-    local::LocalQueues,
+    lock::local::LocalQueues,
     watch::{Notice, Watch, Watcher},
 };
 

@@ -7,9 +7,13 @@
 //! members meanwhile (`failover`).
 
 mod client_channel;
+pub(crate) mod cluster_check;
+mod endpoint;
 mod failover;
 mod link;
 mod login;
+pub(crate) mod renewal_stream;
+pub(crate) mod subscription;
 
 use std::{
     fmt,
@@ -22,8 +26,8 @@ use std::{
 use tokio::{sync::Mutex as AsyncMutex, task::JoinSet, time};
 use tonic::{Code, Request, Response, Status, metadata::MetadataValue, transport::Channel};
 
+use self::endpoint::Endpoint;
 use crate::{
-    endpoint::Endpoint,
     error::{ClientError, Failure, Outcome, is_learners, is_without_leader, refuses_token},
     tls::Tls,
 };

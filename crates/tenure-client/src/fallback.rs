@@ -8,9 +8,9 @@ use crate::{
     channel::Client,
     clock::Deadline,
     error::ClientError,
-    keep_alive::{Check, KeepAlive},
     lease::{Grant, LeaseId},
     leases::{Granted, LEASES_PER_REQUEST_MAX, NewLease, RevokeResponse},
+    renew::keep_alive::{Check, KeepAlive},
 };
 
 /// A lease that was just granted or renewed, through either API.

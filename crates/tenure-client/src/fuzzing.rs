@@ -4,11 +4,11 @@ use tenure_proto::etcdserverpb as pb;
 use tonic::Status;
 
 use crate::{
+    channel::subscription::Position as _,
     clock::{Deadline, Moment},
     error::{ClientError, Outcome},
-    keep_alive::renew_after,
     lease::answered,
-    subscription::Position as _,
+    renew::keep_alive::renew_after,
     watch::{Position, Watch},
 };
 

@@ -7,10 +7,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat},
+    channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat, renewal_stream::Renewal},
     clock::{Deadline, Moment},
     error::ClientError,
-    renewal_stream::Renewal,
 };
 
 pub use crate::lease_id::LeaseId;

@@ -9,10 +9,12 @@ use tenure_proto::{
 use tonic::{Request, Status, Streaming};
 
 use crate::{
-    channel::{Client, ClientChannel, require_leader},
+    channel::{
+        Client, ClientChannel, require_leader,
+        subscription::{Position, Subscription},
+    },
     error::ClientError,
     leases::leases,
-    subscription::{Position, Subscription},
 };
 
 /// Leases whose state has changed.

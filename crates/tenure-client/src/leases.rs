@@ -24,12 +24,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::{
-    channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat},
+    channel::{
+        Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat,
+        cluster_check::ClusterCheck,
+        renewal_stream::{Renewal, RenewalStream},
+    },
     clock::{Deadline, Moment},
-    cluster_check::ClusterCheck,
     error::ClientError,
     lease::LeaseId,
-    renewal_stream::{Renewal, RenewalStream},
 };
 
 pub use tenure_proto::leases::{

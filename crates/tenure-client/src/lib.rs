@@ -44,31 +44,20 @@
 mod auth;
 mod cache;
 pub mod channel;
-mod claim;
 mod clock;
 mod cluster;
-mod cluster_check;
-mod election;
-mod endpoint;
 pub mod error;
 mod fallback;
 #[doc(hidden)]
 pub mod fuzzing;
-mod keep_alive;
 pub mod kv;
 pub mod lease;
-mod lease_group;
 mod lease_id;
 mod lease_table;
 mod lease_watch;
 pub mod leases;
-mod local;
 mod lock;
-mod lock_break;
-mod queue;
-mod renewal_stream;
-mod session;
-mod subscription;
+mod renew;
 mod tls;
 pub mod used_tokens;
 pub mod watch;
@@ -77,19 +66,23 @@ pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CacheUpdate};
 pub use channel::{Client, ClientChannel, Login, Options};
 pub use clock::Deadline;
 pub use cluster::Snapshot;
-pub use election::Observer;
 pub use error::{ClientError, Outcome};
 pub use fallback::AnyGrant;
-pub use keep_alive::{Hold, KeepAlive, Loss};
 pub use kv::{Compare, Delete, Get, KeyRange, Put, Txn};
 pub use lease::{Grant, LeaseId, whole_seconds};
-pub use lease_group::{GroupLease, LeaseGroup};
 pub use lease_table::{LeaseFollower, LeasePages, LeaseUpdate};
 pub use lease_watch::{LeaseChanges, LeaseWatcher};
-pub use lock::{Lock, LockError, LockRequest};
-pub use lock_break::BrokenLock;
-pub use queue::{LockQueue, claim_key, lock_key_ranges, oldest_claim};
-pub use session::{Session, SessionOptions, SessionState};
+pub use lock::{
+    Lock, LockError, LockRequest,
+    election::Observer,
+    queue::{LockQueue, claim_key, lock_key_ranges, oldest_claim},
+    session::{Session, SessionOptions, SessionState},
+    take::BrokenLock,
+};
+pub use renew::{
+    keep_alive::{Hold, KeepAlive, Loss},
+    lease_group::{GroupLease, LeaseGroup},
+};
 pub use tenure_proto::{authpb, etcdserverpb, health, mvccpb};
 pub use tls::{Pem, Tls};
 pub use watch::{Filter, Notice, Watch, Watcher};

@@ -1,18 +1,27 @@
 //! Exclusive locks, shared locks and semaphores.
 
+mod claim;
+pub(crate) mod election;
+pub(crate) mod local;
+pub(crate) mod queue;
+pub(crate) mod session;
+pub(crate) mod take;
+
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::time;
 
-use crate::{
+use self::{
     claim::{Claim, Failure, PAUSE},
-    clock::Deadline,
-    error::ClientError,
-    keep_alive::Loss,
-    kv::{Compare, Get, Put, Txn, records},
     queue::{Mode, claim_key, number},
     session::{Session, SessionState},
+};
+use crate::{
+    clock::Deadline,
+    error::ClientError,
+    kv::{Compare, Get, Put, Txn, records},
+    renew::keep_alive::Loss,
 };
 
 /// Pause before a request that the server has refused is repeated.

@@ -15,10 +15,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
 use crate::{
-    channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, require_leader},
+    channel::{
+        Client, ClientChannel, MESSAGE_BYTES_MAX, require_leader,
+        subscription::{self, Subscription},
+    },
     error::ClientError,
     kv::KeyRange,
-    subscription::{self, Subscription},
 };
 
 /// Size of the queue of requests: the creation of the watch, and a progress request.
@@ -226,7 +228,7 @@ impl subscription::Position for Position {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscription::Position as _;
+    use crate::channel::subscription::Position as _;
 
     fn header(revision: i64) -> Option<pb::ResponseHeader> {
         Some(pb::ResponseHeader { revision, ..Default::default() })

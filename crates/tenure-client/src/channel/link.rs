@@ -12,11 +12,8 @@ use tenure_proto::{
 use tokio::sync::watch;
 use tonic::{Status, transport::Channel};
 
-use super::client_channel::ClientChannel;
-use crate::{
-    endpoint::Endpoint,
-    error::{ClientError, Failure, NO_LEADER, Outcome, refuses_token},
-};
+use super::{client_channel::ClientChannel, endpoint::Endpoint};
+use crate::error::{ClientError, Failure, NO_LEADER, Outcome, refuses_token};
 
 /// A connection with the login of one client.
 #[derive(Debug, Clone)]

@@ -6,11 +6,8 @@ use tenure_proto::etcdserverpb::ResponseHeader;
 use tokio::{sync::watch, time};
 use tonic::{Code, Status, Streaming};
 
-use crate::{
-    channel::{Client, ClientChannel, Link, Probe},
-    cluster_check::ClusterCheck,
-    error::{ClientError, Outcome, refuses_token},
-};
+use super::{Client, ClientChannel, Link, Probe, cluster_check::ClusterCheck};
+use crate::error::{ClientError, Outcome, refuses_token};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -8,10 +8,9 @@ use tokio::{sync::mpsc, time};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::{Client, ClientChannel, Link, cluster_check::ClusterCheck, require_leader};
 use crate::{
-    channel::{Client, ClientChannel, Link, require_leader},
     clock::Moment,
-    cluster_check::ClusterCheck,
     error::{ClientError, Outcome},
 };
 

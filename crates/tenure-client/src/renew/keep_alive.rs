@@ -19,13 +19,15 @@ use tokio::{
 };
 
 use crate::{
-    channel::Client,
+    channel::{
+        Client,
+        cluster_check::ClusterCheck,
+        renewal_stream::{RenewalStream, server_delay_max},
+    },
     clock::{Deadline, Moment},
-    cluster_check::ClusterCheck,
     error::ClientError,
     lease::{Grant, LeaseId, Renewed, answered},
     leases::{Granted, State, check_permitted, ttl_ms},
-    renewal_stream::{RenewalStream, server_delay_max},
 };
 
 /// A lease is renewed after this fraction of its remaining TTL, so that two successive renewals may fail.

@@ -10,17 +10,19 @@ use tenure_proto::{
 };
 use tokio::{runtime, task::JoinSet, time};
 
-use crate::{
-    channel::Client,
-    error::ClientError,
-    keep_alive::Loss,
-    kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
+use super::{
     local::Turn,
     queue::{
         Mode, PERMITTED, SHARED, below, by_age, claim_key, is_in_queue, is_of_rw_mutex, key_of_chosen,
         number, permits,
     },
     session::Session,
+};
+use crate::{
+    channel::Client,
+    error::ClientError,
+    kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
+    renew::keep_alive::Loss,
     watch::{Notice, Watch},
 };
 

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use tonic::Code;
 
+use super::queue::{claim_key, key_of_reason};
 use crate::{
     channel::Client,
     error::ClientError,
     kv::{Compare, Delete, Get, Put, Txn},
     lease::LeaseId,
     leases::NewLease,
-    queue::{claim_key, key_of_reason},
 };
 
 /// How long a reason is kept. It has a lease of its own: on the holder's lease, it would change which permissions a renewal needs.

@@ -13,15 +13,15 @@ use std::{
 
 use tokio::{runtime, time};
 
+use super::local::LocalQueues;
 use crate::{
     channel::{Client, Repeat},
     clock::Deadline,
     error::ClientError,
     fallback::AnyGrant,
-    keep_alive::{Check, Hold, KeepAlive, Loss, RISK_PARTS},
     lease::LeaseId,
     leases::{NewLease, ttl_ms},
-    local::LocalQueues,
+    renew::keep_alive::{Check, Hold, KeepAlive, Loss, RISK_PARTS},
     used_tokens::UsedTokens,
 };
 

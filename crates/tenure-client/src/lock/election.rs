@@ -12,13 +12,15 @@ use bytes::Bytes;
 use tenure_proto::mvccpb::KeyValue;
 use tokio::time;
 
+use super::{
+    Lock, LockError, LockRequest,
+    claim::PAUSE,
+    queue::{below, first_holder, is_in_queue},
+};
 use crate::{
     channel::Client,
-    claim::PAUSE,
     error::ClientError,
-    keep_alive::Loss,
-    lock::{Lock, LockError, LockRequest},
-    queue::{below, first_holder, is_in_queue},
+    renew::keep_alive::Loss,
     watch::{Notice, Watch, Watcher},
 };
 

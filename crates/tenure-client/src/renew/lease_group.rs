@@ -10,11 +10,11 @@ use std::{
 
 use tokio::{sync::watch, time};
 
+use super::keep_alive::{RENEWALS_PER_TTL, renew_after};
 use crate::{
     channel::Client,
     clock::Moment,
     error::ClientError,
-    keep_alive::{RENEWALS_PER_TTL, renew_after},
     lease::LeaseId,
     leases::{Granted, LEASES_PER_REQUEST_MAX, Renewals, State},
 };

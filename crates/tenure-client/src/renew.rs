@@ -1,0 +1,4 @@
+//! Renews leases in the background, and detects their loss: one lease, or many with few messages.
+
+pub(crate) mod keep_alive;
+pub(crate) mod lease_group;
