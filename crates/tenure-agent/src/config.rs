@@ -64,6 +64,8 @@ const SET_BYTES_MAX: usize = 512 * 1024;
 pub struct ConfigSet {
     client: Client,
     name: String,
+    /// See [`ConfigSet::if_unchanged`].
+    expected_revision: Option<i64>,
 }
 
 /// Who changes something, and why.
@@ -72,6 +74,18 @@ pub struct Author {
     pub author: String,
     #[serde(default)]
     pub note: String,
+}
+
+impl Author {
+    /// Without a note, the history says which version was published again.
+    #[must_use]
+    pub fn of_rollback(self, version: u64) -> Author {
+        if self.note.is_empty() {
+            Author { note: format!("rollback to version {version}"), ..self }
+        } else {
+            self
+        }
+    }
 }
 
 /// A version in the history of a set.
@@ -111,7 +125,13 @@ impl ConfigSet {
     pub fn new(client: &Client, name: impl Into<String>) -> Result<ConfigSet, ConfigError> {
         let name = name.into();
         names::check(&name).map_err(|why| invalid("set", &name, why))?;
-        Ok(ConfigSet { client: client.clone(), name })
+        Ok(ConfigSet { client: client.clone(), name, expected_revision: None })
+    }
+
+    /// Lets changes fail with [`ConfigError::Changed`] unless the set was last published at this revision. 0 means that it must not exist.
+    #[must_use]
+    pub fn if_unchanged(self, revision: i64) -> ConfigSet {
+        ConfigSet { expected_revision: Some(revision), ..self }
     }
 
     pub async fn list(client: &Client) -> Result<Vec<Listed>, ConfigError> {
@@ -149,7 +169,32 @@ impl ConfigSet {
 
     /// Only the items that are stored in this set, with `extends`.
     pub async fn own(&self) -> Result<Items, ConfigError> {
-        self.stored().await?.items?.ok_or_else(|| ConfigError::NoSet(self.name.clone()))
+        Ok(self.own_with_revision().await?.0)
+    }
+
+    /// Also returns the revision for [`ConfigSet::if_unchanged`].
+    pub async fn own_with_revision(&self) -> Result<(Items, i64), ConfigError> {
+        let Stored { items, mod_revision, .. } = self.stored().await?;
+        Ok((items?.ok_or_else(|| ConfigError::NoSet(self.name.clone()))?, mod_revision))
+    }
+
+    /// Publishes changes to several items at once. `null` removes an item.
+    pub async fn patch(&self, by: &Author, changes: &Items) -> Result<Option<u64>, ConfigError> {
+        self.publish(by, |items| {
+            for (path, value) in items::leaves(changes) {
+                let name = path.join(".");
+                match (find(items, &name), value) {
+                    (found, Value::Null) => found.iter().for_each(|path| remove(items, path)),
+                    (Some(_), Value::Object(_)) => {}
+                    (found, value) => {
+                        names::check_last(&name).map_err(|why| invalid("item", &name, why))?;
+                        assign(items, &found.unwrap_or(path), value.clone());
+                    }
+                }
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Changes the items, and publishes the result. Returns the new version, or `None` if nothing changed. If somebody else publishes at the same
@@ -335,11 +380,16 @@ impl ConfigSet {
         let number = |key: &[u8]| std::str::from_utf8(&key[prefix.len()..]).ok()?.parse().ok();
         let mut versions: Vec<u64> = records(&response, 1).iter().filter_map(|kv| number(&kv.key)).collect();
         versions.sort_unstable();
-        Ok(Stored {
-            items: set.map(|kv| parse(&self.name, &kv.value)).transpose(),
-            mod_revision: set.map_or(0, |kv| kv.mod_revision),
-            versions,
-        })
+        let mod_revision = set.map_or(0, |kv| kv.mod_revision);
+        self.check_revision(mod_revision)?;
+        Ok(Stored { items: set.map(|kv| parse(&self.name, &kv.value)).transpose(), mod_revision, versions })
+    }
+
+    fn check_revision(&self, mod_revision: i64) -> Result<(), ConfigError> {
+        match self.expected_revision {
+            Some(expected) if expected != mod_revision => Err(ConfigError::Changed(self.name.clone())),
+            _ => Ok(()),
+        }
     }
 
     /// The set that these items extend, with those that it extends.

@@ -8,11 +8,18 @@
 //! | run a job on a schedule, once in the whole cluster | [`cron::Job`] |
 //! | store the sessions of a website | [`web_session::WebSessions`] |
 //! | show leases, locks and members as the commands do | [`reports`], [`view`] |
+//!
+//! The feature `serve` adds the server of `tenure agent`, which offers them over HTTP and DNS.
+
+// Only `serve` uses some of the crate's internal functions.
+#![cfg_attr(not(feature = "serve"), allow(dead_code, unused_imports))]
 
 pub mod config;
 pub mod cron;
 mod names;
 pub mod reports;
+#[cfg(feature = "serve")]
+pub mod serve;
 pub mod services;
 pub mod view;
 pub mod web_session;

@@ -6,8 +6,10 @@
 mod error;
 pub mod explain;
 pub mod jobs;
+pub mod leases;
 pub mod locks;
 pub mod members;
+pub mod config;
 pub mod services;
 pub mod sessions;
 pub mod status;

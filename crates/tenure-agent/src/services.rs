@@ -33,6 +33,7 @@ mod instance;
 mod late;
 mod lease;
 mod listing;
+mod notation;
 mod probe;
 mod reconcile;
 mod registration;
@@ -51,6 +52,11 @@ use self::{
     lease::{DEREGISTERED, revoke},
     probe::Probe,
     reconcile::{Memory, Registrar},
+};
+pub(crate) use self::{
+    health::WARNING,
+    probe::{ProbeOptions, Reach},
+    reconcile::Start,
 };
 
 pub use address::local_address;
@@ -91,6 +97,13 @@ pub struct Service {
     pub ttl: Duration,
     /// How long it is listed as late after that. etcd does not have this state.
     pub grace: Duration,
+}
+
+/// A valid instance that is not registered yet.
+pub(crate) struct Prepared {
+    place: Place,
+    service: Service,
+    probes: Vec<(Check, Option<Probe>)>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -154,18 +167,36 @@ impl Services {
 
     /// Registers an instance in the background, even if the cluster is unreachable now. An error means that the arguments are invalid.
     pub fn register(&self, service: Service) -> Result<Registration, ServiceError> {
-        let place = Place::new(&service.name, &service.id())?;
-        let Service { address, port, tags, meta, checks, ttl, grace, .. } = service;
-        let mut probes = Vec::new();
-        for check in checks {
-            check.validate()?;
-            let probe = Probe::new(&check.kind, &address, port, &self.supervisor, &self.tls)?;
-            probes.push((check, probe));
-        }
-        if probes.iter().filter(|(_, probe)| probe.is_none()).count() > 1 {
+        let options = ProbeOptions { tls: self.tls.clone(), ..ProbeOptions::default() };
+        let prepared = self.prepare(service, std::iter::repeat(options))?;
+        if prepared.probes.iter().filter(|(_, probe)| probe.is_none()).count() > 1 {
             return Err(CheckError::TwoReports.into());
         }
-        let (reports, is_stopping) = (watch::Sender::new(None), watch::Sender::new(false));
+        Ok(self.start(prepared, Start::default()))
+    }
+
+    /// Validates an instance. Each of its checks has its own options.
+    pub(crate) fn prepare(
+        &self,
+        mut service: Service,
+        options: impl Iterator<Item = ProbeOptions>,
+    ) -> Result<Prepared, ServiceError> {
+        let place = Place::new(&service.name, &service.id())?;
+        let mut probes = Vec::new();
+        for (check, options) in service.checks.drain(..).zip(options) {
+            check.validate()?;
+            let probe = Probe::new(&check.kind, &service.address, service.port, &self.supervisor, options)?;
+            probes.push((check, probe));
+        }
+        Ok(Prepared { place, service, probes })
+    }
+
+    pub(crate) fn start(&self, prepared: Prepared, start: Start) -> Registration {
+        let Prepared { place, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
+            prepared;
+        let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
+        let default_report = probes.iter().position(|(_, probe)| probe.is_none());
+        let is_stopping = watch::Sender::new(false);
         let (sender, status) = watch::channel(Status::Registering { error: None });
         let registrar = Registrar {
             client: self.client.clone(),
@@ -176,13 +207,13 @@ impl Services {
             record: Record { address, port, tags, meta, health: Health::Critical, output: String::new() },
             ttl,
             grace,
-            checks: Checks::start(probes, &reports.subscribe(), is_stopping.subscribe()),
+            checks: Checks::start(probes, &reports, is_stopping.subscribe()),
             status: sender,
-            memory: Memory::default(),
+            memory: Memory::new(start),
         };
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(registrar.run(stopped));
-        Ok(Registration { place, reports, is_stopping, status, stop, task })
+        Registration { place, reports, default_report, is_stopping, status, stop, task }
     }
 
     /// The instances of a service, or of all, sorted by service and ID.

@@ -20,7 +20,7 @@ use tenure_text::escape::shown;
 pub use cluster::{
     Alarm, Cluster, Endpoint, Member, MemberStatus, MovedLeader, QuotaWarning, Status, Stranger,
 };
-pub use config::{Expired, Forgotten, Overridden, Published};
+pub use config::{Expired, Forgotten, Overridden, Override, Published};
 pub use kv::{Delete, Event, Get, KeyValue, Put};
 pub use lease::{
     Claim, End, Lease, LeaseChange, LeaseDetails, LeaseTree, Lock, LostChanges, Revoked, lease_state,

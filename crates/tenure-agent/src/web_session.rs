@@ -19,6 +19,7 @@
 //! # Ok(()) }
 //! ```
 
+mod cached;
 mod stored;
 mod token;
 mod touches;
@@ -41,6 +42,7 @@ use self::{
     touches::Touches,
 };
 
+pub use cached::CachedSessions;
 pub use token::{BadSessionId, BadToken, SessionId, Token};
 #[cfg(feature = "tower-sessions")]
 pub use tower_store::TowerStore;

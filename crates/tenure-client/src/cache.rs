@@ -5,6 +5,7 @@
 
 mod fill;
 mod follow;
+mod partial;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -30,6 +31,7 @@ use crate::{
 };
 
 pub use follow::{CacheFollower, CacheUpdate};
+pub use partial::PartialCache;
 
 const MAX_STALE: Duration = Duration::from_secs(10);
 
@@ -104,8 +106,12 @@ impl CacheOptions {
 
     /// Reads all keys and starts the watch.
     pub async fn open(self) -> Result<Cache, ClientError> {
+        self.start(false).await
+    }
+
+    async fn start(self, is_partial: bool) -> Result<Cache, ClientError> {
         let CacheOptions { client, prefix, max_stale } = self;
-        let (copy, watcher) = load(&client, &prefix).await?;
+        let (copy, watcher) = load(&client, &prefix, is_partial).await?;
         let mirror =
             Mirror { client, prefix, max_stale, copy: watch::Sender::new(copy), is_asked: Notify::new() };
         let mirror = Arc::new(mirror);
@@ -173,6 +179,10 @@ struct Copy {
     /// When the last linearizable read was sent whose revision the copy has reached.
     asked_at: Moment,
     journal: Journal,
+    /// It belongs to a [`PartialCache`].
+    is_partial: bool,
+    /// The size of `keys` in that case.
+    partial_bytes: usize,
 }
 
 impl Copy {
@@ -181,7 +191,9 @@ impl Copy {
         let Some(kv) = event.kv else { return };
         self.changed = kv.mod_revision;
         self.journal.add(&kv.key, self.keys.len());
-        if is_deleted {
+        if self.is_partial {
+            self.forget(&kv.key);
+        } else if is_deleted {
             self.keys.remove(&kv.key);
         } else {
             self.keys.insert(kv.key.clone(), kv);
@@ -193,16 +205,23 @@ impl Copy {
     }
 }
 
-async fn load(client: &Client, prefix: &Bytes) -> Result<(Copy, Watcher), ClientError> {
+async fn load(client: &Client, prefix: &Bytes, is_partial: bool) -> Result<(Copy, Watcher), ClientError> {
     let asked_at = Moment::now();
-    let response = client.get(Get::prefix(prefix.clone())).await?;
+    let read = if is_partial { only_revision(prefix) } else { Get::prefix(prefix.clone()) };
+    let response = client.get(read).await?;
     let ResponseHeader { cluster_id, revision, .. } = response.header.unwrap_or_default();
     let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
     let watcher = client.watch(Watch::prefix(prefix.clone()).start_revision(revision + 1)).await?;
+    let (changed, journal) = (revision, Journal::default());
     Ok((
-        Copy { keys, cluster_id, revision, changed: revision, asked_at, journal: Journal::default() },
+        Copy { keys, cluster_id, revision, changed, asked_at, journal, is_partial, partial_bytes: 0 },
         watcher,
     ))
+}
+
+/// The cheapest read that a user of the prefix is allowed.
+fn only_revision(prefix: &Bytes) -> Get {
+    Get::new(KeyRange::one(KeyRange::prefix(prefix.clone()).key)).count_only()
 }
 
 /// The copy, and what keeps it up to date.
@@ -231,8 +250,7 @@ impl Mirror {
     /// A linearizable read of the current revision, and when it was sent.
     async fn ask(&self) -> Result<(Moment, ResponseHeader), ClientError> {
         let sent_at = Moment::now();
-        let first = KeyRange::one(KeyRange::prefix(self.prefix.clone()).key);
-        let response = self.client.get(Get::new(first).count_only()).await?;
+        let response = self.client.get(only_revision(&self.prefix)).await?;
         Ok((sent_at, response.header.unwrap_or_default()))
     }
 
@@ -256,6 +274,7 @@ impl Mirror {
     }
 
     async fn run(self: Arc<Self>, mut watcher: Watcher) {
+        let is_partial = self.copy.borrow().is_partial;
         loop {
             let why = tokio::select! {
                 error = self.follow(watcher) => error,
@@ -263,7 +282,7 @@ impl Mirror {
             };
             tracing::debug!(prefix = ?self.prefix, %why, "the cache reads all keys again");
             watcher = loop {
-                match load(&self.client, &self.prefix).await {
+                match load(&self.client, &self.prefix, is_partial).await {
                     Ok((copy, watcher)) => {
                         self.copy.send_modify(|old| *old = Copy { journal: old.journal.after_gap(), ..copy });
                         break watcher;

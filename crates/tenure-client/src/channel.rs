@@ -176,6 +176,11 @@ impl Client {
         Client { shared: Arc::clone(&self.shared), account: None }
     }
 
+    /// Whether it has a login or a certificate of its own.
+    pub fn has_credentials(&self) -> bool {
+        self.account.is_some() || self.shared.tls.as_ref().is_some_and(Tls::has_identity)
+    }
+
     /// The other client with the login of this one.
     fn beside(&self, other: Client) -> Client {
         Client { account: self.account.clone(), ..other }

@@ -62,7 +62,7 @@ mod tls;
 pub mod used_tokens;
 pub mod watch;
 
-pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CacheUpdate};
+pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CacheUpdate, PartialCache};
 pub use channel::{Client, ClientChannel, Login, Options};
 pub use clock::Deadline;
 pub use cluster::Snapshot;

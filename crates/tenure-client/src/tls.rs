@@ -57,6 +57,10 @@ impl Tls {
         Tls { is_unverified: true, ..self }
     }
 
+    pub(crate) fn has_identity(&self) -> bool {
+        self.identity.is_some()
+    }
+
     /// Reads the files. An error says what is wrong with them.
     pub(crate) fn config(&self) -> Result<ClientConfig, String> {
         let builder = ClientConfig::builder_with_provider(Arc::new(tenure_x509::provider()))

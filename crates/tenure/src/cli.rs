@@ -1,5 +1,6 @@
 //! The command line: commands, arguments and `--help` texts. `commands/` implements the commands.
 
+mod agent;
 mod auth;
 mod backup;
 mod cert;
@@ -17,6 +18,7 @@ use std::{ffi::OsString, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tenure_client::LeaseId;
 
+pub use agent::{Agent, LogFormat};
 pub use auth::{
     Asking, Auth, AuthRecover, Features, Listed, Role, RoleAllow, RoleGrant, RoleRevoke, User, UserAdd,
     UserGet, UserPasswd,
@@ -104,6 +106,7 @@ pub enum Command {
     Import(Import),
 
     // The client's commands.
+    Agent(Box<Agent>),
     Put(Put),
     Get(Get),
     #[command(alias = "delete")]

@@ -1,5 +1,6 @@
 //! The client commands. Each file implements one group: it sends the requests and prints the responses.
 
+pub mod agent;
 mod alarm;
 mod answers;
 mod auth;
@@ -90,6 +91,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     runtime.spawn(child::init::reap_orphans());
     runtime.block_on(async {
         match command {
+            Command::Agent(args) => agent::agent(&client, *args).await,
             Command::Put(put) => kv::put(&client, put, out).await,
             Command::Get(get) => kv::get(&client, get, out).await,
             Command::Del(del) => kv::del(&client, del, out).await,

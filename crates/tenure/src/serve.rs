@@ -3,20 +3,20 @@
 //! The arguments of these commands follow the rules of etcd's flags, which clap cannot parse. They are passed on to the server's
 //! own table of flags.
 
+pub mod dev;
+
 use std::{
     env,
     ffi::OsString,
     io::{self, Write},
     path::Path,
-    process,
     time::Duration,
 };
 
 use anyhow::{Context, Result};
-use tempfile::TempDir;
 use tenure_server::{
     Config, Halted, InvalidKeys, PortInUse, Server,
-    config::{self, Asked, ConfigError, ListenUrl, LogOutput},
+    config::{self, Asked, ConfigError, LogOutput},
     logging,
 };
 use tenure_storage::OpenError;
@@ -27,36 +27,11 @@ use tokio::{
     time,
 };
 
+use self::dev::Dev;
 use crate::{
     exit::{self, Failure},
     memory, notify, pauses,
 };
-
-const DEFAULT_URL: &str = "http://127.0.0.1:2379";
-
-const DEV_HELP: &str = "\
-Start a server for development. It accepts connections only from this machine. Its data is in a temporary directory,
-which is deleted when it stops.
-
-Usage: tenure dev [flags]
-
-It takes all flags and environment variables of `tenure serve` (see tenure serve --help). These defaults differ:
-  --listen-client-urls http://127.0.0.1:2379   only this machine can connect
-  --listen-peer-urls=                          no other member can connect
-  --data-dir                                   a temporary directory. A directory that you set is kept
-  --auto-compaction-retention 5m               keeps five minutes of history, to limit the size of the data
-  --log-level warn                             only warnings and errors
-In a temporary directory, files are small: --wal-segment-bytes 8388608 --wal-spare-segments 0 --ballast-bytes 0
-
-To use another port:
-  tenure dev --port 3379                       short for --listen-client-urls http://127.0.0.1:3379
-  export TENURE_ENDPOINTS=127.0.0.1:3379       for the client, in another terminal
-
-Examples:
-  tenure dev
-  tenure dev --data-dir ./dev.tenure           keeps the data for the next start
-  TENURE_LOG_LEVEL=debug tenure dev
-";
 
 /// A signal that is repeated within this time counts once: `timeout` and terminals send it to a process and to its group.
 const SIGNAL_REPEAT: Duration = Duration::from_millis(200);
@@ -93,14 +68,14 @@ pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
     let args = args.into_iter().map(text).collect::<Result<Vec<_>>>()?;
     let env = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let (asked, temporary) = match verb {
+    let (asked, dev) = match verb {
         Verb::Serve => (Config::read(args, env).map_err(wrong_usage)?, None),
-        Verb::Dev => read_dev(args, env)?,
+        Verb::Dev => Dev::read(args, env).map(|(asked, dev)| (asked, Some(dev)))?,
         Verb::Etcd => (read_as_etcd(args, env)?, None),
     };
     let (config, warnings) = match (asked, verb) {
         (Asked::Help, Verb::Serve | Verb::Etcd) => return print(&config::help()),
-        (Asked::Help, Verb::Dev) => return print(DEV_HELP),
+        (Asked::Help, Verb::Dev) => return print(dev::HELP),
         (Asked::Version, _) => return print(&config::version()),
         (Asked::Serve(config, warnings), _) => (*config, warnings),
     };
@@ -119,7 +94,7 @@ pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
     if !insecurities.is_empty() {
         tracing::warn!("not secure: {}", insecurities.join("; "));
     }
-    let outcome = serve(verb, &config, temporary.as_ref());
+    let outcome = serve(&config, dev.as_ref());
     let Err(mut error) = outcome else { return Ok(()) };
     if verb == Verb::Dev
         && let Some(in_use) = error.downcast_mut::<PortInUse>()
@@ -172,29 +147,6 @@ fn print(text: &str) -> Result<()> {
     Ok(io::stdout().write_all(text.as_bytes())?)
 }
 
-/// Replaces `--port N`, which only `dev` has, with the flag that it is short for.
-fn with_port(args: Vec<String>) -> Result<Vec<String>> {
-    let mut full = Vec::with_capacity(args.len());
-    let mut args = args.into_iter();
-    while let Some(arg) = args.next() {
-        let flag = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-'));
-        let port = match flag {
-            Some("port") => Some(args.next().unwrap_or_default()),
-            _ => flag.and_then(|flag| flag.strip_prefix("port=")).map(str::to_owned),
-        };
-        full.push(match port {
-            None => arg,
-            Some(port) => {
-                let port: u16 = port.parse().map_err(|_| {
-                    Failure::Usage(format!("--port {port}: use a number from 0 to 65535, such as 3379"))
-                })?;
-                format!("--listen-client-urls=http://127.0.0.1:{port}")
-            }
-        });
-    }
-    Ok(full)
-}
-
 /// Reads the configuration with the defaults of etcd.
 fn read_as_etcd(args: Vec<String>, env: impl IntoIterator<Item = (String, String)>) -> Result<Asked> {
     let why = match args.first().map(String::as_str) {
@@ -209,41 +161,7 @@ fn read_as_etcd(args: Vec<String>, env: impl IntoIterator<Item = (String, String
     Err(Failure::Usage(why).into())
 }
 
-/// Reads the configuration for `dev`, with its own defaults. If no data directory is set, it creates a temporary one.
-fn read_dev(
-    args: Vec<String>,
-    env: impl IntoIterator<Item = (String, String)>,
-) -> Result<(Asked, Option<TempDir>)> {
-    let mut temporary = Ok(None);
-    let asked = Config::read_or(with_port(args)?, env, &["port"], |is_set| {
-        let mut defaults =
-            vec![("listen-client-urls", DEFAULT_URL), ("listen-peer-urls", ""), ("log-level", "warn")];
-        // --debug sets the log level, and with --auto-compaction-mode=revision, a retention of 5m would be invalid.
-        defaults.retain(|(name, _)| *name != "log-level" || !is_set("debug"));
-        if !is_set("auto-compaction-mode") {
-            defaults.push(("auto-compaction-retention", "5m"));
-        }
-        let mut defaults: Vec<_> = defaults.into_iter().map(|(name, text)| (name, text.to_owned())).collect();
-        if !is_set("data-dir") {
-            match tempfile::Builder::new().prefix("tenure-dev-").tempdir() {
-                Ok(dir) => {
-                    defaults.push(("data-dir", dir.path().display().to_string()));
-                    // Temporary data needs no reserves for a full disk.
-                    defaults.push(("wal-segment-bytes", "8388608".to_owned()));
-                    defaults.push(("wal-spare-segments", "0".to_owned()));
-                    defaults.push(("ballast-bytes", "0".to_owned()));
-                    temporary = Ok(Some(dir));
-                }
-                Err(error) => temporary = Err(error),
-            }
-        }
-        defaults
-    });
-    let temporary = temporary.context("cannot create a temporary data directory; set --data-dir")?;
-    Ok((asked.map_err(wrong_usage)?, temporary))
-}
-
-fn serve(verb: Verb, config: &Config, temporary: Option<&TempDir>) -> Result<()> {
+fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // Handle signals before there is anything to shut down.
     let mut signals = runtime.block_on(async { Signals::new() })?;
@@ -251,10 +169,11 @@ fn serve(verb: Verb, config: &Config, temporary: Option<&TempDir>) -> Result<()>
         tracing::info!("stopped by a signal during the start");
         return Ok(());
     };
+    let agent = dev.and_then(|dev| runtime.block_on(dev.start_agent(server.client_urls())));
     notify::ready();
-    if verb == Verb::Dev {
+    if let Some(dev) = dev {
         // A closed standard output must not stop the server.
-        let _ = print(&welcome(config, server.client_urls(), temporary.is_some()));
+        let _ = print(&dev.welcome(config, server.client_urls(), agent.as_ref().map(|agent| &agent.0)));
     }
     let halted = server.halted();
     let halted = runtime.block_on(async {
@@ -268,6 +187,10 @@ fn serve(verb: Verb, config: &Config, temporary: Option<&TempDir>) -> Result<()>
         }
     });
     notify::stopping();
+    // Its tasks would keep connections to the server open, and complain about its end.
+    if let Some(agent) = agent {
+        runtime.block_on(agent.0.stop());
+    }
     let (stopped, mut all_stopped) = oneshot::channel();
     std::thread::spawn(move || {
         server.stop();
@@ -351,35 +274,6 @@ fn is_hangup_ignored(status: &str) -> bool {
     bits.is_none_or(|bits| bits & hangup != 0)
 }
 
-fn welcome(config: &Config, urls: &[ListenUrl], temporary: bool) -> String {
-    let url = urls.first().map_or_else(String::new, ToString::to_string);
-    let keeps =
-        if temporary { "temporary; to keep it, use --data-dir DIR" } else { "kept after the server stops" };
-    let endpoints = if url == DEFAULT_URL {
-        String::new()
-    } else {
-        format!("  export TENURE_ENDPOINTS={url} ETCDCTL_ENDPOINTS={url}\n")
-    };
-    format!(
-        "\
-Tenure {version} listens on {url}, with etcd's v3 API.
-Data is in {dir} ({keeps}).
-
-Try in another terminal:
-{endpoints}  tenure watch -p ''                         # shows all changes
-  tenure put greeting hello --ttl 30s        # a key that is deleted after 30 seconds
-  tenure lease grant 10s                     # a lease to attach keys to
-  etcdctl lease grant 60                     # etcd's tools work, too
-  curl -s {url}/metrics | grep ^tenure_lease
-
-Health: {url}/health   Metrics: {url}/metrics   Ctrl-C stops it. (process {process})
-",
-        version = env!("CARGO_PKG_VERSION"),
-        dir = config.data_dir.display(),
-        process = process::id(),
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -419,79 +313,5 @@ mod tests {
         for other in others {
             assert_eq!(asked_for(words(other)), None);
         }
-    }
-
-    fn dev_with(args: &[&str], env: &[(&str, &str)]) -> (Config, Option<TempDir>) {
-        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        match read_dev(args, env).expect("well formed") {
-            (Asked::Serve(config, warnings), temporary) => {
-                assert!(warnings.is_empty(), "{warnings:?}");
-                (*config, temporary)
-            }
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn dev(args: &[&str]) -> (Config, Option<TempDir>) {
-        dev_with(args, &[])
-    }
-
-    #[test]
-    fn dev_listens_to_the_environment() {
-        let env = [
-            ("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:4"),
-            ("TENURE_LOG_LEVEL", "error"),
-            ("TENURE_DATA_DIR", "/x"),
-        ];
-        let (config, temporary) = dev_with(&[], &env);
-        assert_eq!(config.listen_client_urls[0].to_string(), "http://127.0.0.1:4");
-        assert_eq!(config.log.level, tracing::Level::ERROR);
-        assert_eq!(config.data_dir.to_str(), Some("/x"));
-        assert!(temporary.is_none());
-        assert!(config.ballast_bytes > 0, "a directory that is kept is a real one");
-        let (config, _) = dev_with(&["--log-level=info"], &env);
-        assert_eq!(config.log.level, tracing::Level::INFO);
-        let (config, _dir) = dev_with(&["--auto-compaction-mode=revision"], &[]);
-        assert_eq!(config.auto_compaction, None);
-        let (config, _dir) = dev_with(&["--debug"], &[]);
-        assert_eq!(config.log.level, tracing::Level::DEBUG);
-    }
-
-    #[test]
-    fn dev_has_a_directory_of_its_own_unless_one_is_named() {
-        let (config, temporary) = dev(&[]);
-        let temporary = temporary.expect("a directory");
-        assert_eq!(config.data_dir, temporary.path());
-        assert!(config.auto_compaction.is_some());
-        assert!(config.listen_client_urls.iter().all(ListenUrl::is_local));
-        for args in [&["--data-dir=/x"][..], &["-data-dir", "/x"]] {
-            let (config, temporary) = dev(args);
-            assert_eq!(config.data_dir.to_str(), Some("/x"));
-            assert!(temporary.is_none());
-        }
-    }
-
-    #[test]
-    fn a_port_is_short_for_a_url() {
-        for args in [&["--port", "4"][..], &["--port=4"], &["-port", "4"], &["--log-level=info", "--port=4"]]
-        {
-            let (config, _dir) = dev_with(args, &[("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:5")]);
-            assert_eq!(config.listen_client_urls[0].to_string(), "http://127.0.0.1:4", "{args:?}");
-        }
-        for args in [&["--port"][..], &["--port", "x"], &["--port=65536"], &["--port", "--debug"]] {
-            let refused = with_port(args.iter().map(|arg| (*arg).to_owned()).collect()).expect_err("no port");
-            assert!(refused.to_string().contains("use a number from 0 to 65535"), "{refused}");
-        }
-    }
-
-    #[test]
-    fn dev_does_what_it_is_told() {
-        let (config, _dir) =
-            dev(&["--auto-compaction-retention=0", "--listen-client-urls", "http://127.0.0.1:4"]);
-        assert_eq!(config.auto_compaction, None);
-        let text = welcome(&config, &config.listen_client_urls, true);
-        assert!(text.contains("export TENURE_ENDPOINTS=http://127.0.0.1:4"), "{text}");
-        assert!(text.contains("http://127.0.0.1:4/metrics"), "{text}");
     }
 }

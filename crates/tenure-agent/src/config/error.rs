@@ -39,6 +39,8 @@ pub enum ConfigError {
     ParentDenied { set: String, parent: String },
     #[error("{0} would be unreadable: it is nested too deeply, or a name starts with $serde_json")]
     Unreadable(String),
+    #[error("{0} has changed since it was read; read it again")]
+    Changed(String),
 }
 
 fn range(versions: &[u64]) -> String {

@@ -62,6 +62,7 @@ impl ConfigSet {
         let mut lease = None;
         loop {
             let published = Complete::read_published(&self.client, &self.name).await?;
+            self.check_revision(published.layers[0].mod_revision)?;
             let is_new = get(&published.items(), item).is_none();
             if is_new {
                 check_new_name(item).map_err(|why| invalid("item", item, why))?;

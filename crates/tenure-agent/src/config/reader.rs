@@ -12,8 +12,12 @@ use std::{
 use futures_util::future::select_all;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tenure_client::{Notice, Watch, Watcher, mvccpb::KeyValue};
-use tokio::{sync::watch, task::JoinHandle, time::sleep};
+use tenure_client::{Get, Notice, Watch, Watcher, mvccpb::KeyValue};
+use tokio::{
+    sync::watch,
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 
 use super::{
     Complete, ConfigError, ConfigSet,
@@ -40,11 +44,17 @@ pub struct Latest {
     pub items: Arc<Items>,
     /// The revision at which it was read. 0 if it comes from a file.
     pub revision: i64,
+    /// When the set itself was last published. 0 if that is unknown, or if it does not exist.
+    pub(crate) mod_revision: i64,
     /// Since when this may not be the latest version, and why.
     behind: Option<(SystemTime, String)>,
 }
 
 impl Latest {
+    fn missing(revision: i64) -> Latest {
+        Latest { items: Arc::default(), revision, mod_revision: 0, behind: None }
+    }
+
     /// The value of an item, such as `log.level`. A text such as `"8080"` is also a number, because variables are always texts.
     pub fn get<T: DeserializeOwned>(&self, item: &str) -> Result<Option<T>, ConfigError> {
         let Some(value) = get(&self.items, item) else { return Ok(None) };
@@ -73,6 +83,10 @@ impl Reader {
         self.latest.borrow().clone()
     }
 
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Latest> {
+        self.latest.clone()
+    }
+
     /// Waits until there is a new version, or the connection is lost or back.
     pub async fn changed(&mut self) {
         // The other end is dropped only with this reader.
@@ -95,10 +109,28 @@ impl ConfigSet {
             (Ok(complete), _) => Latest::from(&complete),
             (Err(error @ (ConfigError::Client(_) | ConfigError::ParentDenied { .. })), Some(file)) => {
                 let Ok((items, since)) = load(file) else { return Err(error) };
-                Latest { items: Arc::new(items), revision: 0, behind: Some((since, error.to_string())) }
+                Latest {
+                    items: Arc::new(items),
+                    revision: 0,
+                    mod_revision: 0,
+                    behind: Some((since, error.to_string())),
+                }
             }
             (Err(error), _) => return Err(error),
         };
+        Ok(self.start_following(latest, copy, false))
+    }
+
+    /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items.
+    pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
+        let latest = match self.read().await {
+            Err(ConfigError::NoSet(_)) => Latest::missing(0),
+            complete => Latest::from(&complete?),
+        };
+        Ok(self.start_following(latest, None, true))
+    }
+
+    fn start_following(&self, latest: Latest, copy: Option<&Path>, is_mirror: bool) -> Reader {
         let (tell, told) = watch::channel(latest);
         let mut follower = Follower {
             set: self.clone(),
@@ -106,15 +138,17 @@ impl ConfigSet {
             watches: Vec::new(),
             copy: copy.map(Path::to_owned),
             latest: tell,
+            is_mirror,
         };
         follower.save();
-        Ok(Reader { latest: told, task: tokio::spawn(async move { follower.run().await }) })
+        Reader { latest: told, task: tokio::spawn(async move { follower.run().await }) }
     }
 }
 
 impl From<&Complete> for Latest {
     fn from(complete: &Complete) -> Latest {
-        Latest { items: Arc::new(complete.items()), revision: complete.revision, behind: None }
+        let mod_revision = complete.layers.first().map_or(0, |layer| layer.mod_revision);
+        Latest { items: Arc::new(complete.items()), revision: complete.revision, mod_revision, behind: None }
     }
 }
 
@@ -125,6 +159,8 @@ struct Follower {
     watches: Vec<Followed>,
     copy: Option<PathBuf>,
     latest: watch::Sender<Latest>,
+    /// See [`ConfigSet::mirror`].
+    is_mirror: bool,
 }
 
 struct Followed {
@@ -145,7 +181,10 @@ impl Follower {
 
     /// Reads the set, and returns when it must be read again.
     async fn update(&mut self) -> Result<(), ConfigError> {
-        let mut complete = Complete::read(&self.set.client, self.names.clone()).await?;
+        let mut complete = match Complete::read(&self.set.client, self.names.clone()).await {
+            Err(ConfigError::NoSet(_)) if self.is_mirror => return self.while_missing().await,
+            complete => complete?,
+        };
         let read_revision = complete.revision;
         if self.watches.is_empty() || self.names != complete.names() {
             self.names = complete.names();
@@ -175,9 +214,24 @@ impl Follower {
         }
     }
 
+    async fn while_missing(&mut self) -> Result<(), ConfigError> {
+        let found = self.set.client.get(Get::key(set_key(&self.set.name)).count_only()).await?;
+        if found.count == 0 {
+            let revision = found.header.unwrap_or_default().revision;
+            self.names.truncate(1);
+            self.watches = self.watch(revision + 1).await?;
+            self.tell(Latest::missing(revision));
+            timeout(CHECK_PAUSE, self.changed_after(revision)).await.ok().transpose()?;
+        }
+        self.watches.clear();
+        Ok(())
+    }
+
     fn tell(&self, latest: Latest) {
         let is_new = self.latest.send_if_modified(|old| {
-            let (is_new, was_behind) = (old.items != latest.items, old.behind.is_some());
+            let is_new =
+                old.items != latest.items || self.is_mirror && old.mod_revision != latest.mod_revision;
+            let was_behind = old.behind.is_some();
             *old = latest;
             is_new || was_behind
         });

@@ -168,7 +168,7 @@ impl Target {
     }
 
     /// Completes the target with the address and port of the service.
-    pub(super) fn server(&self, address: &str, port: Option<u16>) -> Result<Server, CheckError> {
+    pub(crate) fn server(&self, address: &str, port: Option<u16>) -> Result<Server, CheckError> {
         let text = self.host.as_deref().unwrap_or_default();
         let rest = text.strip_prefix(HTTPS).unwrap_or(text);
         let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -186,9 +186,9 @@ impl Target {
 
 /// What a check connects to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Server {
+pub(crate) struct Server {
     /// Without brackets.
-    pub(super) host: String,
+    pub(crate) host: String,
     pub(super) port: u16,
     pub(super) uses_tls: bool,
     /// `user:password`

@@ -17,6 +17,9 @@ use super::{
 /// The output of a check or the text of a report; an error if it has failed.
 pub(super) type Outcome = Result<String, String>;
 
+/// The output of a report begins with this if the instance is healthy, but has a problem.
+pub(crate) const WARNING: &str = "[warning] ";
+
 /// The worst phase of all checks is that of the instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -40,6 +43,13 @@ pub(super) struct Verdict {
     pub(super) output: String,
 }
 
+impl Verdict {
+    /// Only a change of this is published.
+    fn severity(&self) -> (Phase, bool) {
+        (self.phase, self.output.starts_with(WARNING.trim_end()))
+    }
+}
+
 const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::new() };
 
 /// The running checks of an instance. They end when this is dropped.
@@ -53,13 +63,19 @@ impl Checks {
     /// A check without a probe waits for reports. Checks pause while the service is stopping, and then start anew.
     pub(super) fn start(
         checks: Vec<(Check, Option<Probe>)>,
-        reports: &watch::Receiver<Option<Outcome>>,
+        reports: &[watch::Sender<Option<Outcome>>],
         is_stopping: watch::Receiver<bool>,
     ) -> Checks {
         let (sender, verdicts) = watch::channel(vec![UNCHECKED; checks.len()]);
         let mut tasks = JoinSet::new();
         for (index, (check, probe)) in checks.into_iter().enumerate() {
-            let checker = Checker { check, probe, reports: reports.clone(), verdicts: sender.clone(), index };
+            let checker = Checker {
+                check,
+                probe,
+                reports: reports[index].subscribe(),
+                verdicts: sender.clone(),
+                index,
+            };
             tasks.spawn(checker.run(is_stopping.clone()));
         }
         Checks { verdicts, is_stopping, _tasks: tasks }
@@ -72,7 +88,7 @@ impl Checks {
             return Verdict { phase: Phase::Critical, output: "stopping".to_owned() };
         }
         // The first of several.
-        let worst = verdicts.iter().rev().max_by_key(|verdict| verdict.phase);
+        let worst = verdicts.iter().rev().max_by_key(|verdict| verdict.severity());
         worst.cloned().unwrap_or(Verdict { phase: Phase::Healthy, output: String::new() })
     }
 
@@ -112,8 +128,12 @@ impl Checker {
         let mut pause = every.mul_f64(rand::random());
         loop {
             let outcome = match &self.probe {
-                Some(probe) => time::timeout(timeout, probe.run()).await,
-                None => time::timeout(timeout, next(&mut self.reports)).await,
+                // The box keeps the task small between two checks.
+                Some(probe) => time::timeout(timeout, Box::pin(probe.run())).await,
+                None => {
+                    time::timeout(timeout.min(judge.until_dropped(Instant::now())), next(&mut self.reports))
+                        .await
+                }
             };
             let outcome = outcome.unwrap_or_else(|_| Err(format!("no result within {timeout:?}")));
             let phase = judge.judge(outcome.is_ok(), Instant::now());
@@ -126,7 +146,7 @@ impl Checker {
     }
 
     fn publish(&self, verdict: Verdict) {
-        if self.verdicts.borrow()[self.index].phase != verdict.phase {
+        if self.verdicts.borrow()[self.index].severity() != verdict.severity() {
             self.verdicts.send_modify(|verdicts| verdicts[self.index] = verdict);
         }
     }
@@ -156,6 +176,11 @@ impl Judge {
     fn new(check: &Check, now: Instant) -> Judge {
         let Check { fail, pass, drop_after, .. } = *check;
         Judge { fail, pass, drop_after, phase: Phase::Unchecked, against_count: 0, unhealthy_since: now }
+    }
+
+    fn until_dropped(&self, now: Instant) -> Duration {
+        let after = self.drop_after.filter(|_| self.phase == Phase::Critical);
+        after.map_or(Duration::MAX, |after| after.saturating_sub(now.duration_since(self.unhealthy_since)))
     }
 
     fn judge(&mut self, has_passed: bool, now: Instant) -> Phase {

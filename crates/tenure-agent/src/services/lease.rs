@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_client::{
-    Client, ClientError, Deadline, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
+    AnyGrant, Client, ClientError, Deadline, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
     leases::{Cause, Lease as Row, ListRequest, NewLease},
 };
 
@@ -45,15 +45,17 @@ impl End {
     }
 
     /// A lease that the cluster does not remember counts as expired.
-    fn of_row(row: Option<Row>) -> End {
+    async fn of_lease(client: &Client, id: LeaseId) -> Result<End, ClientError> {
+        let row =
+            rows(client, ListRequest { ids: vec![id.0], ended: true, ..ListRequest::default() }).await?.pop();
         let revoke = row.and_then(|row| row.end).filter(|end| end.cause() == Cause::RevokedByClient);
-        match revoke.as_ref().map(|end| end.reason.as_str()) {
+        Ok(match revoke.as_ref().map(|end| end.reason.as_str()) {
             None => End::expired(),
             Some(DEREGISTERED) => End::Deregistered,
             Some(REPLACED) => End::Replaced,
             Some("") => End::Lost("its lease was revoked".to_owned()),
             Some(reason) => End::Lost(format!("its lease was revoked ({reason})")),
-        }
+        })
     }
 }
 
@@ -68,11 +70,30 @@ impl Lease {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let holder = place.to_string();
         let lease = NewLease { ttl_ms: ms(ttl), grace_ms: ms(grace), holder, ..NewLease::default() };
-        let grant = client.grant_any(lease).await?;
-        Ok(match grant.details() {
+        Ok(Lease::keep(client, group, &client.grant_any(lease).await?))
+    }
+
+    /// Renews the lease of an earlier registration from now on, or says why it has ended.
+    pub(super) async fn resume(
+        client: &Client,
+        group: &LeaseGroup,
+        id: LeaseId,
+    ) -> Result<Result<Lease, End>, ClientError> {
+        let renewed = match client.renew_any(&[id]).await {
+            Err(error) if error.is_permission_denied() => return Ok(Err(End::Lost(error.to_string()))),
+            renewed => renewed?.pop(),
+        };
+        match renewed {
+            Some(grant) => Ok(Ok(Lease::keep(client, group, &grant))),
+            None => Ok(Err(End::of_lease(client, id).await?)),
+        }
+    }
+
+    fn keep(client: &Client, group: &LeaseGroup, grant: &AnyGrant) -> Lease {
+        match grant.details() {
             Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false },
-            None => Lease::Single { lease: client.hold_any(&grant), until: grant.deadline(), end: None },
-        })
+            None => Lease::Single { lease: client.hold_any(grant), until: grant.deadline(), end: None },
+        }
     }
 
     pub(super) fn id(&self) -> LeaseId {
@@ -115,10 +136,10 @@ impl Lease {
         let live = ListRequest { ids: vec![self.id().0], ..ListRequest::default() };
         match self {
             Lease::Grouped { is_lost, .. } => {
-                if !is_lost && !rows(client, live.clone()).await?.is_empty() {
+                if !is_lost && !rows(client, live).await?.is_empty() {
                     return Ok(None);
                 }
-                Ok(Some(End::of_row(rows(client, ListRequest { ended: true, ..live }).await?.pop())))
+                Ok(Some(End::of_lease(client, self.id()).await?))
             }
             Lease::Single { end: Some(end), .. } => Ok(Some(end.clone())),
             Lease::Single { until, .. } => match client.time_to_live(self.id(), false).await {

@@ -45,6 +45,17 @@ pub(super) struct Registrar {
     pub(super) memory: Memory,
 }
 
+/// What a registration takes over from an earlier one.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Start {
+    /// If this lease still exists, the instance keeps it. It also keeps its health until its checks have a result.
+    pub(crate) lease: Option<LeaseId>,
+    /// Nobody has asked for the registration again. So if that lease was deregistered, the instance stays so.
+    pub(crate) is_restart: bool,
+    /// A new instance counts as healthy until its checks have a result.
+    pub(crate) is_healthy: bool,
+}
+
 /// What one round leaves to the next.
 #[derive(Default)]
 pub(super) struct Memory {
@@ -55,6 +66,17 @@ pub(super) struct Memory {
     attached: Option<LeaseId>,
     /// The revision of the last write that is known to have succeeded.
     written: i64,
+    /// Its lease is removed once it was resumed.
+    start: Start,
+    /// What is listed until the checks have a result.
+    assumed: Option<Verdict>,
+}
+
+impl Memory {
+    pub(super) fn new(start: Start) -> Memory {
+        let assumed = start.is_healthy.then(|| Verdict { phase: Phase::Healthy, output: String::new() });
+        Memory { start, assumed, ..Memory::default() }
+    }
 }
 
 /// When the next round is due, unless the health changes or the lease is lost before.
@@ -66,25 +88,34 @@ enum Next {
 }
 
 impl Registrar {
-    pub(super) async fn run(mut self, stopped: oneshot::Receiver<()>) {
-        tokio::select! {
-            _ = stopped => {}
-            () = self.keep() => return,
-        }
+    /// Returns the lease if the registration was detached.
+    pub(super) async fn run(mut self, stopped: oneshot::Receiver<()>) -> Option<LeaseId> {
+        let is_detached = tokio::select! {
+            stop = stopped => stop.is_ok(),
+            () = self.keep() => return None,
+        };
         // A service that has ended is not checked any more.
         drop(self.checks);
-        if let Some(id) = self.memory.lease.map(|lease| lease.id()).or(self.memory.attached)
-            && let Err(error) = lease::revoke(&self.client, id, DEREGISTERED).await
-        {
+        let Memory { lease, attached, start, .. } = self.memory;
+        let id = lease.map(|lease| lease.id()).or(attached).or(start.lease)?;
+        if is_detached {
+            return Some(id);
+        }
+        if let Err(error) = Box::pin(lease::revoke(&self.client, id, DEREGISTERED)).await {
             tracing::warn!(instance = %self.place, %error, "not deregistered; it leaves the list when its lease expires");
         }
+        None
     }
 
     /// Returns when someone has deregistered the instance.
     async fn keep(&mut self) {
         let mut pause = RETRY_PAUSE_MIN;
         loop {
-            match self.round().await.unwrap_or_else(|error| self.failed(&error)) {
+            let permit = Arc::clone(&self.rounds).acquire_owned().await.expect("it is never closed");
+            // The box keeps the task small between two rounds.
+            let next = Box::pin(self.round()).await;
+            drop(permit);
+            match next.unwrap_or_else(|error| self.failed(&error)) {
                 Next::OnChange(revision) => {
                     pause = RETRY_PAUSE_MIN;
                     self.wait(self.audit.clone().doubts(self.place.instance_key(), revision)).await;
@@ -113,7 +144,6 @@ impl Registrar {
     }
 
     async fn round(&mut self) -> Result<Next, ClientError> {
-        let _permit = Arc::clone(&self.rounds).acquire_owned().await.expect("it is never closed");
         let mut response = self.client.get(Get::key(self.place.instance_key())).await?;
         // A missing key has revision 0 and no lease.
         let found = response.kvs.pop().unwrap_or_default();
@@ -132,7 +162,9 @@ impl Registrar {
         self.memory.written = self.memory.written.min(revision);
 
         let rival = self.rival(&found).await?;
-        let verdict = self.checks.verdict();
+        let mut verdict = self.checks.verdict();
+        self.memory.assumed.take_if(|_| verdict.phase != Phase::Unchecked);
+        verdict = self.memory.assumed.clone().unwrap_or(verdict);
         let is_healthy = verdict.phase == Phase::Healthy;
         if let Some(rival) = rival {
             self.memory.role = self.memory.role.beside(rival);
@@ -150,6 +182,9 @@ impl Registrar {
 
     /// If the lease has ended, forgets it and returns why.
     async fn end_of_lease(&mut self, found: &KeyValue) -> Result<Option<End>, ClientError> {
+        if let Some(id) = self.memory.start.lease {
+            return self.resume(id, found).await;
+        }
         let end = match &self.memory.lease {
             Some(lease) if lease.is_lost() || lease.id().0 != found.lease => lease.end(&self.client).await?,
             _ => None,
@@ -158,6 +193,21 @@ impl Registrar {
             self.memory.lease = None;
         }
         Ok(end)
+    }
+
+    async fn resume(&mut self, id: LeaseId, found: &KeyValue) -> Result<Option<End>, ClientError> {
+        let resumed = Lease::resume(&self.client, &self.group, id).await?;
+        self.memory.start.lease = None;
+        match resumed {
+            Ok(lease) => (self.memory.lease, self.memory.attached) = (Some(lease), Some(id)),
+            Err(end) => return Ok((end == End::Deregistered && self.memory.start.is_restart).then_some(end)),
+        }
+        if found.lease == id.0 {
+            let Record { health, output, .. } = Value::decode(&found.value, &self.place.id).record;
+            let phase = if health == Health::Healthy { Phase::Healthy } else { Phase::Critical };
+            self.memory.assumed = Some(Verdict { phase, output });
+        }
+        Ok(None)
     }
 
     /// The other process that has written the key, if there is one.

@@ -12,12 +12,15 @@ use super::{health::Outcome, instance::Place};
 #[must_use = "dropping it deregisters the instance"]
 pub struct Registration {
     pub(super) place: Place,
-    pub(super) reports: watch::Sender<Option<Outcome>>,
+    /// One for each check.
+    pub(super) reports: Vec<watch::Sender<Option<Outcome>>>,
+    /// The first check that waits for reports.
+    pub(super) default_report: Option<usize>,
     pub(super) is_stopping: watch::Sender<bool>,
     pub(super) status: watch::Receiver<Status>,
-    /// Dropping it ends the task.
+    /// Dropping it deregisters the instance. A message ends the task without that.
     pub(super) stop: oneshot::Sender<()>,
-    pub(super) task: JoinHandle<()>,
+    pub(super) task: JoinHandle<Option<LeaseId>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +51,12 @@ impl Registration {
 
     /// Reports the health, if the service has a check for it: an error makes the instance critical. The text is shown in lists.
     pub fn report(&self, health: Result<&str, &str>) {
-        self.reports.send_replace(Some(health.map(str::to_owned).map_err(str::to_owned)));
+        self.default_report.into_iter().for_each(|check| self.report_to(check, health));
+    }
+
+    /// The same for the check with this position.
+    pub(crate) fn report_to(&self, check: usize, health: Result<&str, &str>) {
+        self.reports[check].send_replace(Some(health.map(str::to_owned).map_err(str::to_owned)));
     }
 
     /// Makes the instance critical while the service finishes its requests. After `false`, all checks must pass again.
@@ -66,5 +74,12 @@ impl Registration {
         drop(self.stop);
         // An error means that the runtime is shutting down.
         let _ = self.task.await;
+    }
+
+    /// Stops the checks and renewals, and leaves the instance in the list. Another registration can resume the returned lease.
+    pub(crate) fn detach(self) -> impl Future<Output = Option<LeaseId>> + use<> {
+        let _ = self.stop.send(());
+        let task = self.task;
+        async { task.await.ok().flatten() }
     }
 }

@@ -37,6 +37,18 @@ impl Overridden {
     }
 }
 
+/// An override that applies now. What its lease says is `null` if that cannot be read, as on etcd.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Override {
+    #[serde(flatten)]
+    pub overridden: Overridden,
+    /// The author and the note.
+    pub by: Option<String>,
+    pub ttl_ms: Option<u64>,
+    pub remaining_ms: Option<u64>,
+}
+
 /// An override whose time was over.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]

@@ -37,6 +37,8 @@ struct State {
     known_max: usize,
     /// The sessions to renew, by their idle timeout. A task waits to renew those with the same one.
     touched: HashMap<Duration, BTreeSet<LeaseId>>,
+    /// The sessions that a task of their own renews now, or has just renewed.
+    urgent: BTreeSet<LeaseId>,
 }
 
 impl Touches {
@@ -53,6 +55,20 @@ impl Touches {
             return self.renew(&[id], idle, None).await;
         }
         Ok(())
+    }
+
+    /// Like [`Touches::touch`], but an urgent renewal runs in the background.
+    pub(super) fn touch_without_waiting(self: &Arc<Self>, id: LeaseId, idle: Duration) {
+        if self.collect(id, idle) || !self.state().urgent.insert(id) {
+            return;
+        }
+        let touches = Arc::clone(self);
+        tokio::spawn(async move {
+            touches.renew_until_done(&[id], idle).await;
+            // Near the end of its lifetime, a session stays urgent.
+            time::sleep(retry_pause(idle)).await;
+            touches.state().urgent.remove(&id);
+        });
     }
 
     /// Returns false if the session must be renewed at once.
@@ -72,13 +88,16 @@ impl Touches {
     async fn renew_later(self: Arc<Self>, idle: Duration) {
         time::sleep(idle / BATCHES_PER_IDLE).await;
         let touched = self.state().touched.remove(&idle).unwrap_or_default();
-        let ids: Vec<LeaseId> = touched.into_iter().collect();
-        while let Err(error) = self.renew(&ids, idle, None).await {
+        self.renew_until_done(&Vec::from_iter(touched), idle).await;
+    }
+
+    async fn renew_until_done(&self, ids: &[LeaseId], idle: Duration) {
+        while let Err(error) = self.renew(ids, idle, None).await {
             tracing::debug!(%error, "web sessions were not renewed");
             if !error.is_passing() {
                 return;
             }
-            time::sleep((idle / RETRY_PAUSES_PER_IDLE).min(RETRY_PAUSE_MAX)).await;
+            time::sleep(retry_pause(idle)).await;
         }
     }
 
@@ -114,6 +133,10 @@ impl Touches {
     pub(super) fn know(&self, id: LeaseId, until: Deadline) {
         self.state().know(id, until);
     }
+}
+
+fn retry_pause(idle: Duration) -> Duration {
+    (idle / RETRY_PAUSES_PER_IDLE).min(RETRY_PAUSE_MAX)
 }
 
 impl State {

@@ -105,10 +105,19 @@ impl Signals {
 
     /// Waits for a signal that would have ended this process. Cancel-safe.
     pub async fn next(&mut self) -> Signal {
+        self.next_if(is_fatal).await
+    }
+
+    /// Also returns SIGHUP under `nohup`, for commands that reload on it.
+    pub async fn next_or_hangup(&mut self) -> Signal {
+        self.next_if(|signal| signal == Signal::HUP || is_fatal(signal)).await
+    }
+
+    async fn next_if(&mut self, is_wanted: fn(Signal) -> bool) -> Signal {
         loop {
             match self.any().await {
                 Signal::TSTP => suspend(),
-                signal if is_fatal(signal) => return signal,
+                signal if is_wanted(signal) => return signal,
                 _ => {}
             }
         }

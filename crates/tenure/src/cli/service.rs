@@ -1,7 +1,5 @@
 //! The command line of `service`.
 
-mod check;
-
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueHint};
@@ -75,7 +73,7 @@ pub struct ServiceRegister {
     #[arg(long, value_parser = name)]
     pub id: Option<String>,
     /// A check. Can be repeated; then all must pass
-    #[arg(long, short, value_name = "CHECK", value_parser = check::parse)]
+    #[arg(long, short, value_name = "CHECK")]
     pub check: Vec<Check>,
     #[command(flatten)]
     pub check_tls: CheckTls,
@@ -219,7 +217,7 @@ fn name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-fn host(text: &str) -> Result<String, String> {
+pub(super) fn host(text: &str) -> Result<String, String> {
     let is_ipv6 = text.parse::<std::net::Ipv6Addr>().is_ok();
     match text {
         "" => Err("it is empty".into()),

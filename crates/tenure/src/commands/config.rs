@@ -10,10 +10,8 @@ use tenure_agent::config::{
     files::{FileFormat, read_yaml_document},
     items::{self, Change, Items, diff, leaves, plain, typed},
 };
-use tenure_client::{
-    Client,
-    leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
-};
+use tenure_agent::reports::config::leases_of_overrides;
+use tenure_client::{Client, leases::Lease};
 use tenure_text::show::rough;
 
 use super::{input, user_and_host, while_read};
@@ -42,10 +40,7 @@ async fn run(client: &Client, command: Config, out: &mut Out) -> Result<()> {
         Config::History(args) => history(client, args, out).await,
         Config::Diff(args) => show_diff(client, args, out).await,
         Config::Rollback(cli::ConfigRollback { set, version, by }) => {
-            let mut by = author(by);
-            if by.note.is_empty() {
-                by.note = format!("rollback to version {version}");
-            }
+            let by = author(by).of_rollback(version);
             let set = ConfigSet::new(client, set)?;
             published(&set, set.roll_back(version, &by).await?, out)
         }
@@ -158,18 +153,6 @@ async fn get(client: &Client, args: cli::ConfigGet, out: &mut Out) -> Result<()>
         Format::Json | Format::Yaml => out.document(&items)?,
     }
     Ok(())
-}
-
-/// They only add details, so those that cannot be read are left out.
-async fn leases_of_overrides(client: &Client, complete: &Complete) -> HashMap<i64, Lease> {
-    let overrides = complete.layers.iter().flat_map(|layer| &layer.overrides);
-    let ids: Vec<_> = overrides.map(|found| found.lease.0).filter(|id| *id != 0).collect();
-    let mut leases = HashMap::new();
-    for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
-        let request = ListRequest { ids: ids.to_vec(), ..ListRequest::default() };
-        let _ = client.lease_pages(request).for_each(|lease| drop(leases.insert(lease.id, lease))).await;
-    }
-    leases
 }
 
 /// The set that an item comes from, and who has overridden it.

@@ -11,6 +11,7 @@ use tenure_server::{config, identity::ETCD_VERSION};
 use crate::{
     cli::{Cli, Completion},
     print::{Format, Out},
+    serve::dev,
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -80,12 +81,10 @@ fn offered() -> Command {
     let command = command.mut_args(|arg| arg.global(false));
     command.mut_subcommands(|verb| match verb.get_name() {
         "serve" => server("serve", &verb),
-        "dev" => server("dev", &verb).arg(
-            Arg::new("port")
-                .long("port")
-                .value_hint(ValueHint::Other)
-                .help("Listen on this port of 127.0.0.1"),
-        ),
+        "dev" => server("dev", &verb).args(dev::FLAGS.map(|(name, help, takes_value)| {
+            let arg = Arg::new(name).long(name).help(help);
+            if takes_value { arg.value_hint(ValueHint::Other) } else { arg.action(ArgAction::SetTrue) }
+        })),
         _ => with_options(verb, &globals),
     })
 }

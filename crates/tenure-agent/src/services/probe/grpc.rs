@@ -6,17 +6,16 @@ use std::{
 };
 
 use hyper::rt::Executor;
-use tenure_client::{
-    Tls,
-    health::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient},
+use tenure_client::health::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 use tokio::task::JoinSet;
 use tonic::{Code, transport::Endpoint};
 
-use super::Server;
+use super::{ProbeOptions, Server, connect, resolve, unreachable};
 
-pub(super) async fn check(server: &Server, tls: &Tls, service: &str) -> Result<String, String> {
-    let endpoint = server.endpoint();
+pub(super) async fn check(server: &Server, options: &ProbeOptions, service: &str) -> Result<String, String> {
+    let endpoint = endpoint(server, options).await?;
     let tasks = Tasks::default();
     let _end = Guard(tasks.clone());
     let connecting = Endpoint::try_from(format!("http://{endpoint}"))
@@ -26,7 +25,8 @@ pub(super) async fn check(server: &Server, tls: &Tls, service: &str) -> Result<S
         let why = error.source().map_or(error.to_string(), ToString::to_string);
         format!("cannot connect to {endpoint}: {why}")
     };
-    let channel = if server.uses_tls { tls.connect(&connecting).await } else { connecting.connect().await };
+    let channel =
+        if server.uses_tls { options.tls.connect(&connecting).await } else { connecting.connect().await };
     let channel = channel.map_err(|error| failed(&error))?;
     let request = HealthCheckRequest { service: service.to_owned() };
     match HealthClient::new(channel).check(request).await {
@@ -40,8 +40,21 @@ pub(super) async fn check(server: &Server, tls: &Tls, service: &str) -> Result<S
         Err(status) if status.code() == Code::Unimplemented => {
             Err("the server does not implement grpc.health.v1".to_owned())
         }
+        Err(status) if options.reach.is_some() => Err(status.code().to_string()),
         Err(status) => Err(format!("{}: {}", status.code(), status.message())),
     }
+}
+
+/// With a limited reach, this is an address that is known to be within it. tonic would resolve a name again.
+async fn endpoint(server: &Server, options: &ProbeOptions) -> Result<String, String> {
+    if options.reach.is_none() {
+        return Ok(server.endpoint());
+    }
+    let address = match resolve(server, options).await?[..] {
+        [only] => only,
+        _ => connect(server, options).await?.peer_addr().map_err(|error| unreachable(server, error))?,
+    };
+    Ok(address.to_string())
 }
 
 /// The tasks of a connection. Without this, those of a server that hangs would outlive the check.

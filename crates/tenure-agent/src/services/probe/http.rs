@@ -2,43 +2,48 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::{Request, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use tenure_client::Tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{READ_BYTES_MAX, Server, connect};
+use super::{ProbeOptions, READ_BYTES_MAX, Server, connect};
 
 /// Browsers accept these characters in URLs, and encode them, like all that are not ASCII.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>').add(b'`');
 
-pub(super) async fn get(server: &Server, tls: &Tls, path: &str) -> Result<String, String> {
-    let request = request(server, path).map_err(|error| format!("invalid path {path}: {error}"))?;
-    let stream = connect(server).await?;
+pub(super) async fn check(server: &Server, options: &ProbeOptions, path: &str) -> Result<String, String> {
+    let request = request(server, options, path).map_err(|error| format!("invalid path {path}: {error}"))?;
+    let stream = connect(server, options).await?;
+    let shows_body = options.reach.is_none();
     if server.uses_tls {
-        let stream = tls.connect_http1(stream, &server.host).await.map_err(|error| error.to_string())?;
-        send(stream, request).await
+        let stream =
+            options.tls.connect_http1(stream, &server.host).await.map_err(|error| error.to_string())?;
+        send(stream, request, shows_body).await
     } else {
-        send(stream, request).await
+        send(stream, request, shows_body).await
     }
 }
 
-fn request(server: &Server, path: &str) -> hyper::http::Result<Request<Empty<Bytes>>> {
+fn request(server: &Server, options: &ProbeOptions, path: &str) -> hyper::http::Result<Request<Full<Bytes>>> {
     let mut request = Request::get(utf8_percent_encode(path, ENCODED).to_string())
+        .method(options.method.clone())
         .header(header::HOST, server.endpoint())
         .header(header::USER_AGENT, "tenure")
         .header(header::CONNECTION, "close");
     if let Some(login) = &server.login {
         request = request.header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)));
     }
-    request.body(Empty::new())
+    let mut request = request.body(Full::new(options.body.clone()))?;
+    request.headers_mut().extend(options.headers.clone());
+    Ok(request)
 }
 
 async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Empty<Bytes>>,
+    request: Request<Full<Bytes>>,
+    shows_body: bool,
 ) -> Result<String, String> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     let exchange = async {
@@ -50,7 +55,8 @@ async fn send(
         let mut body = response.into_body();
         let mut text = Vec::new();
         // The rest of a long body is not needed, and neither is one that breaks off.
-        while text.len() < READ_BYTES_MAX
+        while shows_body
+            && text.len() < READ_BYTES_MAX
             && let Some(Ok(frame)) = body.frame().await
         {
             text.extend_from_slice(frame.data_ref().unwrap_or(&Bytes::new()));

@@ -1,16 +1,22 @@
-//! Reads a check from the command line, such as `http=/health,every=5s`.
+//! Reads a check as people write it in flags and files, such as `http=/health,every=5s`.
 
-use std::time::Duration;
+use std::{str::FromStr, time::Duration};
 
-use tenure_agent::services::{Check, CheckError};
-
-use crate::duration;
+use super::check::{Check, CheckError};
 
 const KINDS: &str = "use http=/PATH, tcp, grpc or command=TEXT";
 const OPTIONS: &str = "the options are every, timeout, fail, pass and drop_after";
 const NAMES: [&str; 8] = ["every", "interval", "timeout", "fail", "fall", "pass", "rise", "drop_after"];
 
-pub fn parse(text: &str) -> Result<Check, String> {
+impl FromStr for Check {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Check, String> {
+        parse(text)
+    }
+}
+
+fn parse(text: &str) -> Result<Check, String> {
     let text = text.trim();
     let end = text.find(|one: char| !one.is_ascii_alphabetic()).unwrap_or(text.len());
     let (kind, rest) = text.split_at(end);
@@ -37,7 +43,9 @@ pub fn parse(text: &str) -> Result<Check, String> {
         "tcp" => Check::tcp(target).map_err(invalid)?,
         "grpc" => Check::grpc(target).map_err(invalid)?,
         "report" | "reports" | "ttl" => {
-            return Err(format!("only Rust programs can report their own health; {KINDS}"));
+            return Err(format!(
+                "only Rust programs can report their own health, and others through `tenure agent`; {KINDS}"
+            ));
         }
         _ => return Err(format!("unknown check; {KINDS}")),
     };
@@ -83,7 +91,10 @@ fn after_command(mut text: &str) -> (&str, Vec<(&str, &str)>) {
 
 fn set(check: &mut Check, name: &str, value: &str) -> Result<(), String> {
     let time = || -> Result<Duration, String> {
-        duration::parse_ttl(value).map_err(|why| format!("{name}={value}: {why}"))
+        match tenure_text::duration(value, Some("s")) {
+            Ok(Duration::ZERO) => Err(format!("{name}={value}: must be more than 0")),
+            time => time.map_err(|why| format!("{name}={value}: {why}")),
+        }
     };
     let count = || match value.parse() {
         Ok(count @ 1..) => Ok(count),
@@ -102,9 +113,7 @@ fn set(check: &mut Check, name: &str, value: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use tenure_agent::services::Kind;
-
-    use super::*;
+    use super::{super::Kind, *};
 
     #[test]
     fn checks_are_read_in_all_common_spellings() {

@@ -1,0 +1,122 @@
+//! The server of `tenure agent`: services, configuration and web sessions over HTTP and DNS, for programs in any language.
+//!
+//! The agent is an ordinary client of the cluster, and uses the same keys as the rest of this crate. It checks health where the service
+//! runs, renews its lease, and answers reads from copies that watches keep up to date.
+//!
+//! ```no_run
+//! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_agent::serve::StartError> {
+//! use tenure_agent::serve::{Agent, Settings};
+//!
+//! let agent = Agent::start(client, Settings::new("/var/lib/tenure-agent")).await?;
+//! println!("listening on {}", agent.urls()[0]);
+//! agent.stop().await;
+//! # Ok(()) }
+//! ```
+
+mod access;
+mod api;
+mod call;
+mod catalog;
+mod consul;
+mod dns;
+mod events;
+mod fields;
+mod index;
+mod listen;
+mod live;
+mod local;
+mod metrics;
+mod pages;
+mod problem;
+mod pulse;
+mod routes;
+mod sets;
+mod settings;
+mod shared;
+mod state_dir;
+mod tokens;
+
+use std::{net::SocketAddr, sync::Arc};
+
+use tenure_client::Client;
+use tokio::task::JoinSet;
+
+use self::{listen::Certificate, shared::Shared, state_dir::StateDir, tokens::Tokens};
+pub use self::{
+    settings::{Listen, Settings, StartError},
+    tokens::Role,
+};
+
+/// A running agent.
+#[must_use = "call `stop` to end it and leave its instances in the list"]
+pub struct Agent {
+    shared: Arc<Shared>,
+    urls: Vec<String>,
+    dns_address: Option<SocketAddr>,
+    needs_tokens: bool,
+    certificate: Option<Arc<Certificate>>,
+    tasks: JoinSet<()>,
+}
+
+impl Agent {
+    /// Opens the sockets, and resumes the saved registrations. The cluster need not be reachable.
+    pub async fn start(client: Client, settings: Settings) -> Result<Agent, StartError> {
+        settings.validate()?;
+        let state_dir = StateDir::open(&settings.state_dir).map_err(StartError::System)?;
+        let tokens = Tokens::load(&state_dir, &settings.token_files).map_err(StartError::Invalid)?;
+        let certificate = settings.tls.clone().map(Certificate::load).transpose()?;
+        let listeners = listen::bind(&settings, certificate.as_ref()).await?;
+        let dns = dns::bind(&settings)?;
+        let shared = Arc::new(Shared::new(client, settings, state_dir, tokens).await?);
+        shared.local.start().await?;
+
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&shared.catalog).follow_all());
+        tasks.spawn(Arc::clone(&shared.pulse).run());
+        let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
+        let needs_tokens = listeners.iter().any(|listener| !listener.door.is_open);
+        for listener in listeners {
+            tasks.spawn(listener.serve(Arc::clone(&shared)));
+        }
+        let dns_address = dns.as_ref().map(|sockets| sockets.address);
+        if let Some(sockets) = dns {
+            tasks.spawn(sockets.serve(Arc::clone(&shared)));
+        }
+        Ok(Agent { shared, urls, dns_address, needs_tokens, certificate, tasks })
+    }
+
+    /// Where it serves HTTP, in the order of [`Settings::listen`].
+    pub fn urls(&self) -> &[String] {
+        &self.urls
+    }
+
+    pub fn dns_address(&self) -> Option<SocketAddr> {
+        self.dns_address
+    }
+
+    /// The name that it adds to the IDs of its instances.
+    pub fn node(&self) -> &str {
+        &self.shared.local.node.name
+    }
+
+    /// Whether the callers on some address need a token.
+    pub fn needs_tokens(&self) -> bool {
+        self.needs_tokens
+    }
+
+    pub fn token(&self, role: Role) -> &str {
+        self.shared.tokens.text(role)
+    }
+
+    /// Reads the certificate and [`Settings::service_files`] again. If one of them is invalid, its old content remains in effect.
+    pub async fn reload(&self) -> Result<(), StartError> {
+        let certificate = self.certificate.iter().try_for_each(|certificate| certificate.reload());
+        self.shared.local.load_files().await.and(certificate)
+    }
+
+    /// Closes the sockets. The instances stay in the list until their leases expire, so that a new process can resume them.
+    pub async fn stop(mut self) {
+        self.tasks.shutdown().await;
+        self.shared.local.detach().await;
+    }
+}

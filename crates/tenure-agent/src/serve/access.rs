@@ -1,0 +1,180 @@
+//! Decides who may call a route. Callers act with the agent's permissions, so they need tokens unless they could reach the cluster
+//! themselves. Other websites are always refused.
+
+use std::net::IpAddr;
+
+use hyper::{
+    HeaderMap,
+    header::{AUTHORIZATION, HOST, ORIGIN},
+};
+
+use super::{
+    problem::{Problem, Result},
+    tokens::{Role, Tokens},
+};
+
+/// What a route needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    Nothing,
+    /// The route checks the token of a web session itself. Proxies forward the headers of other websites to it.
+    SessionToken,
+    /// Callers on this machine need no token, but then get no metadata and no output of checks.
+    ServiceLists,
+    /// The read token or the app token.
+    Find,
+    App,
+    Read,
+    Sessions,
+    Admin,
+}
+
+/// The address at which a request has arrived.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Door {
+    /// Only this machine can connect.
+    pub(super) is_local: bool,
+    /// Callers need no token.
+    pub(super) is_open: bool,
+    /// A website could point its own name to this address. With TLS or a Unix socket, that does not help it.
+    pub(super) checks_host: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Caller {
+    pub(super) role: Option<Role>,
+    is_local: bool,
+}
+
+impl Caller {
+    pub(super) fn may(self, need: Need) -> bool {
+        match (need, self.role) {
+            (Need::Nothing | Need::SessionToken, _) | (_, Some(Role::Admin)) => true,
+            (Need::ServiceLists, _) => self.is_local || self.may(Need::Find),
+            (_, Some(role)) => need.roles().contains(&role),
+            (_, None) => false,
+        }
+    }
+}
+
+impl Need {
+    /// The tokens that are enough, apart from the admin token.
+    fn roles(self) -> &'static [Role] {
+        match self {
+            Need::Nothing | Need::SessionToken | Need::Admin => &[],
+            Need::ServiceLists | Need::Find => &[Role::App, Role::Read],
+            Need::App => &[Role::App],
+            Need::Read => &[Role::Read],
+            Need::Sessions => &[Role::Sessions],
+        }
+    }
+}
+
+pub(super) fn authorize(headers: &HeaderMap, need: Need, door: Door, tokens: &Tokens) -> Result<Caller> {
+    let token = token(headers, need);
+    let known = token.and_then(|token| tokens.role(token));
+    let caller = Caller { role: known.or(door.is_open.then_some(Role::Admin)), is_local: door.is_local };
+    let is_unknown = token.is_some() && caller.role.is_none();
+    if caller.may(need) && !(is_unknown && need == Need::ServiceLists) {
+        return Ok(caller);
+    }
+    let needed: Vec<_> = need.roles().iter().chain([&Role::Admin]).map(Role::to_string).collect();
+    let needed = format!("this request needs the agent's {} token", needed.join(" or "));
+    Err(Problem::forbidden(match known {
+        Some(role) => format!("permission denied: {needed}, not the {role} token"),
+        None if is_unknown => format!("permission denied: the token is unknown; {needed}"),
+        None => format!("permission denied: {needed} in the header Tenure-Token or X-Consul-Token"),
+    }))
+}
+
+/// On the routes of web sessions, `Authorization` belongs to the session.
+fn token(headers: &HeaderMap, need: Need) -> Option<&[u8]> {
+    let own = ["tenure-token", "x-consul-token"].into_iter().filter_map(|name| headers.get(name));
+    let bearer = || bearer(headers).filter(|_| !matches!(need, Need::Sessions | Need::SessionToken));
+    own.map(|value| value.as_bytes()).find(|token| !token.is_empty()).or_else(|| bearer().map(str::as_bytes))
+}
+
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// Refuses requests that a page of another website has caused. `hosts` are the names of this machine.
+pub(super) fn check_site(headers: &HeaderMap, need: Need, door: Door, hosts: &[String]) -> Result<()> {
+    if need == Need::SessionToken {
+        return Ok(());
+    }
+    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
+    let host = text(HOST.as_str());
+    if let Some(host) = host.filter(|host| door.checks_host && !is_own(host, hosts)) {
+        return Err(Problem::forbidden(format!(
+            "the header Host is {host:?}, which is not a name of this agent; add it with --allow-host"
+        )));
+    }
+    let is_same = |origin: &str| {
+        origin
+            .split_once("://")
+            .zip(host)
+            .is_some_and(|((_, origin), host)| origin.eq_ignore_ascii_case(host))
+    };
+    // Browsers send no `Origin` for images, scripts and links. A link may lead to a public page.
+    let is_link = need == Need::Nothing && text("sec-fetch-mode") == Some("navigate");
+    let is_embedded = matches!(text("sec-fetch-site"), Some("cross-site" | "same-site")) && !is_link;
+    if is_embedded || text(ORIGIN.as_str()).is_some_and(|origin| !is_same(origin)) {
+        return Err(Problem::forbidden(
+            "the request comes from another website, which must not use the agent",
+        ));
+    }
+    Ok(())
+}
+
+/// A website cannot have an IP address of this machine as its name.
+fn is_own(host: &str, names: &[String]) -> bool {
+    let without_port = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    let name = without_port.map_or(host, |(name, _)| name).trim_end_matches('.');
+    name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || name.eq_ignore_ascii_case("localhost")
+        || names.iter().any(|own| own.eq_ignore_ascii_case(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes(need: Need, headers: &[(&'static str, &'static str)]) -> bool {
+        let header =
+            |(name, value): &(&str, &str)| (name.parse().expect("valid"), value.parse().expect("valid"));
+        let door = Door { is_local: true, is_open: true, checks_host: true };
+        check_site(&headers.iter().map(header).collect(), need, door, &["node-1".to_owned()]).is_ok()
+    }
+
+    #[test]
+    fn only_addresses_and_own_names_are_hosts() {
+        for host in ["127.0.0.1:8500", "[::1]:8500", "[::1]", "LOCALHOST:1", "node-1.:8500", "192.0.2.1"] {
+            assert!(passes(Need::Read, &[("host", host)]), "{host}");
+        }
+        for host in ["other.example:8500", "127.0.0.1.other.example", "localhost.other.example", ""] {
+            assert!(!passes(Need::Nothing, &[("host", host)]), "{host}");
+            assert!(passes(Need::SessionToken, &[("host", host)]), "{host}");
+        }
+    }
+
+    #[test]
+    fn other_websites_may_only_link_to_public_pages() {
+        let host = ("host", "localhost:8500");
+        assert!(passes(Need::Admin, &[host, ("origin", "http://localhost:8500")]));
+        for origin in ["http://localhost:3000", "https://other.example", "null"] {
+            assert!(!passes(Need::Nothing, &[host, ("origin", origin)]), "{origin}");
+        }
+        let (cross, link) = (("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"));
+        assert!(passes(Need::Nothing, &[host, cross, link]));
+        assert!(!passes(Need::Nothing, &[host, cross]) && !passes(Need::Read, &[host, cross, link]));
+    }
+
+    #[test]
+    fn only_callers_on_this_machine_list_services_without_a_token() {
+        let may = |role, is_local| Caller { role, is_local }.may(Need::ServiceLists);
+        assert!(may(None, true) && may(Some(Role::App), false) && may(Some(Role::Read), false));
+        assert!(!may(None, false) && !may(Some(Role::Sessions), false));
+    }
+}

@@ -1,0 +1,52 @@
+//! The agent about itself: its health, its metrics and its routes.
+
+use hyper::StatusCode;
+use serde_json::json;
+
+use crate::serve::{
+    call::{Builder, Call, Response, content, json},
+    problem::Result,
+};
+
+pub(in crate::serve) const OPENAPI: &str = include_str!("../openapi.yaml");
+
+pub(in crate::serve) async fn openapi(_: Call) -> Result<Response> {
+    Ok(content("application/yaml", OPENAPI))
+}
+
+/// A restart does not help against an outage of the cluster, and loses the copies. So liveness probes use this.
+pub(in crate::serve) async fn livez(_: Call) -> Result<Response> {
+    Ok(json(&json!({"healthy": true})))
+}
+
+pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
+    // Details would name the endpoints, and the caller needs no token.
+    let error = if call.agent.pulse.leader().await.is_err() {
+        "the cluster is not available; the agent's log says why"
+    } else if call.agent.catalog.age(None).await.is_err_and(|problem| !problem.is_forbidden()) {
+        "the agent has not read the service list yet"
+    } else {
+        return livez(call).await;
+    };
+    Ok(json(&json!({"healthy": false, "error": error})).with_status(StatusCode::SERVICE_UNAVAILABLE))
+}
+
+pub(in crate::serve) async fn metrics(Call { agent, .. }: Call) -> Result<Response> {
+    let is_available = agent.pulse.leader().await.is_ok();
+    let age = agent.catalog.age(None).await.map_or(f64::NAN, |age| age.as_secs_f64());
+    let (own_count, missing_count) = agent.local.counts();
+    let listed_count = agent.catalog.list().instances().count();
+    let session_count = agent.cached_sessions.get().map_or(0, |cache| cache.session_count());
+    let text = agent.metrics.render(&[
+        ("cluster_available", "1 if the cluster answers and has a leader.", f64::from(is_available)),
+        ("list_age_seconds", "Time since the cluster last confirmed the service list.", age),
+        ("listed_instances", "Instances in the agent's copy of the service list.", listed_count as f64),
+        ("instances", "Instances that this agent checks and renews.", own_count as f64),
+        ("unregistered_instances", "Those of them that are not registered now.", missing_count as f64),
+        ("config_sets", "Configuration sets of which the agent has a copy.", agent.sets.count() as f64),
+        ("cached_sessions", "Web sessions in the cache.", session_count as f64),
+        ("connections", "Open connections.", agent.connection_count() as f64),
+        ("waiting_requests", "Blocked queries and streams of events.", agent.wait_count() as f64),
+    ]);
+    Ok(content("text/plain; version=0.0.4", text))
+}

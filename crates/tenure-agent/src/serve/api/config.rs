@@ -1,0 +1,180 @@
+//! Configuration sets. The `ETag` of a set is the revision at which it was published.
+
+use std::time::Duration;
+
+use futures_util::stream;
+use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use serde_json::json;
+
+use super::with_age;
+use crate::{
+    config::{Author, ConfigError, ConfigSet, files::FileFormat, items::Items},
+    reports,
+    serve::{
+        call::{BODY_BYTES_MAX, Builder, Call, Response, json},
+        events::{self, Event},
+        live,
+        pages::Paging,
+        problem::{Problem, Result},
+        sets::exists,
+    },
+    view,
+};
+
+/// The server's limits for the TTL of a lease are wider.
+const OVERRIDE_TIME_MIN: Duration = Duration::from_millis(100);
+
+pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
+    let (paging, prefix) =
+        (Paging::of(&call.query)?, call.query.text("prefix").unwrap_or_default().to_owned());
+    live::respond(&call, move |agent| {
+        let (paging, prefix) = (paging.clone(), prefix.clone());
+        async move {
+            let sets =
+                ConfigSet::list(&agent.client).await?.into_iter().filter(|set| set.set.starts_with(&prefix));
+            Ok(paging.cut(sets, |set| set.set.clone().into()))
+        }
+    })
+    .await
+}
+
+pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    if let Some(version) = call.query.parsed("version")? {
+        let deletion = || ConfigError::Deletion { set: set.name().to_owned(), version };
+        return Ok(json(&set.at(version).await?.items.ok_or_else(deletion)?));
+    }
+    if call.query.switch("own")? {
+        let (items, revision) = set.own_with_revision().await?;
+        return Ok(with_tag(json(&items), revision));
+    }
+    let followed = call.agent.sets.follow(set.name()).await?;
+    let latest = followed.latest.borrow().clone();
+    if events::is_wanted(&call) {
+        let mut index = followed.index.clone();
+        index.mark_changed();
+        // `null` stands for a set that does not exist.
+        let versions = stream::unfold((followed, index), async |(followed, mut index)| {
+            index.changed().await.ok()?;
+            let latest = followed.latest.borrow().clone();
+            Some((Ok(Event::new(&exists(&latest).then_some(&*latest.items))), (followed, index)))
+        });
+        return Ok(with_age(events::respond(&call, versions)?, latest.age()));
+    }
+    if !exists(&latest) {
+        return Err(ConfigError::NoSet(set.name().to_owned()).into());
+    }
+    Ok(with_age(with_tag(json(&*latest.items), latest.mod_revision), latest.age()))
+}
+
+pub(in crate::serve) async fn publish(mut call: Call) -> Result<Response> {
+    let (items, set) = (items(&mut call).await?, to_change(&call).await?);
+    published(&call, &set, set.replace(&author(&call)?, |_| Ok(items.clone())).await?).await
+}
+
+pub(in crate::serve) async fn patch(mut call: Call) -> Result<Response> {
+    let (items, set) = (items(&mut call).await?, to_change(&call).await?);
+    published(&call, &set, set.patch(&author(&call)?, &items).await?).await
+}
+
+pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
+    let set = to_change(&call).await?;
+    published(&call, &set, Some(set.delete(&author(&call)?).await?)).await
+}
+
+pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
+    let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    live::respond(&call, move |_| {
+        let (set, paging) = (set.clone(), paging.clone());
+        async move {
+            let versions = set.history().await?;
+            if versions.is_empty() {
+                set.own().await?;
+            }
+            Ok(paging.cut(versions, |version| version.version.to_be_bytes().into()))
+        }
+    })
+    .await
+}
+
+pub(in crate::serve) async fn roll_back(mut call: Call) -> Result<Response> {
+    let mut fields = call.fields().await?;
+    let version = fields.required("version")?;
+    fields.finish()?;
+    let set = to_change(&call).await?;
+    published(&call, &set, set.roll_back(version, &author(&call)?.of_rollback(version)).await?).await
+}
+
+pub(in crate::serve) async fn overrides(call: Call) -> Result<Response> {
+    let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    live::respond(&call, move |agent| {
+        let (set, paging) = (set.clone(), paging.clone());
+        async move {
+            let overrides = reports::config::overrides(&agent.client, &set.read().await?).await;
+            Ok(paging.cut(overrides, |one| format!("{}\0{}", one.overridden.item, one.overridden.set).into()))
+        }
+    })
+    .await
+}
+
+pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
+    let mut fields = call.fields().await?;
+    let value = fields.take("value").ok_or_else(|| fields.invalid("value", "is missing"))?;
+    let time = fields.duration("for")?.filter(|time| *time >= OVERRIDE_TIME_MIN);
+    let time = time.ok_or_else(|| fields.invalid("for", "use a duration of at least 100ms, such as 30m"))?;
+    fields.finish()?;
+    let (set, item) = (to_change(&call).await?, &call.path[1]);
+    let lease = set.put_for(&author(&call)?, item, &value, time).await?;
+    call.agent.sets.echo(&set).await;
+    Ok(json(&view::Overridden::new(set.name(), item, value, lease)))
+}
+
+pub(in crate::serve) async fn end_override(call: Call) -> Result<Response> {
+    let (set, item) = (ConfigSet::new(&call.agent.client, &call.path[0])?, &call.path[1]);
+    set.end_override(item).await?;
+    call.agent.sets.echo(&set).await;
+    Ok(json(&json!({"set": set.name(), "item": item})))
+}
+
+/// As in `tenure config import`, it refuses what would lose a value, such as two items with the same name.
+async fn items(call: &mut Call) -> Result<Items> {
+    let bytes = call.bytes(BODY_BYTES_MAX).await?;
+    if bytes.trim_ascii().is_empty() {
+        return Err(Problem::invalid("the body is empty; send the items as a JSON object"));
+    }
+    FileFormat::Json.read(&bytes).map_err(|error| Problem::invalid(format!("the body: {error}")))
+}
+
+/// The set, with the conditions of the request.
+async fn to_change(call: &Call) -> Result<ConfigSet> {
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    let text = |name| call.headers.get(name).map(|value| value.to_str().unwrap_or_default().trim());
+    let revision = match (text(IF_MATCH), text(IF_NONE_MATCH)) {
+        (None, None) => return Ok(set),
+        (None, Some("*")) => 0,
+        (_, Some(_)) => return Err(Problem::invalid("header If-None-Match: use * without If-Match")),
+        (Some("*"), _) => set.own_with_revision().await?.1,
+        // Proxies that compress a response make its tag weak.
+        (Some(tag), _) => (tag.trim_start_matches("W/").trim_matches('"').parse())
+            .map_err(|_| Problem::invalid("header If-Match: use the ETag of a response"))?,
+    };
+    Ok(set.if_unchanged(revision))
+}
+
+fn author(call: &Call) -> Result<Author> {
+    let text = |name| super::short(name, call.query.text(name).unwrap_or_default());
+    let author = Some(text("author")?).filter(|author| !author.is_empty());
+    Ok(Author {
+        author: author.unwrap_or_else(|| format!("agent@{}", call.agent.local.node.name)),
+        note: text("note")?,
+    })
+}
+
+async fn published(call: &Call, set: &ConfigSet, version: Option<u64>) -> Result<Response> {
+    call.agent.sets.echo(set).await;
+    Ok(json(&view::Published::new(set.name(), version)))
+}
+
+fn with_tag(response: Response, revision: i64) -> Response {
+    response.with(ETAG, HeaderValue::try_from(format!("\"{revision}\"")).expect("it is a number"))
+}

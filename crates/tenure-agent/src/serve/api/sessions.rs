@@ -1,0 +1,183 @@
+//! Web sessions. `/session` is the one whose token the request has.
+
+use std::time::Duration;
+
+use hyper::{
+    StatusCode,
+    header::{COOKIE, HeaderValue, WWW_AUTHENTICATE},
+};
+use serde_json::{Map, Value};
+use tokio::time::timeout;
+
+use crate::{
+    reports::sessions::describe,
+    serve::{
+        access::bearer,
+        call::{Builder, Call, Response, empty, header_text, json},
+        fields::Fields,
+        live,
+        pages::Paging,
+        problem::{Problem, Result},
+        shared::Shared,
+    },
+    view,
+    web_session::{Content, DATA_BYTES_MAX, SessionId, Token, WebSession},
+};
+
+/// JSON can have spaces and escapes that are not stored.
+const BODY_BYTES_MAX: usize = 4 * DATA_BYTES_MAX;
+
+/// A visitor waits for each check, so it gives up sooner than other requests.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(3);
+
+pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
+    let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
+    let content = Content {
+        user: fields.or_default("user")?,
+        idle: fields.duration("idle")?.unwrap_or(Content::default().idle),
+        data: fields.or_default("data")?,
+    };
+    let lifetime = fields.duration("lifetime")?.filter(|lifetime| !lifetime.is_zero());
+    fields.finish()?;
+    let (token, session) = call.agent.sessions.create(content, lifetime).await?;
+    Ok(show(&call.agent, session, Some(token)).await?.with_status(StatusCode::CREATED))
+}
+
+pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
+    let (user, paging) = (call.query.required("user")?.to_owned(), Paging::of(&call.query)?);
+    live::respond(&call, move |agent| {
+        let (user, paging) = (user.clone(), paging.clone());
+        async move {
+            let page =
+                paging.cut(agent.sessions.of_user(&user).await?, |session| session.id.to_string().into());
+            Ok(page.with_rows(describe(&agent.client, page.rows.clone()).await?))
+        }
+    })
+    .await
+}
+
+pub(in crate::serve) async fn end_all(call: Call) -> Result<Response> {
+    let (user, agent) = (call.query.required("user")?, &call.agent);
+    let sessions = agent.sessions.of_user(user).await.unwrap_or_default();
+    let count = agent.sessions.end_all(user).await?;
+    sessions.iter().for_each(|session| forget(agent, session.id));
+    Ok(json(&view::EndedSessions::new(count)))
+}
+
+pub(in crate::serve) async fn end_by_id(call: Call) -> Result<Response> {
+    let id = call.path[0].parse().map_err(Problem::invalid)?;
+    end_one(&call.agent, id, Problem::not_found(format!("session {id} has ended, or never existed"))).await
+}
+
+pub(in crate::serve) async fn end(call: Call) -> Result<Response> {
+    end_one(&call.agent, given(&call)?, ended()).await
+}
+
+async fn end_one(agent: &Shared, id: SessionId, if_missing: Problem) -> Result<Response> {
+    let existed = agent.sessions.end(id).await?;
+    forget(agent, id);
+    if existed { Ok(json(&view::EndedSessions::new(1))) } else { Err(if_missing) }
+}
+
+pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
+    let touches = call.query.switch("touch")?;
+    let session = find(&call).await?;
+    if touches {
+        call.agent.sessions.touch(&session).await?;
+    }
+    show(&call.agent, session, None).await
+}
+
+pub(in crate::serve) async fn change(mut call: Call) -> Result<Response> {
+    let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
+    let (user, idle): (Option<String>, _) = (fields.optional("user")?, fields.duration("idle")?);
+    let patch: Map<String, Value> = fields.or_default("data")?;
+    fields.finish()?;
+    let change = |content: &mut Content| {
+        content.merge(patch.clone());
+        content.idle = idle.unwrap_or(content.idle);
+        user.iter().for_each(|user| content.user.clone_from(user));
+    };
+    let session = call.agent.sessions.change(find(&call).await?, change).await?.ok_or_else(ended)?;
+    forget(&call.agent, session.id);
+    show(&call.agent, session, None).await
+}
+
+pub(in crate::serve) async fn rotate(call: Call) -> Result<Response> {
+    let old = find(&call).await?;
+    let old_id = old.id;
+    let (token, session) = call.agent.sessions.rotate(old).await?.ok_or_else(ended)?;
+    forget(&call.agent, old_id);
+    show(&call.agent, session, Some(token)).await
+}
+
+/// Proxies pass the body of a refusal on to the visitor, so it has no details.
+pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
+    let refusal = || {
+        empty()
+            .with_status(StatusCode::UNAUTHORIZED)
+            .with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+    };
+    let (Ok(id), agent) = (given(&call), &call.agent) else { return Ok(refusal()) };
+    let check = async {
+        let start = || {
+            Box::pin(
+                agent
+                    .sessions
+                    .cached(agent.settings.session_max_stale, agent.settings.session_cache_bytes_max),
+            )
+        };
+        agent.cached_sessions.get_or_try_init(start).await?.check(id).await
+    };
+    match timeout(CHECK_TIME_MAX, check).await.map(|checked| checked.map_err(Problem::from)) {
+        // A visitor who has not signed in must not pass.
+        Ok(Ok(Some(session))) if !session.content.user.is_empty() => Ok(empty()
+            .with("tenure-user", header_text(&session.content.user))
+            .with("tenure-session", header_text(&id.to_string()))),
+        Ok(Ok(_)) => Ok(refusal()),
+        Ok(Err(problem)) if problem.status == StatusCode::CONFLICT => Ok(refusal()),
+        Ok(Err(problem)) if problem.is_forbidden() => {
+            Err(Problem::unavailable("the agent's user may not read web sessions"))
+        }
+        _ => Err(Problem::unavailable("the cluster does not answer, so the session cannot be checked")),
+    }
+}
+
+/// The website may use `Authorization` for something else.
+fn given(call: &Call) -> Result<SessionId> {
+    let name = &call.agent.settings.session_cookie;
+    // Other cookies may contain any bytes.
+    let cookies =
+        call.headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let cookies = cookies
+        .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(name)?.strip_prefix('='));
+    let token = bearer(&call.headers)
+        .into_iter()
+        .chain(cookies)
+        .find_map(|text| text.trim_matches('"').parse::<Token>().ok());
+    token.map(|token| token.id()).ok_or_else(|| {
+        let text = format!(
+            "send the token of a session as `Authorization: Bearer TOKEN`, or in the cookie `{name}`"
+        );
+        Problem::new(StatusCode::UNAUTHORIZED, text)
+    })
+}
+
+async fn find(call: &Call) -> Result<WebSession> {
+    call.agent.sessions.get(given(call)?).await?.ok_or_else(ended)
+}
+
+fn ended() -> Problem {
+    Problem::new(StatusCode::UNAUTHORIZED, "the session has ended, or never existed")
+}
+
+/// Other agents learn of the change through their watches.
+fn forget(agent: &Shared, id: SessionId) {
+    agent.cached_sessions.get().into_iter().for_each(|cache| cache.forget(id));
+}
+
+async fn show(agent: &Shared, session: WebSession, token: Option<Token>) -> Result<Response> {
+    let mut session = describe(&agent.client, vec![session]).await?.pop().ok_or_else(ended)?;
+    session.token = token.map(|token| token.to_string());
+    Ok(json(&session))
+}

@@ -1,0 +1,172 @@
+//! A request as its handler sees it, and the ways to respond.
+
+use std::{convert::Infallible, fmt::Display, str::FromStr, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
+use hyper::{
+    HeaderMap, StatusCode,
+    body::{Body as _, Incoming},
+    header::{CONTENT_TYPE, HeaderValue, IntoHeaderName},
+};
+use serde::Serialize;
+use serde_json::{Map, Value};
+use tokio::time::timeout;
+
+use super::{
+    access::Caller,
+    fields::Fields,
+    problem::{Problem, Result},
+    shared::Shared,
+};
+
+/// The limit for bodies, unless a route has a lower one. A value of 1.5 MiB fits into it as base64.
+pub(super) const BODY_BYTES_MAX: usize = 3 << 20;
+
+const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+
+pub(super) type Body = UnsyncBoxBody<Bytes, Problem>;
+pub(super) type Response = hyper::Response<Body>;
+
+pub(super) struct Call {
+    pub(super) agent: Arc<Shared>,
+    pub(super) caller: Caller,
+    pub(super) headers: HeaderMap,
+    /// The variable parts of the route, decoded.
+    pub(super) path: Vec<String>,
+    pub(super) query: Query,
+    pub(super) body: Incoming,
+}
+
+impl Call {
+    /// The body must be a JSON object, whatever its `Content-Type` says: `curl -d` sends that of a form.
+    pub(super) async fn object(&mut self, bytes_max: usize) -> Result<Map<String, Value>> {
+        let text = tenure_text::decode(&self.bytes(bytes_max).await?)
+            .map_err(|why| Problem::invalid(format!("the body is not text: {why}")))?;
+        if text.trim().is_empty() {
+            return Ok(Map::new());
+        }
+        serde_json::from_str(&text)
+            .map_err(|error| Problem::invalid(format!("the body is not a JSON object: {error}")))
+    }
+
+    pub(super) async fn fields(&mut self) -> Result<Fields> {
+        self.object(BODY_BYTES_MAX).await.map(Fields::new)
+    }
+
+    pub(super) async fn bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
+        let too_large = || {
+            let text = format!("the body is larger than the limit of {} KiB", bytes_max / 1024);
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+        };
+        if self.body.size_hint().lower() > bytes_max as u64 {
+            return Err(too_large());
+        }
+        let read = async {
+            let (mut bytes, mut memory) = (Vec::new(), self.agent.reserve_body(0)?);
+            while let Some(frame) = self.body.frame().await {
+                let frame =
+                    frame.map_err(|error| Problem::invalid(format!("cannot read the body: {error}")))?;
+                let Some(data) = frame.data_ref() else { continue };
+                if bytes.len() + data.len() > bytes_max {
+                    return Err(too_large());
+                }
+                memory.merge(self.agent.reserve_body(data.len())?);
+                bytes.extend_from_slice(data);
+            }
+            Ok(bytes)
+        };
+        let late = |_| {
+            Problem::new(StatusCode::REQUEST_TIMEOUT, format!("the body took longer than {BODY_TIME_MAX:?}"))
+        };
+        timeout(BODY_TIME_MAX, read).await.map_err(late)?
+    }
+}
+
+/// The parameters of a URL, decoded.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub(super) fn parse(text: &str) -> Query {
+        Query(form_urlencoded::parse(text.as_bytes()).into_owned().collect())
+    }
+
+    /// All values of a parameter that are not empty.
+    pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(key, value)| key == name && !value.is_empty()).map(|(_, value)| &**value)
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.all(name).next()
+    }
+
+    pub(super) fn required(&self, name: &str) -> Result<&str> {
+        self.text(name).ok_or_else(|| invalid_parameter(name, "is missing"))
+    }
+
+    pub(super) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>> {
+        self.text(name).map(str::parse).transpose().map_err(|why| invalid_parameter(name, why))
+    }
+
+    /// A parameter without a value is on.
+    pub(super) fn switch(&self, name: &str) -> Result<bool> {
+        match self.text(name) {
+            Some(text) => {
+                tenure_text::switch(text).ok_or_else(|| invalid_parameter(name, "use true or false"))
+            }
+            None => Ok(self.0.iter().any(|(key, _)| key == name)),
+        }
+    }
+}
+
+pub(super) fn invalid_parameter(name: &str, why: impl Display) -> Problem {
+    Problem::invalid(format!("parameter {name}: {why}"))
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).expect("all keys are texts").into()
+}
+
+pub(super) fn json(value: &impl Serialize) -> Response {
+    encoded(encode(value))
+}
+
+/// For JSON that was encoded earlier.
+pub(super) fn encoded(json: Bytes) -> Response {
+    content("application/json", json)
+}
+
+pub(super) fn content(kind: &'static str, bytes: impl Into<Bytes>) -> Response {
+    let body = Full::new(bytes.into()).map_err(|never: Infallible| match never {});
+    Response::new(body.boxed_unsync()).with(CONTENT_TYPE, HeaderValue::from_static(kind))
+}
+
+pub(super) fn empty() -> Response {
+    Response::default()
+}
+
+/// Completes a response in an expression.
+pub(super) trait Builder {
+    fn with(self, name: impl IntoHeaderName, value: impl Into<HeaderValue>) -> Self;
+    fn with_status(self, status: StatusCode) -> Self;
+}
+
+impl<B> Builder for hyper::Response<B> {
+    fn with(mut self, name: impl IntoHeaderName, value: impl Into<HeaderValue>) -> Self {
+        self.headers_mut().insert(name, value.into());
+        self
+    }
+
+    fn with_status(mut self, status: StatusCode) -> Self {
+        *self.status_mut() = status;
+        self
+    }
+}
+
+/// Any text as the value of a header. Bytes other than visible ASCII are percent-encoded, and so are `%` and `+`.
+pub(super) fn header_text(text: &str) -> HeaderValue {
+    const ENCODED: &percent_encoding::AsciiSet = &percent_encoding::CONTROLS.add(b' ').add(b'%').add(b'+');
+    let encoded = percent_encoding::utf8_percent_encode(text, ENCODED).to_string();
+    HeaderValue::try_from(encoded).expect("it is visible ASCII")
+}

@@ -1,0 +1,103 @@
+//! Reads the fields of a JSON object, with errors that name the field.
+//!
+//! As in Consul, names are the same in any case and with or without underscores, and `null` counts as missing.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::problem::{Problem, Result};
+
+pub(super) struct Fields {
+    /// What precedes the names in errors, such as `Checks[1].`.
+    prefix: String,
+    /// The fields that were not taken yet.
+    rest: Map<String, Value>,
+}
+
+impl Fields {
+    pub(super) fn new(object: Map<String, Value>) -> Fields {
+        Fields { prefix: String::new(), rest: object }
+    }
+
+    /// The fields of the value that this object has under `name`.
+    pub(super) fn inner(&self, name: &str, value: Value) -> Result<Fields> {
+        match value {
+            Value::Object(rest) => Ok(Fields { prefix: format!("{}{name}.", self.prefix), rest }),
+            _ => Err(self.invalid(name, "must be an object")),
+        }
+    }
+
+    pub(super) fn optional<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
+        let value = self.take(name).filter(|value| !value.is_null());
+        value.map(serde_json::from_value).transpose().map_err(|error| self.invalid(name, error))
+    }
+
+    pub(super) fn or_default<T: DeserializeOwned + Default>(&mut self, name: &str) -> Result<T> {
+        Ok(self.optional(name)?.unwrap_or_default())
+    }
+
+    pub(super) fn required<T: DeserializeOwned>(&mut self, name: &str) -> Result<T> {
+        self.optional(name)?.ok_or_else(|| self.invalid(name, "is missing"))
+    }
+
+    /// An empty text counts as missing.
+    pub(super) fn text(&mut self, name: &str) -> Result<Option<String>> {
+        Ok(self.optional::<String>(name)?.filter(|text| !text.is_empty()))
+    }
+
+    /// A text such as `10s`, or the field with the suffix `_ms` and a number.
+    pub(super) fn duration(&mut self, name: &str) -> Result<Option<Duration>> {
+        let in_ms = self.optional(&format!("{name}_ms"))?.map(Duration::from_millis);
+        let text = match self.optional(name)? {
+            None => return Ok(in_ms),
+            Some(_) if in_ms.is_some() => return Err(self.invalid(name, format!("conflicts with {name}_ms"))),
+            Some(Value::String(text)) if text.is_empty() => return Ok(None),
+            Some(Value::String(text)) => text,
+            Some(other) => other.to_string(),
+        };
+        tenure_text::duration(&text, None).map(Some).map_err(|why| self.invalid(name, why))
+    }
+
+    /// The value as it is, even if it is `null`. If there are several spellings, it takes one that has a value.
+    pub(super) fn take(&mut self, name: &str) -> Option<Value> {
+        let spellings = self.rest.iter().filter(|(key, _)| letters(key).eq(letters(name)));
+        let key = spellings.min_by_key(|(_, value)| is_empty(value))?.0.clone();
+        self.rest.remove(&key)
+    }
+
+    /// Whether the field has a value other than `null`, `false`, 0 or something empty. It counts as taken.
+    pub(super) fn is_set(&mut self, name: &str) -> bool {
+        self.take(name).is_some_and(|value| !is_empty(&value))
+    }
+
+    /// Refuses the remaining fields, so that a typo is not ignored. Clients send empty ones for features that they do not use.
+    pub(super) fn finish(self) -> Result<()> {
+        match self.rest.iter().find(|(_, value)| !is_empty(value)) {
+            Some((name, _)) => {
+                Err(self.invalid(&name.escape_debug().to_string(), "is unknown, or is set twice"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn invalid(&self, name: &str, why: impl std::fmt::Display) -> Problem {
+        Problem::invalid(format!("field {}{name}: {why}", self.prefix))
+    }
+}
+
+fn letters(name: &str) -> impl Iterator<Item = u8> {
+    name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+}
+
+pub(super) fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(value) => !value,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(values) => values.is_empty(),
+        Value::Object(fields) => fields.values().all(is_empty),
+    }
+}

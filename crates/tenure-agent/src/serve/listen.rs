@@ -1,0 +1,226 @@
+//! The sockets for HTTP. Each connection has its own task, so a slow client delays nobody else.
+
+mod patient;
+mod tls;
+
+use std::{
+    convert::Infallible,
+    fs, io,
+    net::SocketAddr,
+    os::unix::fs::{FileTypeExt, PermissionsExt},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink},
+    net::{TcpListener, TcpSocket, UnixListener, UnixStream},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+
+use self::patient::Patient;
+pub(super) use self::tls::Certificate;
+use super::{
+    access::Door,
+    routes,
+    settings::{Listen, Settings, StartError, is_loopback},
+    shared::Shared,
+};
+
+const HEADER_BYTES_MAX: usize = 64 * 1024;
+
+/// A connection is closed if no complete header arrives for this long. Go's clients and nginx close idle connections earlier.
+const IDLE_MAX: Duration = Duration::from_secs(120);
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How long a closed connection is still read. Unread data would reset it, and the client would lose the response.
+const LINGER_MAX: Duration = Duration::from_secs(1);
+
+/// This many connections above the limit are told so, each within this time. Further ones are closed at once.
+const REFUSALS_MAX: usize = 64;
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// For example, if there are no file descriptors.
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Thousands of clients reconnect together after a restart.
+const BACKLOG: u32 = 4096;
+
+pub(super) struct Listener {
+    pub(super) url: String,
+    pub(super) door: Door,
+    socket: Socket,
+    tls: Option<TlsAcceptor>,
+}
+
+enum Socket {
+    Tcp(TcpListener),
+    Unix(UnixListener, PathBuf),
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub(super) async fn bind(
+    settings: &Settings,
+    certificate: Option<&Arc<Certificate>>,
+) -> Result<Vec<Listener>, StartError> {
+    let mut listeners = Vec::new();
+    for listen in &settings.listen {
+        let tls = certificate.filter(|_| settings.uses_tls(listen)).map(Certificate::acceptor);
+        let (socket, url, is_local) = match listen {
+            Listen::Tcp { address, .. } => {
+                let (socket, bound) = at_free_port(*address, settings, "--listen", bind_tcp)?;
+                let scheme = if tls.is_some() { "https" } else { "http" };
+                (Socket::Tcp(socket), format!("{scheme}://{bound}"), is_loopback(bound.ip()))
+            }
+            Listen::Unix(path) => {
+                let url = format!("unix:{}", path.display());
+                let socket = bind_unix(path)
+                    .await
+                    .map_err(|error| StartError::system(format!("listen on {url}"), error))?;
+                (Socket::Unix(socket, path.clone()), url, true)
+            }
+        };
+        let checks_host = tls.is_none() && matches!(socket, Socket::Tcp(_));
+        let door = Door { is_local, is_open: is_local && !settings.requires_tokens, checks_host };
+        listeners.push(Listener { url, door, socket, tls });
+    }
+    Ok(listeners)
+}
+
+/// Binds an address. If it is taken and the settings allow that, it binds another port.
+pub(super) fn at_free_port<T>(
+    address: SocketAddr,
+    settings: &Settings,
+    flag: &str,
+    bind: impl Fn(SocketAddr) -> io::Result<T>,
+) -> Result<T, StartError> {
+    let is_taken = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
+    let bound = match bind(address) {
+        Err(error) if is_taken(&error) && settings.moves_ports => bind(SocketAddr::new(address.ip(), 0)),
+        bound => bound,
+    };
+    bound.map_err(|error| match is_taken(&error) {
+        true => StartError::System(format!(
+            "another program listens on {address}, maybe Consul or an agent; stop it, or use {flag}"
+        )),
+        false => StartError::system(format!("listen on {address} ({flag})"), error),
+    })
+}
+
+pub(super) fn bind_tcp(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    let bound = socket.local_addr()?;
+    Ok((socket.listen(BACKLOG)?, bound))
+}
+
+async fn bind_unix(path: &Path) -> io::Result<UnixListener> {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    // A process that was killed leaves its socket behind.
+    if is_socket
+        && UnixStream::connect(path)
+            .await
+            .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    {
+        fs::remove_file(path)?;
+    }
+    let listener = UnixListener::bind(path)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o660))?;
+    Ok(listener)
+}
+
+impl Socket {
+    async fn accept(&self) -> io::Result<Box<dyn Stream>> {
+        Ok(match self {
+            Socket::Tcp(listener) => {
+                let (stream, _) = listener.accept().await?;
+                // It fails only if the client has gone, which the first read shows.
+                let _ = stream.set_nodelay(true);
+                Box::new(Patient::new(stream))
+            }
+            Socket::Unix(listener, _) => Box::new(Patient::new(listener.accept().await?.0)),
+        })
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if let Socket::Unix(_, path) = self {
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+impl Listener {
+    /// Its connections end with it.
+    pub(super) async fn serve(self, agent: Arc<Shared>) {
+        let (mut connections, mut refusals) = (JoinSet::new(), JoinSet::new());
+        loop {
+            let accepted = tokio::select! {
+                accepted = self.socket.accept() => accepted,
+                Some(_) = connections.join_next() => continue,
+                Some(_) = refusals.join_next() => continue,
+            };
+            let Ok(stream) =
+                accepted.inspect_err(|error| tracing::warn!(%error, "cannot accept a connection"))
+            else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            let permit = Arc::clone(&agent.connections).try_acquire_owned();
+            let served = converse(stream, self.tls.clone(), Arc::clone(&agent), self.door, permit.is_ok());
+            if let Ok(permit) = permit {
+                connections.spawn(async move { drop((served.await, permit)) });
+                continue;
+            }
+            agent.metrics.refused_connections.inc();
+            if refusals.len() < REFUSALS_MAX {
+                refusals.spawn(timeout(REFUSAL_TIME_MAX, served));
+            }
+        }
+    }
+}
+
+/// Returns `None` if the connection broke. That concerns only the client.
+async fn converse(
+    mut stream: Box<dyn Stream>,
+    tls: Option<TlsAcceptor>,
+    agent: Arc<Shared>,
+    door: Door,
+    is_admitted: bool,
+) -> Option<()> {
+    if let Some(tls) = tls {
+        stream = Box::new(timeout(HANDSHAKE_TIME_MAX, Box::pin(tls.accept(stream))).await.ok()?.ok()?);
+    }
+    let service = service_fn(|request| {
+        let agent = Arc::clone(&agent);
+        Box::pin(async move {
+            Ok::<_, Infallible>(match is_admitted {
+                true => routes::respond(agent, door, request).await,
+                false => routes::refuse_connection(&agent, &request),
+            })
+        })
+    });
+    let mut options = http1::Builder::new();
+    options.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(HEADER_BYTES_MAX);
+    // Some of Consul's clients look headers up by their exact names.
+    options.title_case_headers(true).keep_alive(is_admitted);
+    let mut stream = options
+        .serve_connection(TokioIo::new(stream), service)
+        .without_shutdown()
+        .await
+        .ok()?
+        .io
+        .into_inner();
+    stream.shutdown().await.ok()?;
+    timeout(LINGER_MAX, copy(&mut stream, &mut sink())).await.ok()?.ok().map(drop)
+}

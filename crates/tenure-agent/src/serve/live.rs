@@ -1,0 +1,82 @@
+//! Responses that come from the cluster. As a stream of events, they are read again and again, and sent if they differ.
+//!
+//! No watch reports everything that they show: renewals, for example, cause no events.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    call::{Call, Response, json},
+    events::{self, Event},
+    pages::Page,
+    problem::Result,
+    shared::Shared,
+};
+
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+
+/// The pause after a read is at least this many times its duration, so that a stream of an expensive list does not load the cluster.
+const PAUSE_PER_READ: u32 = 20;
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// A response, or an event with the same content.
+pub(super) trait Document: Send + 'static {
+    fn response(&self) -> Response;
+    fn event(&self) -> Event;
+}
+
+impl<T: Serialize + Send + 'static> Document for Page<T> {
+    fn response(&self) -> Response {
+        self.respond()
+    }
+
+    fn event(&self) -> Event {
+        Event::new(&self.rows)
+    }
+}
+
+/// A document that is no list.
+pub(super) struct One<T>(pub(super) T);
+
+impl<T: Serialize + Send + 'static> Document for One<T> {
+    fn response(&self) -> Response {
+        json(&self.0)
+    }
+
+    fn event(&self) -> Event {
+        Event::new(&self.0)
+    }
+}
+
+pub(super) async fn respond<D, F>(
+    call: &Call,
+    read: impl Fn(Arc<Shared>) -> F + Send + Sync + 'static,
+) -> Result<Response>
+where
+    D: Document,
+    F: Future<Output = Result<D>> + Send + 'static,
+{
+    let first = read(Arc::clone(&call.agent)).await?;
+    if !events::is_wanted(call) {
+        return Ok(first.response());
+    }
+    let first = first.event();
+    let changes =
+        stream::try_unfold((Arc::clone(&call.agent), read, first.clone()), async |(agent, read, sent)| {
+            let mut pause = PAUSE_MIN;
+            loop {
+                sleep(pause).await;
+                let began = Instant::now();
+                let event = read(Arc::clone(&agent)).await?.event();
+                pause = (began.elapsed() * PAUSE_PER_READ).clamp(PAUSE_MIN, PAUSE_MAX);
+                if event != sent {
+                    sleep(pause - PAUSE_MIN).await;
+                    return Ok(Some((event.clone(), (agent, read, event))));
+                }
+            }
+        });
+    events::respond(call, stream::iter([Ok(first)]).chain(changes))
+}

@@ -1,0 +1,189 @@
+//! Reads the registration of an instance in Consul's format, from a request or from a file.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, value::RawValue};
+
+use super::{
+    check::{self, CheckId, Context},
+    node::Node,
+};
+use crate::{
+    serve::{
+        fields::{Fields, is_empty},
+        problem::{Problem, Result},
+    },
+    services::{Health, Instance, Prepared, Record, Service, Services, State, check_name},
+};
+
+/// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
+pub(in crate::serve) const DETAILS: &str = "consul-details";
+
+/// Each check is a task with its own connections.
+const CHECKS_MAX: usize = 16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Origin {
+    Http,
+    File,
+}
+
+pub(super) struct Definition {
+    pub(super) id: String,
+    pub(super) origin: Origin,
+    /// What it was read from.
+    pub(super) json: Box<RawValue>,
+    /// Its state and health have no meaning.
+    pub(super) instance: Instance,
+    pub(super) check_ids: Vec<CheckId>,
+    pub(super) starts_healthy: bool,
+    /// Set if a check may not connect to its target now. That stops a new registration, but not one that is resumed.
+    pub(super) refusal: Option<Problem>,
+}
+
+/// What Consul knows about an instance, and Tenure does not.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(in crate::serve) struct Details {
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(in crate::serve) addresses: BTreeMap<String, TaggedAddress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::serve) weights: Option<Weights>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::serve) struct TaggedAddress {
+    address: String,
+    port: u16,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::serve) struct Weights {
+    pub(in crate::serve) passing: u16,
+    pub(in crate::serve) warning: u16,
+}
+
+impl Definition {
+    pub(super) fn read(
+        object: Map<String, Value>,
+        origin: Origin,
+        node: &Node,
+        services: &Services,
+    ) -> Result<(Definition, Prepared)> {
+        let json = serde_json::value::to_raw_value(&object).expect("all keys are texts");
+        let mut fields = Fields::new(object);
+        let (name, id) = names(&mut fields, node)?;
+        let record = record(&mut fields, node)?;
+        let checks = checks(&mut fields, &Context { origin, node, record: &record })?;
+        if let Some(name) = ["Kind", "Proxy", "Connect"].into_iter().find(|name| fields.is_set(name)) {
+            return Err(fields.invalid(name, "Consul Connect is not supported"));
+        }
+        for name in ["Namespace", "Partition"] {
+            if fields.text(name)?.is_some_and(|value| value != "default") {
+                return Err(fields.invalid(name, "only `default` is supported"));
+            }
+        }
+        // It lets writes to Consul's catalog change the tags. There are none.
+        fields.take("EnableTagOverride");
+        fields.finish()?;
+
+        let default_id = |place: usize| match checks.len() {
+            1 => format!("service:{id}"),
+            _ => format!("service:{id}:{}", place + 1),
+        };
+        let check_ids: Vec<_> =
+            checks.iter().enumerate().map(|(place, check)| check.id(|| default_id(place))).collect();
+        if check_ids.iter().map(|check| &check.id).collect::<BTreeSet<_>>().len() < checks.len() {
+            return Err(Problem::invalid("field CheckID: two checks have the same ID"));
+        }
+        let Record { address, port, tags, meta, .. } = record.clone();
+        let service = Service {
+            id: Some(node.stored_id(&id)),
+            port,
+            tags,
+            meta,
+            checks: checks.iter().map(|check| check.check.clone()).collect(),
+            ttl: node.ttl,
+            grace: node.grace,
+            ..Service::new(&name, address)
+        };
+        let definition = Definition {
+            instance: Instance {
+                service: name,
+                id: node.stored_id(&id),
+                state: State::Critical,
+                maintenance: None,
+                record,
+            },
+            id,
+            origin,
+            json,
+            check_ids,
+            starts_healthy: checks.iter().all(|check| check.starts_healthy),
+            refusal: checks.iter().find_map(|check| check.refusal.clone()),
+        };
+        Ok((definition, services.prepare(service, checks.into_iter().map(|check| check.options))?))
+    }
+}
+
+/// The name of the service, and the ID.
+fn names(fields: &mut Fields, node: &Node) -> Result<(String, String)> {
+    let name: String = fields.required("Name")?;
+    check_name(&name).map_err(|error| fields.invalid("Name", error.why()))?;
+    let id = fields.text("ID")?.unwrap_or_else(|| name.clone());
+    check_name(&id).map_err(|error| fields.invalid("ID", error.why()))?;
+    check_name(&node.stored_id(&id))
+        .map_err(|error| fields.invalid("ID", format!("together with @{}, it {}", node.name, error.why())))?;
+    Ok((name, id))
+}
+
+fn record(fields: &mut Fields, node: &Node) -> Result<Record> {
+    let address = fields.text("Address")?.unwrap_or_else(|| node.address.clone());
+    if address.len() > 255 || address.contains(|one: char| one.is_whitespace() || one.is_control()) {
+        return Err(fields.invalid("Address", "must be a host name or an IP address"));
+    }
+    let port =
+        fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
+    let mut meta: BTreeMap<String, String> = fields.or_default("Meta")?;
+    if meta.contains_key(DETAILS) {
+        return Err(fields.invalid("Meta", format!("the key {DETAILS} is reserved")));
+    }
+    let details = details(fields)?;
+    if !details.addresses.is_empty() || details.weights.is_some() {
+        meta.insert(DETAILS.to_owned(), serde_json::to_string(&details).expect("all keys are texts"));
+    }
+    let (port, tags) = (port.filter(|port| *port != 0), fields.or_default("Tags")?);
+    Ok(Record { address, port, tags, meta, health: Health::Critical, output: String::new() })
+}
+
+fn details(fields: &mut Fields) -> Result<Details> {
+    let mut details = Details::default();
+    for (tag, value) in fields.or_default::<Map<String, Value>>("TaggedAddresses")? {
+        let mut inner = fields.inner(&format!("TaggedAddresses.{}", tag.escape_debug()), value)?;
+        let address =
+            TaggedAddress { address: inner.or_default("Address")?, port: inner.or_default("Port")? };
+        details.addresses.insert(tag, address);
+        inner.finish()?;
+    }
+    if let Some(value) = fields.take("Weights").filter(|value| !is_empty(value)) {
+        let mut inner = fields.inner("Weights", value)?;
+        details.weights =
+            Some(Weights { passing: inner.required("Passing")?, warning: inner.or_default("Warning")? });
+        inner.finish()?;
+    }
+    Ok(details)
+}
+
+fn checks(fields: &mut Fields, context: &Context) -> Result<Vec<check::Defined>> {
+    let one = fields.take("Check").map(|value| ("Check".to_owned(), value));
+    let many = fields.or_default::<Vec<Value>>("Checks")?.into_iter().enumerate();
+    let all = one.into_iter().chain(many.map(|(place, value)| (format!("Checks[{place}]"), value)));
+    let all: Vec<_> = all.filter(|(_, value)| !is_empty(value)).collect();
+    if all.len() > CHECKS_MAX {
+        return Err(fields.invalid("Checks", format!("an instance can have at most {CHECKS_MAX} checks")));
+    }
+    all.into_iter().map(|(name, value)| check::read(fields, &name, value, context)).collect()
+}

@@ -1,0 +1,76 @@
+//! What all instances of an agent have in common. Consul's IDs are unique only on one agent, so the ID in the cluster is `ID@NODE`.
+
+use std::{fs, sync::Arc, time::Duration};
+
+use tenure_client::{Client, Tls};
+
+use crate::{
+    serve::{
+        settings::{Settings, StartError},
+        state_dir::StateDir,
+    },
+    services::{Reach, check_name, local_address},
+};
+
+pub(in crate::serve) struct Node {
+    pub(in crate::serve) name: String,
+    pub(in crate::serve) address: String,
+    pub(super) ttl: Duration,
+    pub(super) grace: Duration,
+    pub(super) reach: Arc<Reach>,
+    pub(super) check_tls: Tls,
+}
+
+impl Node {
+    pub(super) async fn new(
+        client: &Client,
+        settings: &Settings,
+        dir: &StateDir,
+    ) -> Result<Node, StartError> {
+        let address = match &settings.address {
+            Some(address) => address.clone(),
+            None => local_address(client).await,
+        };
+        Ok(Node {
+            name: name(settings, dir)?,
+            address,
+            ttl: settings.ttl,
+            grace: settings.grace,
+            reach: Arc::new(Reach(settings.check_networks.clone())),
+            check_tls: settings.check_tls.clone(),
+        })
+    }
+
+    pub(super) fn stored_id(&self, id: &str) -> String {
+        format!("{id}@{}", self.name)
+    }
+}
+
+/// The ID and the node of an instance. Instances that no agent has registered have no node.
+pub(in crate::serve) fn split_id(stored: &str) -> (&str, Option<&str>) {
+    stored.rsplit_once('@').map_or((stored, None), |(id, node)| (id, Some(node)))
+}
+
+/// The directory keeps the name, because its leases belong to it, and because the host name of a container changes.
+fn name(settings: &Settings, dir: &StateDir) -> Result<String, StartError> {
+    let wanted = settings.node.clone().unwrap_or_else(host_name);
+    let why = check_name(&wanted).err().map(|error| error.why());
+    if let Some(why) = why.or(wanted.contains('@').then_some("must not contain @")) {
+        return Err(StartError::Invalid(format!("--node {wanted:?} {why}")));
+    }
+    let path = dir.create_once("node", &wanted).map_err(StartError::System)?;
+    let name = fs::read_to_string(&path)
+        .map_err(|error| StartError::system(format!("read {}", path.display()), error))?;
+    let name = name.trim();
+    if settings.node.is_some() && name != wanted {
+        let dir = settings.state_dir.display();
+        return Err(StartError::Invalid(format!(
+            "{dir} belongs to the node {name:?}; use that --node, or another --state-dir"
+        )));
+    }
+    Ok(name.to_owned())
+}
+
+pub(in crate::serve) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}

@@ -1,0 +1,469 @@
+openapi: 3.0.3
+info:
+  title: Tenure agent
+  version: "1"
+  license: {name: Apache-2.0}
+  description: |
+    Services, configuration and web sessions for programs in any language. Routes below `/v1/` are Consul's, and their errors are plain
+    text. Routes below `/api/v1/` use the JSON that the `tenure` commands print, and their errors are `{"error": "..."}`.
+
+    If the agent requires tokens, `x-needs` says which ones a route accepts in addition to the admin token:
+
+    | x-needs | token |
+    |---|---|
+    | Nothing | none |
+    | SessionToken | none, but the token of a web session |
+    | ServiceLists | read or app. Callers on the agent's machine need none, but then get no metadata and no output of checks. |
+    | Find | read or app |
+    | App, Read, Sessions | the token of this name |
+    | Admin | no other |
+
+    Lists below `/api/v1/` have pages. With `Accept: text/event-stream`, a list or a set is sent as an event, and again after each change.
+servers:
+  - url: http://127.0.0.1:8500
+security: [{token: []}, {consulToken: []}, {}]
+
+paths:
+  /health:
+    get:
+      summary: Whether the agent has read the service list, and the cluster is available
+      x-needs: Nothing
+      responses: {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/Error"}}
+  /livez:
+    get:
+      summary: Whether the agent runs
+      x-needs: Nothing
+      responses: &object {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/Error"}}
+  /metrics:
+    get:
+      summary: Metrics for Prometheus
+      x-needs: Read
+      responses: {"200": {description: The metrics, content: {text/plain: {}}}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/openapi.yaml:
+    get:
+      summary: This file
+      x-needs: Nothing
+      responses: {"200": {description: This file, content: {application/yaml: {}}}, default: {$ref: "#/components/responses/Error"}}
+
+  /v1/agent/self:
+    get:
+      summary: The agent's datacenter and node name
+      x-needs: ServiceLists
+      responses: &consulObject {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/ConsulError"}}
+  /v1/agent/services:
+    get:
+      summary: The instances of this agent, by ID
+      x-needs: ServiceLists
+      responses: *consulObject
+  /v1/agent/checks:
+    get:
+      summary: The checks of this agent's instances, by ID
+      x-needs: ServiceLists
+      responses: *consulObject
+  /v1/agent/service/register:
+    put:
+      summary: Register an instance, or change one
+      x-needs: App
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}}
+      responses: &consulDone {"200": {description: Done}, default: {$ref: "#/components/responses/ConsulError"}}
+  /v1/agent/service/deregister/{id}:
+    put:
+      summary: Deregister an instance of this agent, or else the only instance with this ID in the cluster
+      x-needs: App
+      parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE` or `SERVICE/ID@NODE`"}]
+      responses: *consulDone
+  /v1/agent/service/maintenance/{id}:
+    put:
+      summary: Start or end the maintenance of an instance of this agent
+      x-needs: App
+      parameters:
+        - &id {name: id, in: path, required: true, schema: {type: string}}
+        - {name: enable, in: query, required: true, schema: {type: boolean}}
+        - {name: reason, in: query, schema: {type: string, maxLength: 256}}
+      responses: *consulDone
+  /v1/agent/check/pass/{check}:
+    put:
+      summary: Report to a TTL check that the instance is healthy
+      x-needs: App
+      parameters: &report
+        - &check {name: check, in: path, required: true, schema: {type: string}, example: "service:web"}
+        - {name: note, in: query, schema: {type: string}}
+      responses: *consulDone
+  /v1/agent/check/warn/{check}:
+    put:
+      summary: Report to a TTL check that the instance works, but has a problem
+      x-needs: App
+      parameters: *report
+      responses: *consulDone
+  /v1/agent/check/fail/{check}:
+    put:
+      summary: Report to a TTL check that the instance is critical
+      x-needs: App
+      parameters: *report
+      responses: *consulDone
+  /v1/agent/check/update/{check}:
+    put:
+      summary: Report any status to a TTL check
+      x-needs: App
+      parameters: [*check]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [Status], properties: {Status: {$ref: "#/components/schemas/Status"}, Output: {type: string}}}
+      responses: *consulDone
+  /v1/status/leader:
+    get:
+      summary: The address of the cluster's leader
+      x-needs: Nothing
+      responses:
+        "200": {description: "`HOST:PORT`", content: {application/json: {schema: {type: string}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/catalog/services:
+    get:
+      summary: The names of all services. Callers who may list instances also get their tags.
+      x-needs: Nothing
+      parameters: &blocking
+        - &index {name: index, in: query, schema: {type: integer, minimum: 0}, description: Wait for newer data than that of the response with this `X-Consul-Index`.}
+        - &wait {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms, description: "The time limit for that, at most 10 minutes."}
+        - &consistent {name: consistent, in: query, schema: {type: boolean}, description: Read from the cluster instead of the agent's copy.}
+      responses: *consulObject
+  /v1/catalog/service/{service}:
+    get:
+      summary: The instances of a service, without their health
+      x-needs: ServiceLists
+      parameters:
+        - &service {name: service, in: path, required: true, schema: {type: string}, example: web}
+        - &tag {name: tag, in: query, schema: {type: array, items: {type: string}}, description: Only instances with all these tags.}
+        - *index
+        - *wait
+        - *consistent
+      responses: &consulList {"200": {$ref: "#/components/responses/ConsulList"}, default: {$ref: "#/components/responses/ConsulError"}}
+  /v1/catalog/datacenters:
+    get:
+      summary: The only datacenter
+      x-needs: ServiceLists
+      responses:
+        "200": {description: Its name, content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/health/service/{service}:
+    get:
+      summary: The instances of a service, each with `Node`, `Service` and `Checks`
+      x-needs: ServiceLists
+      parameters: [*service, *tag, {name: passing, in: query, schema: {type: boolean}}, *index, *wait, *consistent]
+      responses: *consulList
+  /v1/health/checks/{service}:
+    get:
+      summary: The checks of a service
+      x-needs: ServiceLists
+      parameters: [*service, *index, *wait, *consistent]
+      responses: *consulList
+  /v1/health/state/{state}:
+    get:
+      summary: The checks of all services that have this status
+      x-needs: ServiceLists
+      parameters:
+        - {name: state, in: path, required: true, schema: {type: string, enum: [any, passing, warning, critical]}}
+        - *index
+        - *wait
+        - *consistent
+      responses: *consulList
+  /v1/kv/{key}:
+    get:
+      summary: The items of a configuration set, as the keys `config/APP/ITEM`
+      x-needs: Find
+      parameters:
+        - {name: key, in: path, required: true, schema: {type: string}, example: config/shop/workers}
+        - {name: recurse, in: query, schema: {type: boolean}, description: All keys with this prefix.}
+        - {name: keys, in: query, schema: {type: boolean}, description: Only their names.}
+        - {name: separator, in: query, schema: {type: string}, description: Cut these names after this text.}
+        - {name: raw, in: query, schema: {type: boolean}, description: Only the value of one key.}
+        - *index
+        - *wait
+        - *consistent
+      responses:
+        "200": {description: "Objects with `Key` and `Value` in base64, or names, or one value", content: {application/json: {}, text/plain: {}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+
+  /api/v1/config:
+    get:
+      summary: All sets, as in `tenure config ls`
+      x-needs: Find
+      parameters: &search
+        - &prefix {name: prefix, in: query, schema: {type: string}, description: Only names that begin with this.}
+        - &limit {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - &page {name: page, in: query, schema: {type: string}, description: The header `Tenure-Next-Page` of the previous page.}
+      responses: &list {"200": {$ref: "#/components/responses/Page"}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/config/{app}:
+    parameters: &app [{name: app, in: path, required: true, schema: {type: string}, example: shop}]
+    get:
+      summary: The items of a set, with those that it inherits and with its overrides
+      x-needs: Find
+      parameters:
+        - {name: own, in: query, schema: {type: boolean}, description: "Only what the set itself has published, with `extends`. Use it to edit the set."}
+        - {name: version, in: query, schema: {type: integer, minimum: 1}, description: A version of the history.}
+      responses:
+        "200":
+          description: The items. In a stream, `null` means that the set does not exist.
+          headers:
+            ETag: {schema: {type: string}, description: For `If-Match`.}
+            Tenure-Age-Ms: {schema: {type: integer}, description: For how long the cluster may have had newer data.}
+          content: {application/json: {schema: {type: object}}, text/event-stream: {}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Publish these items instead of all that the set has
+      x-needs: Admin
+      parameters: &change
+        - {name: If-Match, in: header, schema: {type: string}, description: "The `ETag` that was read. If the set has changed since, the status is 412."}
+        - {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: The set must not exist yet.}
+        - {name: author, in: query, schema: {type: string, maxLength: 256}}
+        - {name: note, in: query, schema: {type: string, maxLength: 256}}
+      requestBody: &items {required: true, content: {application/json: {schema: {type: object}, example: {workers: 4}}}}
+      responses: &published {"200": {$ref: "#/components/responses/Published"}, default: {$ref: "#/components/responses/Error"}}
+    patch:
+      summary: Publish changes to some items. `null` removes an item.
+      x-needs: Admin
+      parameters: *change
+      requestBody: *items
+      responses: *published
+    delete:
+      summary: Delete the set and its overrides, but not its history
+      x-needs: Admin
+      parameters: *change
+      responses: *published
+  /api/v1/config/{app}/history:
+    parameters: *app
+    get:
+      summary: The last 100 versions, the oldest first
+      x-needs: Find
+      parameters: &paging [*limit, *page]
+      responses: *list
+  /api/v1/config/{app}/rollback:
+    parameters: *app
+    post:
+      summary: Publish an old version again
+      x-needs: Admin
+      parameters: *change
+      requestBody:
+        required: true
+        content: {application/json: {schema: {type: object, required: [version], properties: {version: {type: integer, minimum: 1}}}}}
+      responses: *published
+  /api/v1/config/{app}/overrides:
+    parameters: *app
+    get:
+      summary: The overrides of the set and of those that it extends, with their authors and remaining times
+      x-needs: Find
+      parameters: *paging
+      responses: *list
+  /api/v1/config/{app}/overrides/{item}:
+    parameters:
+      - {name: app, in: path, required: true, schema: {type: string}, example: shop}
+      - {name: item, in: path, required: true, schema: {type: string}, example: log.level}
+    put:
+      summary: Give an item a value for a limited time
+      x-needs: Admin
+      parameters: *change
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [value, for], properties: {value: {}, for: {$ref: "#/components/schemas/Duration"}}}
+      responses: *object
+    delete:
+      summary: End an override early
+      x-needs: Admin
+      responses: *object
+
+  /api/v1/sessions:
+    post:
+      summary: Create a web session. Only this response and that of a rotation contain its token.
+      x-needs: Sessions
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                user: &user {type: string, maxLength: 256, example: alice}
+                data: {type: object}
+                idle: {$ref: "#/components/schemas/Duration"}
+                lifetime: {$ref: "#/components/schemas/Duration"}
+      responses: {"201": {$ref: "#/components/responses/Session"}, default: {$ref: "#/components/responses/Error"}}
+    get:
+      summary: The sessions of a user
+      x-needs: Sessions
+      parameters: [&ofUser {name: user, in: query, required: true, schema: *user}, *limit, *page]
+      responses: *list
+    delete:
+      summary: End all sessions of a user
+      x-needs: Sessions
+      parameters: [*ofUser]
+      responses: *object
+  /api/v1/sessions/{id}:
+    delete:
+      summary: End the session with this ID, which is not its token
+      x-needs: Sessions
+      parameters: [{name: id, in: path, required: true, schema: {type: string, pattern: "^[0-9a-f]{32}$"}}]
+      responses: *object
+  /api/v1/session:
+    get:
+      summary: Read the session whose token the request has
+      x-needs: Sessions
+      security: &withSession [{token: [], session: []}, {token: [], cookie: []}, {session: []}, {cookie: []}]
+      parameters: [{name: touch, in: query, schema: {type: boolean}, description: Also restart its idle timeout.}]
+      responses: &session {"200": {$ref: "#/components/responses/Session"}, default: {$ref: "#/components/responses/Error"}}
+    patch:
+      summary: Change the session. `data` is a JSON merge patch.
+      x-needs: Sessions
+      security: *withSession
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, properties: {user: *user, data: {type: object}, idle: {$ref: "#/components/schemas/Duration"}}}
+      responses: *session
+    delete:
+      summary: End the session
+      x-needs: Sessions
+      security: *withSession
+      responses: *object
+  /api/v1/session/rotate:
+    post:
+      summary: Give the session a new token. The old one is invalid at once.
+      x-needs: Sessions
+      security: *withSession
+      responses: *session
+  /api/v1/session/check:
+    get:
+      summary: Check and touch a session, for nginx's `auth_request` and Traefik's `forwardAuth`
+      x-needs: SessionToken
+      security: [{session: []}, {cookie: []}]
+      responses:
+        "200":
+          description: The session exists and has a user.
+          headers:
+            Tenure-User: {schema: {type: string}, description: Percent-encoded.}
+            Tenure-Session: {schema: {type: string}, description: The ID of the session.}
+        "401": {description: "There is no such session, or it has no user."}
+        default: {$ref: "#/components/responses/Error"}
+
+  /api/v1/services:
+    get:
+      summary: The services with the number of their instances in each state, as in `tenure service ls`
+      x-needs: Find
+      parameters: *search
+      responses: *list
+  /api/v1/services/{service}:
+    get:
+      summary: The instances of a service, as in `tenure service get`
+      x-needs: Find
+      parameters: [*service, {name: state, in: query, schema: {type: string, enum: [healthy, critical, late, maintenance]}}, *limit, *page]
+      responses: *list
+  /api/v1/services/{service}/{id}:
+    delete:
+      summary: Deregister an instance
+      x-needs: App
+      parameters: [*service, *id]
+      responses: *object
+  /api/v1/services/{service}/{id}/maintenance:
+    parameters: [*service, *id]
+    put:
+      summary: Take an instance out of service
+      x-needs: App
+      requestBody: &reason {content: {application/json: {schema: {type: object, properties: {reason: {type: string, maxLength: 256}}}}}}
+      responses: *object
+    delete:
+      summary: Put an instance back into service
+      x-needs: App
+      responses: *object
+
+components:
+  securitySchemes:
+    token: {type: apiKey, in: header, name: Tenure-Token}
+    consulToken: {type: apiKey, in: header, name: X-Consul-Token}
+    session: {type: http, scheme: bearer, description: The token of a web session.}
+    cookie: {type: apiKey, in: cookie, name: session, description: The token of a web session.}
+  responses:
+    Object:
+      description: Success
+      content: {application/json: {schema: {type: object}}, text/event-stream: {}}
+    Page:
+      description: A page of the list
+      headers: {Tenure-Next-Page: {schema: {type: string}, description: Missing on the last page.}}
+      content: {application/json: {schema: {type: array, items: {type: object}}}, text/event-stream: {}}
+    Published:
+      description: The new version, or `null` if nothing has changed
+      content: {application/json: {schema: {type: object, properties: {set: {type: string}, version: {type: integer, nullable: true}}}}}
+    Session:
+      description: The session
+      content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
+    Error:
+      description: What is wrong, and what to do
+      content: {application/json: {schema: {type: object, required: [error], properties: {error: {type: string}}}}}
+    ConsulList:
+      description: A list in Consul's format
+      headers:
+        X-Consul-Index: {schema: {type: integer}}
+        X-Consul-KnownLeader: {schema: {type: boolean}, description: False if the copy is out of date.}
+        X-Consul-LastContact: {schema: {type: integer}, description: Its age in milliseconds in that case.}
+      content: {application/json: {schema: {type: array, items: {type: object}}}}
+    ConsulError:
+      description: What is wrong, and what to do
+      content: {text/plain: {}}
+  schemas:
+    Duration: {type: string, pattern: "^([0-9]+(ms|s|m|h|d))+$", example: 30s}
+    Status: {type: string, enum: [passing, warning, critical]}
+    Session:
+      type: object
+      properties:
+        token: {type: string}
+        id: {type: string}
+        user: {type: string}
+        data: {type: object}
+        idle_ms: {type: integer}
+        left_ms: {type: integer}
+        lifetime_ms: {type: integer, description: 0 if it is not limited.}
+        created_at: {type: string, format: date-time}
+        lease: {type: string}
+        revision: {type: integer}
+    Registration:
+      type: object
+      description: The case of the names of fields does not matter. The limit is 64 KiB.
+      required: [Name]
+      additionalProperties: false
+      properties:
+        Name: {type: string, minLength: 1, maxLength: 120, example: web}
+        ID: {type: string, description: Unique on this agent. The default is the name.}
+        Address: {type: string, description: The default is the agent's address., example: 127.0.0.1}
+        Port: {type: integer, minimum: 0, maximum: 65535}
+        Tags: {type: array, items: {type: string}}
+        Meta: {type: object, additionalProperties: {type: string}}
+        TaggedAddresses:
+          type: object
+          additionalProperties: {type: object, properties: {Address: {type: string}, Port: {type: integer}}}
+        Weights: {type: object, required: [Passing], properties: {Passing: {type: integer}, Warning: {type: integer}}}
+        Check: {$ref: "#/components/schemas/Check"}
+        Checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/Check"}}
+    Check:
+      type: object
+      description: It has one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three need `Interval`.
+      additionalProperties: false
+      properties:
+        CheckID: {type: string, description: "The default is `service:ID`, or `service:ID:N` if there are several checks."}
+        Name: {type: string}
+        Notes: {type: string}
+        Status: {$ref: "#/components/schemas/Status"}
+        HTTP: {type: string, example: "http://127.0.0.1:8080/health"}
+        Method: {type: string}
+        Header: {type: object, additionalProperties: {type: array, items: {type: string}}}
+        Body: {type: string}
+        TCP: {type: string, example: "127.0.0.1:8080"}
+        GRPC: {type: string}
+        GRPCUseTLS: {type: boolean}
+        TLSServerName: {type: string}
+        TLSSkipVerify: {type: boolean}
+        TTL: {$ref: "#/components/schemas/Duration"}
+        Interval: {$ref: "#/components/schemas/Duration"}
+        Timeout: {$ref: "#/components/schemas/Duration"}
+        SuccessBeforePassing: {type: integer, minimum: 0}
+        FailuresBeforeCritical: {type: integer, minimum: 0}
+        DeregisterCriticalServiceAfter: {$ref: "#/components/schemas/Duration"}

@@ -1,0 +1,122 @@
+//! Why a request fails: an HTTP status, and a sentence that says what to do.
+
+use hyper::StatusCode;
+use tenure_client::ClientError;
+use tonic::Code;
+
+use crate::{config::ConfigError, services::ServiceError, web_session::WebSessionError};
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct Problem {
+    pub(super) status: StatusCode,
+    pub(super) message: String,
+}
+
+pub(super) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, message: impl ToString) -> Problem {
+        Problem { status, message: message.to_string() }
+    }
+
+    pub(super) fn invalid(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(super) fn forbidden(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::FORBIDDEN, message)
+    }
+
+    pub(super) fn not_found(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::NOT_FOUND, message)
+    }
+
+    pub(super) fn conflict(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::CONFLICT, message)
+    }
+
+    /// A limit of the agent is reached.
+    pub(super) fn too_many(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, message)
+    }
+
+    pub(super) fn unavailable(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+
+    pub(super) fn is_forbidden(&self) -> bool {
+        self.status == StatusCode::FORBIDDEN
+    }
+}
+
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Problem {
+        let text = error.to_string();
+        let status = match error.code() {
+            _ if error.needs_upgrade() => StatusCode::NOT_IMPLEMENTED,
+            _ if error.is_lease_not_found() => StatusCode::NOT_FOUND,
+            _ if error.is_passing() => StatusCode::SERVICE_UNAVAILABLE,
+            _ if is_about_login(&text) => {
+                return Problem::forbidden(format!("the cluster refuses the agent's user: {text}"));
+            }
+            _ if text.ends_with("database space exceeded") => StatusCode::INSUFFICIENT_STORAGE,
+            Some(Code::ResourceExhausted) => StatusCode::PAYLOAD_TOO_LARGE,
+            Some(Code::InvalidArgument | Code::OutOfRange) => StatusCode::BAD_REQUEST,
+            Some(Code::NotFound) => StatusCode::NOT_FOUND,
+            Some(Code::FailedPrecondition | Code::AlreadyExists) => StatusCode::CONFLICT,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Problem::new(status, text)
+    }
+}
+
+/// These texts are part of etcd's API. Their codes also have other meanings.
+pub(super) fn is_about_login(error: &str) -> bool {
+    ["permission denied", "user name is empty", "invalid auth token", "authentication failed"]
+        .iter()
+        .any(|text| error.split_once("etcdserver: ").is_some_and(|(_, rest)| rest.starts_with(text)))
+}
+
+impl From<ServiceError> for Problem {
+    fn from(error: ServiceError) -> Problem {
+        match error {
+            ServiceError::Client(error) => error.into(),
+            ServiceError::NotFound { .. } | ServiceError::NotInMaintenance { .. } => {
+                Problem::not_found(error)
+            }
+            ServiceError::Name(_) | ServiceError::Check(_) => Problem::invalid(error),
+        }
+    }
+}
+
+impl From<ConfigError> for Problem {
+    fn from(error: ConfigError) -> Problem {
+        use ConfigError::*;
+        let status = match error {
+            Client(error) => return error.into(),
+            Name { .. } | Type { .. } | Extends(_) | Unreadable(_) => StatusCode::BAD_REQUEST,
+            NoSet(_) | NoItem { .. } | NoOverride { .. } | NoVersion { .. } => StatusCode::NOT_FOUND,
+            ParentDenied { .. } => StatusCode::FORBIDDEN,
+            Changed(_) => StatusCode::PRECONDITION_FAILED,
+            TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            NoParent { .. }
+            | Deletion { .. }
+            | Cycle(_)
+            | LongChain(_)
+            | Extended { .. }
+            | Damaged { .. } => StatusCode::CONFLICT,
+        };
+        Problem::new(status, error)
+    }
+}
+
+impl From<WebSessionError> for Problem {
+    fn from(error: WebSessionError) -> Problem {
+        match error {
+            WebSessionError::Client(error) => error.into(),
+            WebSessionError::Invalid(_) => Problem::invalid(error),
+            WebSessionError::Damaged { .. } => Problem::conflict(error),
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! All routes with what their callers need, and the path of a request through the checks to its handler.
+//!
+//! openapi.yaml describes the routes for users. A test compares it with this table.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
+
+use futures_util::future::BoxFuture;
+use hyper::{
+    Method, Request, StatusCode,
+    body::Incoming,
+    header::{ALLOW, CACHE_CONTROL, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS},
+};
+use matchit::Router;
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+
+use super::{
+    access::{Door, Need, authorize, check_site},
+    api,
+    call::{Builder, Call, Query, Response, content, json},
+    consul,
+    problem::{Problem, Result},
+    shared::Shared,
+};
+
+struct Route {
+    method: Method,
+    path: &'static str,
+    need: Need,
+    handler: fn(Call) -> BoxFuture<'static, Result<Response>>,
+}
+
+macro_rules! routes {
+    ($($method:ident $path:literal $need:ident $handler:path;)*) => {
+        static ROUTES: &[Route] =
+            &[$(Route { method: Method::$method, path: $path, need: Need::$need, handler: |call| Box::pin($handler(call)) }),*];
+    };
+}
+
+routes! {
+    GET    "/health"                                  Nothing       api::agent::health;
+    GET    "/livez"                                   Nothing       api::agent::livez;
+    GET    "/metrics"                                 Read          api::agent::metrics;
+    GET    "/api/v1/openapi.yaml"                     Nothing       api::agent::openapi;
+
+    GET    "/v1/agent/self"                           ServiceLists  consul::agent::itself;
+    GET    "/v1/agent/services"                       ServiceLists  consul::agent::services;
+    GET    "/v1/agent/checks"                         ServiceLists  consul::agent::checks;
+    PUT    "/v1/agent/service/register"               App           consul::agent::register;
+    PUT    "/v1/agent/service/deregister/{*id}"       App           consul::agent::deregister;
+    PUT    "/v1/agent/service/maintenance/{id}"       App           consul::agent::maintenance;
+    PUT    "/v1/agent/check/pass/{*check}"            App           consul::agent::pass;
+    PUT    "/v1/agent/check/warn/{*check}"            App           consul::agent::warn;
+    PUT    "/v1/agent/check/fail/{*check}"            App           consul::agent::fail;
+    PUT    "/v1/agent/check/update/{*check}"          App           consul::agent::update;
+    GET    "/v1/status/leader"                        Nothing       consul::agent::leader;
+    GET    "/v1/catalog/services"                     Nothing       consul::catalog::services;
+    GET    "/v1/catalog/service/{service}"            ServiceLists  consul::catalog::service;
+    GET    "/v1/catalog/datacenters"                  ServiceLists  consul::catalog::datacenters;
+    GET    "/v1/health/service/{service}"             ServiceLists  consul::catalog::health;
+    GET    "/v1/health/checks/{service}"              ServiceLists  consul::catalog::checks;
+    GET    "/v1/health/state/{state}"                 ServiceLists  consul::catalog::state;
+    GET    "/v1/kv/"                                  Find          consul::kv::read;
+    GET    "/v1/kv/{*key}"                            Find          consul::kv::read;
+
+    GET    "/api/v1/config"                           Find          api::config::list;
+    GET    "/api/v1/config/{app}"                     Find          api::config::read;
+    PUT    "/api/v1/config/{app}"                     Admin         api::config::publish;
+    PATCH  "/api/v1/config/{app}"                     Admin         api::config::patch;
+    DELETE "/api/v1/config/{app}"                     Admin         api::config::delete;
+    GET    "/api/v1/config/{app}/history"             Find          api::config::history;
+    POST   "/api/v1/config/{app}/rollback"            Admin         api::config::roll_back;
+    GET    "/api/v1/config/{app}/overrides"           Find          api::config::overrides;
+    PUT    "/api/v1/config/{app}/overrides/{*item}"   Admin         api::config::put_override;
+    DELETE "/api/v1/config/{app}/overrides/{*item}"   Admin         api::config::end_override;
+
+    POST   "/api/v1/sessions"                         Sessions      api::sessions::create;
+    GET    "/api/v1/sessions"                         Sessions      api::sessions::list;
+    DELETE "/api/v1/sessions"                         Sessions      api::sessions::end_all;
+    DELETE "/api/v1/sessions/{id}"                    Sessions      api::sessions::end_by_id;
+    GET    "/api/v1/session"                          Sessions      api::sessions::read;
+    PATCH  "/api/v1/session"                          Sessions      api::sessions::change;
+    DELETE "/api/v1/session"                          Sessions      api::sessions::end;
+    POST   "/api/v1/session/rotate"                   Sessions      api::sessions::rotate;
+    GET    "/api/v1/session/check"                    SessionToken  api::sessions::check;
+
+    GET    "/api/v1/services"                         Find          api::services::list;
+    GET    "/api/v1/services/{service}"               Find          api::services::instances;
+    DELETE "/api/v1/services/{service}/{id}"          App           api::services::deregister;
+    PUT    "/api/v1/services/{service}/{id}/maintenance"  App       api::services::start_maintenance;
+    DELETE "/api/v1/services/{service}/{id}/maintenance"  App       api::services::end_maintenance;
+}
+
+/// The routes by their paths.
+static ROUTER: LazyLock<Router<Vec<&Route>>> = LazyLock::new(|| {
+    let mut by_path = BTreeMap::<_, Vec<_>>::new();
+    ROUTES.iter().for_each(|route| by_path.entry(route.path).or_default().push(route));
+    let mut router = Router::new();
+    by_path.into_iter().for_each(|(path, routes)| router.insert(path, routes).expect("no two paths overlap"));
+    router
+});
+
+pub(super) async fn respond(agent: Arc<Shared>, door: Door, request: Request<Incoming>) -> Response {
+    let is_consul = is_consul(&request);
+    let found = ROUTER.at(request.uri().path()).ok();
+    let routes: &[&Route] = found.as_ref().map_or(&[], |found| found.value);
+    let parts = found.iter().flat_map(|found| found.params.iter()).map(|(_, part)| decode(part)).collect();
+    let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
+    let handled = match routes.iter().find(|route| route.method == method) {
+        Some(route) => handle(Arc::clone(&agent), door, route, parts, request).await,
+        None => Err(no_route(&request, routes)),
+    };
+    let mut response = handled.unwrap_or_else(|problem| explain(&problem, is_consul));
+    if response.status() == StatusCode::METHOD_NOT_ALLOWED {
+        let methods: Vec<_> = routes.iter().map(|route| route.method.as_str()).collect();
+        response = response.with(ALLOW, HeaderValue::try_from(methods.join(", ")).expect("they are words"));
+    }
+    let path = routes.first().map_or("unknown", |route| route.path);
+    agent.metrics.requests.with_label_values(&[path, response.status().as_str()]).inc();
+    response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response.with(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
+}
+
+async fn handle(
+    agent: Arc<Shared>,
+    door: Door,
+    route: &Route,
+    path: Result<Vec<String>>,
+    request: Request<Incoming>,
+) -> Result<Response> {
+    let (head, body) = request.into_parts();
+    check_site(&head.headers, route.need, door, &agent.hosts)?;
+    let caller = authorize(&head.headers, route.need, door, &agent.tokens)?;
+    let query = Query::parse(head.uri.query().unwrap_or_default());
+    let handled = (route.handler)(Call { agent, caller, headers: head.headers, path: path?, query, body });
+    if route.method == Method::GET {
+        return handled.await;
+    }
+    // A change must not stop halfway if its client disconnects.
+    tokio::spawn(handled).await.map_err(Problem::unavailable)?
+}
+
+/// The response on a connection above the limit.
+pub(super) fn refuse_connection(agent: &Shared, request: &Request<Incoming>) -> Response {
+    let max = agent.settings.connection_count_max;
+    let problem =
+        Problem::unavailable(format!("the agent has {max} connections; raise its --max-connections"));
+    explain(&problem, is_consul(request))
+}
+
+fn is_consul(request: &Request<Incoming>) -> bool {
+    request.uri().path().starts_with("/v1/")
+}
+
+fn decode(part: &str) -> Result<String> {
+    let text =
+        percent_decode_str(part).decode_utf8().map_err(|_| Problem::invalid("the path is not UTF-8"))?;
+    Ok(text.into_owned())
+}
+
+fn no_route(request: &Request<Incoming>, others: &[&Route]) -> Problem {
+    let (method, path) = (request.method(), request.uri().path());
+    let unsupported = is_consul(request).then(|| consul::unsupported(method, path));
+    match unsupported {
+        Some(problem) if others.is_empty() || problem.status == StatusCode::METHOD_NOT_ALLOWED => problem,
+        _ if others.is_empty() => {
+            Problem::not_found("there is no such route; /api/v1/openapi.yaml lists them")
+        }
+        _ => {
+            let methods: Vec<_> = others.iter().map(|route| route.method.as_str()).collect();
+            Problem::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                format!("use {}, not {method}", methods.join(" or ")),
+            )
+        }
+    }
+}
+
+/// Consul's errors are plain text.
+fn explain(problem: &Problem, is_consul: bool) -> Response {
+    let response = match is_consul {
+        true => content("text/plain; charset=utf-8", format!("{problem}\n")),
+        false => json(&json!({"error": problem.message})),
+    };
+    match problem.status {
+        status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {
+            response.with_status(status).with(RETRY_AFTER, 1)
+        }
+        status => response.with_status(status),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::files::FileFormat;
+
+    #[test]
+    fn the_openapi_file_has_all_routes_with_their_tokens() {
+        let file = FileFormat::Yaml.read(api::agent::OPENAPI.as_bytes()).expect("valid YAML");
+        let mut documented = Vec::new();
+        for (path, item) in file["paths"].as_object().expect("paths") {
+            for (method, operation) in
+                item.as_object().expect(path).iter().filter(|(name, _)| *name != "parameters")
+            {
+                let need = operation["x-needs"].as_str().expect(path);
+                documented.push(format!("{} {path} {need}", method.to_uppercase()));
+            }
+        }
+        let line =
+            |route: &Route| format!("{} {} {:?}", route.method, route.path.replace('*', ""), route.need);
+        let mut routes: Vec<_> = ROUTES.iter().filter(|route| route.path != "/v1/kv/").map(line).collect();
+        documented.sort();
+        routes.sort();
+        assert_eq!(documented, routes);
+        assert!(ROUTER.at("/v1/kv/config/a/").is_ok());
+    }
+}

@@ -1,0 +1,119 @@
+//! The agent's copies of the configuration sets that callers have asked for. A copy also exists for a set that does not.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use tenure_client::Client;
+use tokio::{sync::watch, task::JoinSet, time::timeout};
+
+use super::{
+    index,
+    problem::{Problem, Result},
+};
+use crate::config::{ConfigError, ConfigSet, Latest, Reader};
+
+/// Each set has two watches, and can have 512 KiB. Above this limit, the set that was not asked for the longest is dropped.
+const SETS_MAX: usize = 1000;
+
+/// How long a response waits until the copy shows the change that the request has made.
+const ECHO_WAIT_MAX: Duration = Duration::from_secs(2);
+
+pub(super) struct Sets {
+    client: Client,
+    /// Each with the index at which it was last asked for.
+    followed: Mutex<HashMap<String, (Arc<Followed>, u64)>>,
+    /// The index of the last change of any set.
+    pub(super) any: watch::Sender<u64>,
+}
+
+pub(super) struct Followed {
+    pub(super) latest: watch::Receiver<Latest>,
+    /// It changes after the items in `latest`, so read it first.
+    pub(super) index: watch::Receiver<u64>,
+    _task: JoinSet<()>,
+}
+
+impl Sets {
+    pub(super) fn new(client: Client) -> Sets {
+        Sets { client, followed: Mutex::default(), any: watch::Sender::new(index::next()) }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.lock().len()
+    }
+
+    pub(super) async fn follow(&self, name: &str) -> Result<Arc<Followed>> {
+        if let Some(followed) = self.find(name) {
+            return Ok(followed);
+        }
+        let reader = ConfigSet::new(&self.client, name)?.mirror().await?;
+        let mut all = self.lock();
+        if all.len() >= SETS_MAX && !all.contains_key(name) {
+            let unused = all.iter().filter(|(_, (followed, _))| Arc::strong_count(followed) == 1);
+            let oldest = unused.min_by_key(|(_, (_, asked_at))| *asked_at).map(|(name, _)| name.clone());
+            let full = || Problem::too_many(format!("callers wait for changes of {SETS_MAX} other sets"));
+            all.remove(&oldest.ok_or_else(full)?);
+        }
+        let start = || (Arc::new(Followed::start(reader, self.any.clone())), index::next());
+        Ok(Arc::clone(&all.entry(name.to_owned()).or_insert_with(start).0))
+    }
+
+    /// Waits a moment until the copy shows the set as it is now, so that a caller finds its own change in its next read.
+    pub(super) async fn echo(&self, set: &ConfigSet) {
+        let Some(followed) = self.find(set.name()) else { return };
+        let echo = async {
+            let now = match set.read().await {
+                Ok(complete) => Some(Latest::from(&complete)),
+                Err(ConfigError::NoSet(_)) => None,
+                Err(_) => return,
+            };
+            let is_current = |copy: &Latest| match &now {
+                Some(now) => {
+                    copy.revision >= now.revision
+                        || (&copy.items, copy.mod_revision) == (&now.items, now.mod_revision)
+                }
+                None => !exists(copy),
+            };
+            let _ = followed.latest.clone().wait_for(is_current).await;
+        };
+        let _ = timeout(ECHO_WAIT_MAX, echo).await;
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<Followed>> {
+        let mut all = self.lock();
+        let (followed, asked_at) = all.get_mut(name)?;
+        *asked_at = index::latest();
+        Some(Arc::clone(followed))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Arc<Followed>, u64)>> {
+        self.followed.lock().expect("nothing panics while it is locked")
+    }
+}
+
+impl Followed {
+    fn start(mut reader: Reader, any: watch::Sender<u64>) -> Followed {
+        let ((sender, index), latest) = (watch::channel(index::next()), reader.subscribe());
+        let (mut task, mut old) = (JoinSet::new(), reader.latest());
+        task.spawn(async move {
+            loop {
+                reader.changed().await;
+                let new = reader.latest();
+                if new.items != old.items || exists(&new) != exists(&old) {
+                    sender.send_replace(index::next());
+                    // Spring ignores a change if another prefix has the same index.
+                    any.send_replace(index::next());
+                }
+                old = new;
+            }
+        });
+        Followed { latest, index, _task: task }
+    }
+}
+
+pub(super) fn exists(copy: &Latest) -> bool {
+    copy.mod_revision != 0
+}

@@ -1,0 +1,234 @@
+//! The settings of an agent, and why it cannot start. Errors name the flags of `tenure agent`.
+
+use std::{
+    ffi::OsString,
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    str::FromStr,
+    time::Duration,
+};
+
+use ipnet::IpNet;
+
+use super::tokens::Role;
+
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Settings {
+    /// Contains the registrations and the tokens.
+    pub state_dir: PathBuf,
+    pub listen: Vec<Listen>,
+    pub dns: Option<SocketAddr>,
+    /// If a port is taken, a free one is used.
+    pub moves_ports: bool,
+    /// The files of the certificate and its key.
+    pub tls: Option<(PathBuf, PathBuf)>,
+    pub allows_plain_http: bool,
+    pub allows_remote_dns: bool,
+    /// Callers on this machine need tokens too. Set it if the client has a login or a certificate, which callers would act with.
+    pub requires_tokens: bool,
+    /// Other tokens are created in the state directory.
+    pub token_files: Vec<(Role, PathBuf)>,
+    /// Names for the header `Host`, in addition to those of this machine.
+    pub hosts: Vec<String>,
+    /// The default is the host name at the first start.
+    pub node: Option<String>,
+    /// For instances without an address. The default is the address with which this machine connects to the cluster.
+    pub address: Option<String>,
+    pub datacenter: String,
+    /// Of the leases of instances; see [`Service`](crate::services::Service).
+    pub ttl: Duration,
+    pub grace: Duration,
+    /// Files that declare services, or directories of such files.
+    pub service_files: Vec<PathBuf>,
+    /// Where checks that arrive over HTTP may connect, in addition to this machine.
+    pub check_networks: Vec<IpNet>,
+    /// See [`Services::supervise_checks`](crate::services::Services::supervise_checks).
+    pub supervisor: Vec<OsString>,
+    /// See [`Services::check_tls`](crate::services::Services::check_tls).
+    pub check_tls: tenure_client::Tls,
+    pub session_cookie: String,
+    /// How long after its end a cached session can still pass a check.
+    pub session_max_stale: Duration,
+    pub session_cache_bytes_max: usize,
+    pub connection_count_max: usize,
+    pub instance_count_max: usize,
+}
+
+/// An address for HTTP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Listen {
+    /// Without a scheme, TLS is used if there is a certificate.
+    Tcp {
+        address: SocketAddr,
+        uses_tls: Option<bool>,
+    },
+    Unix(PathBuf),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A setting or a file is wrong.
+    #[error("{0}")]
+    Invalid(String),
+    /// A port or a file cannot be used.
+    #[error("{0}")]
+    System(String),
+}
+
+impl StartError {
+    pub(super) fn system(what: impl fmt::Display, why: impl fmt::Display) -> StartError {
+        StartError::System(format!("cannot {what}: {why}"))
+    }
+}
+
+impl Settings {
+    /// Consul's ports on the loopback address.
+    pub fn new(state_dir: impl Into<PathBuf>) -> Settings {
+        let loopback = |port| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
+        Settings {
+            state_dir: state_dir.into(),
+            listen: vec![Listen::Tcp { address: loopback(8500), uses_tls: None }],
+            dns: Some(loopback(8600)),
+            moves_ports: false,
+            tls: None,
+            allows_plain_http: false,
+            allows_remote_dns: false,
+            requires_tokens: false,
+            token_files: Vec::new(),
+            hosts: Vec::new(),
+            node: None,
+            address: None,
+            datacenter: "dc1".to_owned(),
+            ttl: Duration::from_secs(10),
+            grace: Duration::from_secs(30),
+            service_files: Vec::new(),
+            check_networks: Vec::new(),
+            supervisor: Vec::new(),
+            check_tls: tenure_client::Tls::default(),
+            session_cookie: "session".to_owned(),
+            session_max_stale: Duration::from_secs(1),
+            session_cache_bytes_max: 64 << 20,
+            connection_count_max: 10_000,
+            instance_count_max: 20_000,
+        }
+    }
+
+    pub(super) fn validate(&self) -> Result<(), StartError> {
+        let invalid = |text: String| Err(StartError::Invalid(text));
+        for listen in &self.listen {
+            let Listen::Tcp { address, uses_tls } = listen else { continue };
+            if *uses_tls == Some(true) && self.tls.is_none() {
+                return invalid(format!("https://{address} needs --tls-cert and --tls-key"));
+            }
+            if !is_loopback(address.ip()) && !self.uses_tls(listen) && !self.allows_plain_http {
+                return invalid(format!(
+                    "other machines can reach {address}, so it needs TLS: add --tls-cert and --tls-key, or --allow-plain-http"
+                ));
+            }
+        }
+        if let Some(address) =
+            self.dns.filter(|address| !is_loopback(address.ip()) && !self.allows_remote_dns)
+        {
+            return invalid(format!(
+                "other machines can reach {address}, and DNS has no tokens; to show them all services, add --allow-remote-dns"
+            ));
+        }
+        let is_word = |text: &str, others: &str| {
+            (1..64).contains(&text.len())
+                && text.chars().all(|one| one.is_ascii_alphanumeric() || others.contains(one))
+        };
+        if !is_word(&self.datacenter, "-_") {
+            return invalid("--datacenter must have 1 to 63 letters, digits, - or _".to_owned());
+        }
+        if !is_word(&self.session_cookie, "-_.") {
+            return invalid("--session-cookie must have 1 to 63 letters, digits, dots, - or _".to_owned());
+        }
+        if self.ttl < Duration::from_millis(100) || self.session_max_stale < Duration::from_millis(100) {
+            return invalid("--ttl and --session-max-stale must be at least 100ms".to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn uses_tls(&self, listen: &Listen) -> bool {
+        matches!(listen, Listen::Tcp { uses_tls, .. } if uses_tls.unwrap_or(self.tls.is_some()))
+    }
+}
+
+pub(super) fn is_loopback(address: IpAddr) -> bool {
+    address.to_canonical().is_loopback()
+}
+
+impl Listen {
+    /// Reads `IP:PORT`, `localhost:PORT`, or only a port of the loopback address.
+    pub fn address(text: &str) -> Result<SocketAddr, String> {
+        let text = tenure_text::value(text);
+        if let Ok(port) = text.strip_prefix("localhost:").unwrap_or(text).parse() {
+            return Ok(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
+        }
+        text.parse()
+            .map_err(|_| "use an IP address and a port, such as 127.0.0.1:8500 or [::]:8500".to_owned())
+    }
+}
+
+impl FromStr for Listen {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Listen, String> {
+        let text = tenure_text::value(text);
+        if let Some(path) = text.strip_prefix("unix:") {
+            let path = path.strip_prefix("//").unwrap_or(path);
+            return if path.is_empty() {
+                Err("use unix:PATH".to_owned())
+            } else {
+                Ok(Listen::Unix(path.into()))
+            };
+        }
+        let (uses_tls, rest) = match text.split_once("://") {
+            None => (None, text),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some(false), rest),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Some(true), rest),
+            Some(_) => return Err("the scheme must be http, https or unix".to_owned()),
+        };
+        Ok(Listen::Tcp { address: Listen::address(rest.trim_end_matches('/'))?, uses_tls })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(change: impl FnOnce(&mut Settings)) -> String {
+        let mut settings = Settings::new("unused");
+        change(&mut settings);
+        settings.validate().err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn addresses_are_read_in_the_usual_spellings() {
+        let local = |uses_tls| Ok(Listen::Tcp { address: ([127, 0, 0, 1], 85).into(), uses_tls });
+        for text in ["85", "localhost:85", " 127.0.0.1:85", "'127.0.0.1:85'"] {
+            assert_eq!(text.parse(), local(None), "{text}");
+        }
+        assert_eq!("HTTPS://localhost:85/".parse(), local(Some(true)));
+        assert_eq!("unix:///run/a.sock".parse(), Ok(Listen::Unix("/run/a.sock".into())));
+        for text in ["", ":85", "127.0.0.1", "db:85", "tcp://127.0.0.1:85", "unix:", "65536"] {
+            assert!(text.parse::<Listen>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_addresses_need_tls_or_a_flag() {
+        let all = || vec!["0.0.0.0:8500".parse().expect("valid")];
+        assert!(refusal(|settings| settings.listen = all()).contains("--allow-plain-http"));
+        assert_eq!(refusal(|settings| (settings.listen, settings.allows_plain_http) = (all(), true)), "");
+        assert_eq!(
+            refusal(|settings| (settings.listen, settings.tls) = (all(), Some(Default::default()))),
+            ""
+        );
+        assert!(refusal(|settings| settings.dns = "[::]:53".parse().ok()).contains("--allow-remote-dns"));
+    }
+}

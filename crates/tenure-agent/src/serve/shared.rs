@@ -1,0 +1,102 @@
+//! What all requests share: the copies of the cluster's data, the registrations, and the limits.
+
+use std::sync::Arc;
+
+use tenure_client::Client;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+
+use super::{
+    catalog::Catalog,
+    local::{Local, host_name},
+    metrics::Metrics,
+    problem::{Problem, Result},
+    pulse::Pulse,
+    sets::Sets,
+    settings::{Settings, StartError},
+    state_dir::StateDir,
+    tokens::Tokens,
+};
+use crate::{
+    services::Services,
+    web_session::{CachedSessions, WebSessions},
+};
+
+/// The memory for all bodies that have not arrived completely.
+const BODIES_BYTES_MAX: usize = 64 << 20;
+
+pub(super) struct Shared {
+    pub(super) client: Client,
+    pub(super) settings: Settings,
+    pub(super) tokens: Tokens,
+    /// The names that callers may use for this agent.
+    pub(super) hosts: Vec<String>,
+    pub(super) services: Services,
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) local: Arc<Local>,
+    pub(super) sets: Sets,
+    pub(super) sessions: WebSessions,
+    /// It starts with the first check, because most agents never see one.
+    pub(super) cached_sessions: OnceCell<CachedSessions>,
+    pub(super) pulse: Arc<Pulse>,
+    pub(super) metrics: Metrics,
+    pub(super) connections: Arc<Semaphore>,
+    waits: Arc<Semaphore>,
+    body_bytes: Arc<Semaphore>,
+}
+
+impl Shared {
+    pub(super) async fn new(
+        client: Client,
+        settings: Settings,
+        state_dir: StateDir,
+        tokens: Tokens,
+    ) -> Result<Shared, StartError> {
+        let services = Services::new(client.clone()).supervise_checks(settings.supervisor.clone());
+        Ok(Shared {
+            tokens,
+            hosts: settings.hosts.iter().cloned().chain([host_name()]).collect(),
+            catalog: Arc::new(Catalog::new(services.clone())),
+            local: Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?),
+            services,
+            sets: Sets::new(client.clone()),
+            sessions: WebSessions::new(client.clone()),
+            cached_sessions: OnceCell::new(),
+            pulse: Arc::new(Pulse::new(client.clone())),
+            metrics: Metrics::new(),
+            connections: Arc::new(Semaphore::new(settings.connection_count_max)),
+            waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
+            body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
+            client,
+            settings,
+        })
+    }
+
+    /// Counts a blocked query or a stream until the result is dropped.
+    pub(super) fn start_waiting(&self) -> Result<OwnedSemaphorePermit> {
+        Arc::clone(&self.waits).try_acquire_owned().map_err(|_| {
+            let max = wait_count_max(&self.settings);
+            Problem::too_many(format!(
+                "{max} requests wait for changes already; raise the agent's --max-connections"
+            ))
+        })
+    }
+
+    pub(super) fn reserve_body(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
+        let reserved =
+            Arc::clone(&self.body_bytes).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        reserved.map_err(|_| Problem::too_many("the agent is receiving too many large bodies; try again"))
+    }
+
+    pub(super) fn connection_count(&self) -> usize {
+        self.settings.connection_count_max - self.connections.available_permits()
+    }
+
+    pub(super) fn wait_count(&self) -> usize {
+        wait_count_max(&self.settings) - self.waits.available_permits()
+    }
+}
+
+/// The other connections remain for registrations and reports.
+fn wait_count_max(settings: &Settings) -> usize {
+    settings.connection_count_max * 4 / 5
+}

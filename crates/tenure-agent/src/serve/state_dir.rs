@@ -1,0 +1,93 @@
+//! The directory in which an agent keeps its name, its tokens and its registrations. Only its owner can read it.
+//!
+//! All functions block, and their errors are sentences for the user.
+
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    io::{self, Write},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+/// The extension of a file while it is written.
+const PART: &str = "part";
+
+pub(super) struct StateDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl StateDir {
+    pub(super) fn open(path: &Path) -> Result<StateDir, String> {
+        for folder in ["tokens", "instances"] {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(path.join(folder));
+            created.map_err(|error| failed("create --state-dir", path, &error))?;
+        }
+        let lock =
+            private(&path.join("lock")).map_err(|error| failed("write to --state-dir", path, &error))?;
+        match lock.try_lock() {
+            Ok(()) => Ok(StateDir { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => {
+                Err(format!("another agent uses {}; give each its own --state-dir", path.display()))
+            }
+            Err(TryLockError::Error(error)) => Err(failed("lock", path, &error)),
+        }
+    }
+
+    /// Writes a file unless it exists, and returns its path.
+    pub(super) fn create_once(&self, name: &str, content: &str) -> Result<PathBuf, String> {
+        let path = self.path.join(name);
+        if !path.exists() {
+            self.write(name, content.as_bytes())?;
+        }
+        Ok(path)
+    }
+
+    /// Replaces a file atomically and durably.
+    pub(super) fn write(&self, name: &str, content: &[u8]) -> Result<(), String> {
+        let path = self.path.join(name);
+        let part = path.with_extension(PART);
+        let write = || {
+            let mut file = private(&part)?;
+            file.write_all(content)?;
+            file.sync_data()?;
+            fs::rename(&part, &path)?;
+            sync_parent(&path)
+        };
+        write().map_err(|error| failed("write", &path, &error))
+    }
+
+    pub(super) fn remove(&self, name: &str) -> Result<(), String> {
+        let path = self.path.join(name);
+        match fs::remove_file(&path).and_then(|()| sync_parent(&path)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("delete", &path, &error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The complete files of a folder, with their content.
+    pub(super) fn read_all(&self, folder: &str) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
+        let folder = self.path.join(folder);
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&folder).map_err(|error| failed("read", &folder, &error))? {
+            let path = entry.map_err(|error| failed("read", &folder, &error))?.path();
+            if path.extension().is_none_or(|extension| extension != PART) {
+                let content = fs::read(&path).map_err(|error| failed("read", &path, &error))?;
+                files.push((path, content));
+            }
+        }
+        Ok(files)
+    }
+}
+
+fn private(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    File::open(path.parent().expect("all files are in the directory"))?.sync_all()
+}
+
+fn failed(verb: &str, path: &Path, error: &io::Error) -> String {
+    format!("cannot {verb} {}: {error}", path.display())
+}

@@ -1,0 +1,47 @@
+//! Checks sessions without waiting for the cluster, for gateways that check one with each request.
+
+use std::time::Duration;
+
+use tenure_client::PartialCache;
+
+use super::{SESSIONS, SessionId, WebSession, WebSessionError, WebSessions, key, stored::parse};
+
+/// A copy of the sessions that were asked for; see [`WebSessions::cached`]. All clones share it.
+#[derive(Clone)]
+pub struct CachedSessions {
+    sessions: WebSessions,
+    cache: PartialCache,
+}
+
+impl WebSessions {
+    /// Starts a cache of at most `bytes_max`. It stops returning a session at most `max_stale` after the session has ended.
+    pub async fn cached(
+        &self,
+        max_stale: Duration,
+        bytes_max: usize,
+    ) -> Result<CachedSessions, WebSessionError> {
+        let cache = self.client.cache(SESSIONS).max_stale(max_stale).open_partial(bytes_max).await?;
+        Ok(CachedSessions { sessions: self.clone(), cache })
+    }
+}
+
+impl CachedSessions {
+    /// Returns a session and touches it in the background. It asks the cluster only if the session is not in the copy, or if the copy is
+    /// too old.
+    pub async fn check(&self, id: SessionId) -> Result<Option<WebSession>, WebSessionError> {
+        let Some(kv) = self.cache.get(key(id)).await?.value else { return Ok(None) };
+        let session = parse(id, &kv)?.session;
+        self.sessions.touches.touch_without_waiting(session.lease, session.content.idle);
+        Ok(Some(session))
+    }
+
+    /// Call this after a change of the session, so that the next check of this process shows the change.
+    pub fn forget(&self, id: SessionId) {
+        self.cache.forget(key(id));
+    }
+
+    /// How many sessions the copy has now.
+    pub fn session_count(&self) -> usize {
+        self.cache.key_count()
+    }
+}

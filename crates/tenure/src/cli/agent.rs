@@ -1,0 +1,170 @@
+//! The command line of `agent`.
+
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+use clap::{Args, ValueEnum, ValueHint};
+use ipnet::IpNet;
+use tenure_agent::serve::Listen;
+
+use super::service::{CheckTls, host};
+use crate::duration;
+
+/// Serve services, configuration and web sessions to programs in any language
+///
+/// The agent runs next to your applications. It speaks Consul's service API, DNS and plain HTTP. It checks the health of the instances that
+/// register with it, renews their leases, and answers reads from an up-to-date copy.
+///
+/// Callers act with the agent's permissions. They need a token if the agent logs in, has a client certificate, or listens on an address that
+/// other machines can reach.
+///
+/// SIGHUP reloads --services and --tls-cert. When the agent stops, its instances stay in the list until their leases expire, so a restart
+/// within --ttl interrupts nothing.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure agent --endpoints db-1:2379,db-2:2379,db-3:2379 --state-dir /var/lib/tenure-agent
+  tenure agent --services /etc/tenure/services --listen unix:/run/tenure/agent.sock --listen 8500
+  tenure agent --listen 0.0.0.0:8500 --tls-cert agent.pem --tls-key agent.key
+
+Then:
+  curl -X PUT localhost:8500/v1/agent/service/register -d '{\"Name\": \"web\", \"Port\": 8080}'
+  curl 'localhost:8500/v1/health/service/web?passing'
+  dig @127.0.0.1 -p 8600 web.service.consul SRV
+  curl localhost:8500/api/v1/config/shop
+  curl localhost:8500/api/v1/openapi.yaml  # all routes")]
+pub struct Agent {
+    /// Directory for the registrations and the tokens
+    #[arg(long, env = "TENURE_AGENT_STATE_DIR", value_name = "DIR", value_hint = ValueHint::DirPath, default_value = "agent.tenure")]
+    pub state_dir: PathBuf,
+    /// Address for HTTP: PORT, IP:PORT, http://IP:PORT, https://IP:PORT or unix:PATH. Can be repeated
+    #[arg(
+        long,
+        env = "TENURE_AGENT_LISTEN",
+        value_name = "ADDRESS",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:8500"
+    )]
+    pub listen: Vec<Listen>,
+    /// Address for DNS over UDP and TCP, or `off`
+    #[arg(long, env = "TENURE_AGENT_DNS", value_name = "ADDRESS", value_parser = dns, default_value = "127.0.0.1:8600")]
+    pub dns: Dns,
+    /// How much to log, on standard error
+    #[arg(long, env = "TENURE_AGENT_LOG_LEVEL", value_name = "LEVEL", default_value = "info")]
+    pub log_level: tracing::Level,
+    /// Format of log lines
+    #[arg(long, env = "TENURE_AGENT_LOG_FORMAT", value_name = "FORMAT", value_enum, default_value = "text")]
+    pub log_format: LogFormat,
+    #[command(flatten)]
+    pub access: Access,
+    #[command(flatten)]
+    pub services: Services,
+    #[command(flatten)]
+    pub limits: Limits,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Access")]
+pub struct Access {
+    /// PEM file with the agent's own certificate, for HTTPS
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_key")]
+    pub tls_cert: Option<PathBuf>,
+    /// PEM file with the private key of --tls-cert
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_cert")]
+    pub tls_key: Option<PathBuf>,
+    /// Serve other machines without TLS. Everybody on the network can then read the tokens
+    #[arg(long)]
+    pub allow_plain_http: bool,
+    /// Serve DNS to other machines. It has no tokens
+    #[arg(long)]
+    pub allow_remote_dns: bool,
+    /// Also accept this name in the header Host. Can be repeated
+    #[arg(long, value_name = "NAME", value_parser = host, value_delimiter = ',')]
+    pub allow_host: Vec<String>,
+    /// Require tokens from callers on this machine, even if the agent does not log in
+    #[arg(long)]
+    pub require_tokens: bool,
+    /// File with the token that shows everything except backups and web sessions [default: created in STATE_DIR/tokens]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub read_token_file: Option<PathBuf>,
+    /// The same for the token that registers and finds services, and reads configuration
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub app_token_file: Option<PathBuf>,
+    /// The same for the token that creates, lists and changes web sessions
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub sessions_token_file: Option<PathBuf>,
+    /// The same for the token that may do everything
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub admin_token_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Services")]
+pub struct Services {
+    /// File that declares services, or a directory of such files: JSON, YAML or TOML. Can be repeated
+    #[arg(long = "services", value_name = "PATH", value_hint = ValueHint::AnyPath)]
+    pub files: Vec<PathBuf>,
+    /// Name that makes the IDs of this agent's instances unique [default: the host name at the first start]
+    #[arg(long, env = "TENURE_AGENT_NODE", value_name = "NAME")]
+    pub node: Option<String>,
+    /// Address of instances that register none [default: the address with which this machine connects to the cluster]
+    #[arg(long, env = "TENURE_AGENT_ADDRESS", value_name = "HOST", value_parser = host)]
+    pub address: Option<String>,
+    /// Name of the datacenter in Consul's API and in DNS
+    #[arg(long, value_name = "NAME", default_value = "dc1")]
+    pub datacenter: String,
+    /// How long instances count as healthy if the agent stops
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "10s")]
+    pub ttl: Duration,
+    /// How long they are listed as late after that
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "30s")]
+    pub grace: Duration,
+    /// Let checks that arrive over HTTP also connect to this network, such as 10.0.0.0/8. Can be repeated
+    #[arg(long, value_name = "CIDR", value_parser = network, value_delimiter = ',')]
+    pub allow_check_network: Vec<IpNet>,
+    #[command(flatten)]
+    pub check_tls: CheckTls,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Web sessions and limits")]
+pub struct Limits {
+    /// Name of the cookie that contains the token of a session
+    #[arg(long, value_name = "NAME", default_value = "session")]
+    pub session_cookie: String,
+    /// How long after its end a cached session can still pass a check
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "1s")]
+    pub session_max_stale: Duration,
+    /// Memory for cached sessions
+    #[arg(long, value_name = "BYTES", default_value = "67108864")]
+    pub session_cache_bytes: usize,
+    /// Refuse further connections. Four fifths of them can wait for changes
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(5..=1_000_000), default_value = "10000")]
+    pub max_connections: u32,
+    /// Refuse further registrations
+    #[arg(long, value_name = "N", default_value = "20000")]
+    pub max_instances: usize,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Dns(pub Option<SocketAddr>);
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum LogFormat {
+    Text,
+    Json,
+}
+
+fn dns(text: &str) -> Result<Dns, String> {
+    if ["off", "none", "false", ""].contains(&&*tenure_text::value(text).to_ascii_lowercase()) {
+        return Ok(Dns(None));
+    }
+    Listen::address(text).map(|address| Dns(Some(address)))
+}
+
+fn network(text: &str) -> Result<IpNet, String> {
+    let text = tenure_text::value(text);
+    let single = || text.parse::<std::net::IpAddr>().map(IpNet::from);
+    text.parse()
+        .or_else(|_| single())
+        .map_err(|_| "use a network such as 10.0.0.0/8, or an IP address".to_owned())
+}

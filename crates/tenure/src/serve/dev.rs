@@ -1,0 +1,272 @@
+//! What `tenure dev` adds to a server: its own flags and defaults, an agent, and a welcome.
+
+use std::{net::Ipv4Addr, process};
+
+use anyhow::{Context, Result};
+use tempfile::TempDir;
+use tenure_agent::serve::{Agent, Listen, Settings};
+use tenure_client::{Client, Options};
+use tenure_server::{
+    Config,
+    config::{Asked, ListenUrl},
+};
+
+use crate::{commands::agent, exit::Failure};
+
+const DEFAULT_URL: &str = "http://127.0.0.1:2379";
+
+pub const HELP: &str = "\
+Start a server and an agent for development. They accept connections only from this machine. Their data is in a temporary
+directory, which is deleted when they stop.
+
+Usage: tenure dev [flags]
+
+It takes all flags and environment variables of `tenure serve` (see tenure serve --help). These defaults differ:
+  --listen-client-urls http://127.0.0.1:2379   only this machine can connect
+  --listen-peer-urls=                          no other member can connect
+  --data-dir                                   a temporary directory. A directory that you set is kept
+  --auto-compaction-retention 5m               keeps five minutes of history, to limit the size of the data
+  --log-level warn                             only warnings and errors
+In a temporary directory, files are small: --wal-segment-bytes 8388608 --wal-spare-segments 0 --ballast-bytes 0
+
+To use another port:
+  tenure dev --port 3379                       short for --listen-client-urls http://127.0.0.1:3379
+  export TENURE_ENDPOINTS=127.0.0.1:3379       for the client, in another terminal
+
+The agent (see tenure agent --help) uses a free port if its own is taken. It does not log in, and keeps no registrations:
+  --agent-port 8500                            for HTTP
+  --dns-port 8600                              for DNS
+  --no-agent                                   starts only the server
+
+Examples:
+  tenure dev
+  tenure dev --data-dir ./dev.tenure           keeps the data for the next start
+  TENURE_LOG_LEVEL=debug tenure dev
+";
+
+/// The flags that only `dev` has, each with its help and whether it takes a value.
+pub const FLAGS: [(&str, &str, bool); 4] = [
+    ("port", "Listen on this port of 127.0.0.1", true),
+    ("agent-port", "Port of the agent for HTTP", true),
+    ("dns-port", "Port of the agent for DNS", true),
+    ("no-agent", "Start only the server", false),
+];
+
+#[derive(Debug, Default)]
+pub struct Dev {
+    /// The server's data directory, unless one was set.
+    temporary: Option<TempDir>,
+    agent_port: Option<u16>,
+    dns_port: Option<u16>,
+    has_no_agent: bool,
+}
+
+/// The agent with its state directory.
+pub struct DevAgent(pub Agent, #[expect(dead_code, reason = "dropping it deletes the directory")] TempDir);
+
+impl Dev {
+    /// Reads the configuration, with the defaults of `dev`. If no data directory is set, it creates a temporary one.
+    pub fn read(args: Vec<String>, env: impl IntoIterator<Item = (String, String)>) -> Result<(Asked, Dev)> {
+        let mut dev = Dev::default();
+        let args = dev.take_flags(args)?;
+        let mut temporary = Ok(None);
+        let asked = Config::read_or(args, env, &FLAGS.map(|(name, ..)| name), |is_set| {
+            let mut defaults =
+                vec![("listen-client-urls", DEFAULT_URL), ("listen-peer-urls", ""), ("log-level", "warn")];
+            // --debug sets the log level, and with --auto-compaction-mode=revision, a retention of 5m would be invalid.
+            defaults.retain(|(name, _)| *name != "log-level" || !is_set("debug"));
+            if !is_set("auto-compaction-mode") {
+                defaults.push(("auto-compaction-retention", "5m"));
+            }
+            let mut defaults: Vec<_> =
+                defaults.into_iter().map(|(name, text)| (name, text.to_owned())).collect();
+            if !is_set("data-dir") {
+                match tempfile::Builder::new().prefix("tenure-dev-").tempdir() {
+                    Ok(dir) => {
+                        defaults.push(("data-dir", dir.path().display().to_string()));
+                        // Temporary data needs no reserves for a full disk.
+                        defaults.push(("wal-segment-bytes", "8388608".to_owned()));
+                        defaults.push(("wal-spare-segments", "0".to_owned()));
+                        defaults.push(("ballast-bytes", "0".to_owned()));
+                        temporary = Ok(Some(dir));
+                    }
+                    Err(error) => temporary = Err(error),
+                }
+            }
+            defaults
+        });
+        dev.temporary = temporary.context("cannot create a temporary data directory; set --data-dir")?;
+        Ok((asked.map_err(|error| Failure::Usage(error.to_string()))?, dev))
+    }
+
+    /// Returns the flags for the server.
+    fn take_flags(&mut self, args: Vec<String>) -> Result<Vec<String>> {
+        let mut rest = Vec::with_capacity(args.len());
+        let mut args = args.into_iter();
+        while let Some(arg) = args.next() {
+            let flag = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')).unwrap_or_default();
+            let (name, value) =
+                flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
+            let mut port = || {
+                let text = value.map(str::to_owned).or_else(|| args.next()).unwrap_or_default();
+                let invalid = |_| {
+                    Failure::Usage(format!("--{name} {text}: use a number from 0 to 65535, such as 3379"))
+                };
+                text.parse::<u16>().map_err(invalid)
+            };
+            let switch = || {
+                let invalid = || Failure::Usage(format!("--{flag}: use true or false"));
+                value.map_or(Some(true), tenure_text::switch).ok_or_else(invalid)
+            };
+            match name {
+                "port" => rest.push(format!("--listen-client-urls=http://127.0.0.1:{}", port()?)),
+                "agent-port" => self.agent_port = Some(port()?),
+                "dns-port" => self.dns_port = Some(port()?),
+                "no-agent" => self.has_no_agent = switch()?,
+                _ => rest.push(arg),
+            }
+        }
+        Ok(rest)
+    }
+
+    /// The server is useful without an agent, so a failure is only logged.
+    pub async fn start_agent(&self, urls: &[ListenUrl]) -> Option<DevAgent> {
+        if self.has_no_agent {
+            return None;
+        }
+        let started = self.try_agent(urls).await;
+        started.inspect_err(|error| tracing::warn!("the agent was not started: {error:#}")).ok()
+    }
+
+    async fn try_agent(&self, urls: &[ListenUrl]) -> Result<DevAgent> {
+        let url = urls
+            .iter()
+            .find(|url| !url.is_tls())
+            .context("the server has only TLS; run `tenure agent --cacert FILE`")?;
+        let client = Client::new([url.to_string()], Options::default())?;
+        let dir = tempfile::Builder::new().prefix("tenure-dev-agent-").tempdir()?;
+        let mut settings = Settings::new(dir.path());
+        let loopback = |port| (Ipv4Addr::LOCALHOST, port).into();
+        if let Some(port) = self.agent_port {
+            settings.listen = vec![Listen::Tcp { address: loopback(port), uses_tls: None }];
+        }
+        settings.dns = self.dns_port.map(loopback).or(settings.dns);
+        settings.moves_ports = true;
+        Ok(DevAgent(agent::start(client, settings).await?, dir))
+    }
+
+    pub fn welcome(&self, config: &Config, urls: &[ListenUrl], agent: Option<&Agent>) -> String {
+        let url = urls.first().map_or_else(String::new, ToString::to_string);
+        let keeps = match self.temporary {
+            Some(_) => "temporary; to keep it, use --data-dir DIR",
+            None => "kept after the server stops",
+        };
+        let endpoints = match url == DEFAULT_URL {
+            true => String::new(),
+            false => format!("  export TENURE_ENDPOINTS={url} ETCDCTL_ENDPOINTS={url}\n"),
+        };
+        let agent = agent.and_then(|agent| Some((agent.urls().first()?, agent.dns_address()?)));
+        let agent = agent.map_or_else(String::new, |(http, dns)| {
+            format!("The agent listens on {http}, with Consul's service API, and on {dns} for DNS.\n")
+        });
+        format!(
+            "\
+Tenure {version} listens on {url}, with etcd's v3 API.
+Data is in {dir} ({keeps}).
+{agent}
+Try in another terminal:
+{endpoints}  tenure watch -p ''                         # shows all changes
+  tenure put greeting hello --ttl 30s        # a key that is deleted after 30 seconds
+  tenure lease grant 10s                     # a lease to attach keys to
+  etcdctl lease grant 60                     # etcd's tools work, too
+  curl -s {url}/metrics | grep ^tenure_lease
+
+Health: {url}/health   Metrics: {url}/metrics   Ctrl-C stops it. (process {process})
+",
+            version = env!("CARGO_PKG_VERSION"),
+            dir = config.data_dir.display(),
+            process = process::id(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dev_with(args: &[&str], env: &[(&str, &str)]) -> (Config, Option<TempDir>) {
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        match Dev::read(args, env).expect("well formed") {
+            (Asked::Serve(config, warnings), dev) => {
+                assert!(warnings.is_empty(), "{warnings:?}");
+                (*config, dev.temporary)
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn dev(args: &[&str]) -> (Config, Option<TempDir>) {
+        dev_with(args, &[])
+    }
+
+    #[test]
+    fn dev_listens_to_the_environment() {
+        let env = [
+            ("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:4"),
+            ("TENURE_LOG_LEVEL", "error"),
+            ("TENURE_DATA_DIR", "/x"),
+        ];
+        let (config, temporary) = dev_with(&[], &env);
+        assert_eq!(config.listen_client_urls[0].to_string(), "http://127.0.0.1:4");
+        assert_eq!(config.log.level, tracing::Level::ERROR);
+        assert_eq!(config.data_dir.to_str(), Some("/x"));
+        assert!(temporary.is_none());
+        assert!(config.ballast_bytes > 0, "a directory that is kept is a real one");
+        let (config, _) = dev_with(&["--log-level=info"], &env);
+        assert_eq!(config.log.level, tracing::Level::INFO);
+        let (config, _dir) = dev_with(&["--auto-compaction-mode=revision"], &[]);
+        assert_eq!(config.auto_compaction, None);
+        let (config, _dir) = dev_with(&["--debug"], &[]);
+        assert_eq!(config.log.level, tracing::Level::DEBUG);
+    }
+
+    #[test]
+    fn dev_has_a_directory_of_its_own_unless_one_is_named() {
+        let (config, temporary) = dev(&[]);
+        let temporary = temporary.expect("a directory");
+        assert_eq!(config.data_dir, temporary.path());
+        assert!(config.auto_compaction.is_some());
+        assert!(config.listen_client_urls.iter().all(ListenUrl::is_local));
+        for args in [&["--data-dir=/x"][..], &["-data-dir", "/x"]] {
+            let (config, temporary) = dev(args);
+            assert_eq!(config.data_dir.to_str(), Some("/x"));
+            assert!(temporary.is_none());
+        }
+    }
+
+    #[test]
+    fn a_port_is_short_for_a_url() {
+        for args in [&["--port", "4"][..], &["--port=4"], &["-port", "4"], &["--log-level=info", "--port=4"]]
+        {
+            let (config, _dir) = dev_with(args, &[("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:5")]);
+            assert_eq!(config.listen_client_urls[0].to_string(), "http://127.0.0.1:4", "{args:?}");
+        }
+        for args in [&["--port"][..], &["--port", "x"], &["--port=65536"], &["--port", "--debug"]] {
+            let refused = Dev::default()
+                .take_flags(args.iter().map(|arg| (*arg).to_owned()).collect())
+                .expect_err("no port");
+            assert!(refused.to_string().contains("use a number from 0 to 65535"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn dev_does_what_it_is_told() {
+        let (config, _dir) =
+            dev(&["--auto-compaction-retention=0", "--listen-client-urls", "http://127.0.0.1:4"]);
+        assert_eq!(config.auto_compaction, None);
+        let text = Dev::default().welcome(&config, &config.listen_client_urls, None);
+        assert!(text.contains("export TENURE_ENDPOINTS=http://127.0.0.1:4"), "{text}");
+        assert!(text.contains("http://127.0.0.1:4/metrics"), "{text}");
+    }
+}
