@@ -3,13 +3,13 @@
 //! Causes, events and problems are enums. They serialize with their name in `kind`, next to their parameters, so that a front end can
 //! translate them. `Display` gives the English text of the commands.
 
+pub mod config;
 mod error;
 pub mod explain;
 pub mod jobs;
 pub mod leases;
 pub mod locks;
 pub mod members;
-pub mod config;
 pub mod services;
 pub mod sessions;
 pub mod status;

@@ -51,6 +51,7 @@ pub use tower_store::TowerStore;
 const SESSIONS: &str = "/sessions/";
 /// The key in the index is this, the user, a slash and the ID.
 const BY_USER: &str = "/sessions-by-user/";
+pub(crate) const PREFIXES: [&str; 2] = [SESSIONS, BY_USER];
 
 const IDLE: Duration = Duration::from_secs(30 * 60);
 pub const IDLE_MIN: Duration = Duration::from_secs(1);
@@ -286,7 +287,7 @@ fn merge(data: &mut Map<String, Value>, patch: Map<String, Value>) {
 
 /// The keys for which users of web sessions need permissions.
 pub fn key_ranges() -> Vec<KeyRange> {
-    vec![KeyRange::prefix(SESSIONS), KeyRange::prefix(BY_USER)]
+    PREFIXES.map(KeyRange::prefix).into()
 }
 
 fn key(id: SessionId) -> String {

@@ -1,4 +1,4 @@
-//! The errors of reports about leases and locks.
+//! The errors of reports about leases, locks and members.
 
 use bytes::Bytes;
 use tenure_client::{ClientError, LeaseId};
@@ -21,6 +21,11 @@ pub enum ReportError {
     Released { lock: Bytes },
     #[error("{} has no holder with token {token}, so nothing was changed", shown(.lock))]
     HolderChanged { lock: Bytes, token: i64 },
+    #[error("member {0:016x} is a learner; only a voter can lead")]
+    Learner(u64),
+    /// The leader may be one of the members that were not asked.
+    #[error("no member that answers is the leader; `tenure status` shows the members")]
+    NoLeader { unasked: Vec<String> },
     #[error(transparent)]
     Client(#[from] ClientError),
 }

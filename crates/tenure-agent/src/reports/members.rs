@@ -1,6 +1,10 @@
-//! Finds the endpoints of all members, for reports that ask each member, and describes their errors.
+//! Finds the endpoints of all members, for reports that ask each member, and describes their errors. Also moves the leadership.
 
 use tenure_client::{Client, ClientError, etcdserverpb as pb};
+use tokio::task::JoinSet;
+
+use super::ReportError;
+use crate::view::MovedLeader;
 
 /// The cluster learns the client URLs of a member when the member first starts and has a leader.
 pub(super) const NO_KNOWN_ENDPOINT: &str = "it has no known endpoint; has it been started?";
@@ -58,6 +62,46 @@ impl Around {
         let client = if urls.is_empty() { client.clone() } else { client.with_endpoints(urls)? };
         Ok(Around { client, unasked })
     }
+}
+
+/// Makes a member of the list the leader.
+pub async fn move_leader(
+    client: &Client,
+    list: pb::MemberListResponse,
+    to: u64,
+) -> Result<MovedLeader, ReportError> {
+    if list.members.iter().any(|member| member.id == to && member.is_learner) {
+        return Err(ReportError::Learner(to));
+    }
+    // Only the leader can transfer the leadership, and it may not be among the given endpoints.
+    let Around { client: every, unasked } = Around::of(client, list).await?;
+    let (alone, from) = leader(&every).await.ok_or(ReportError::NoLeader { unasked })?;
+    if from != to
+        && let Err(error) = alone.move_leader(to).await
+    {
+        // The old leader may fail after the transfer, before it answers.
+        let is_done = error.is_unknown() && leader(&every).await.is_some_and(|(_, now)| now == to);
+        if !is_done {
+            return Err(error.into());
+        }
+    }
+    Ok(MovedLeader::new(from, to))
+}
+
+/// A client for the leader, and its ID. It takes the first member that reports to be the leader and does not wait for members that hang.
+async fn leader(every: &Client) -> Option<(Client, u64)> {
+    let mut asked = JoinSet::new();
+    for alone in every.each() {
+        asked.spawn(async move { (alone.status().await, alone) });
+    }
+    while let Some(answer) = asked.join_next().await {
+        let (Ok(status), alone) = answer.expect("the task neither panics nor is aborted") else { continue };
+        let id = status.header.unwrap_or_default().member_id;
+        if status.leader != 0 && status.leader == id {
+            return Some((alone, id));
+        }
+    }
+    None
 }
 
 /// The name of a member, or its ID if it has not started yet.

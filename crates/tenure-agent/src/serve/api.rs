@@ -1,33 +1,63 @@
 //! Tenure's own routes. They use the JSON that the commands print.
 
 pub(super) mod agent;
+pub(super) mod cluster;
 pub(super) mod config;
+pub(super) mod jobs;
+pub(super) mod keys;
+pub(super) mod leases;
+pub(super) mod locks;
+mod secrets;
 pub(super) mod services;
 pub(super) mod sessions;
 
 use std::time::Duration;
 
+use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+
 use super::{
-    call::{Builder, Response, invalid_parameter},
-    fields::Fields,
-    problem::Result,
+    call::{Builder, Call, Response, invalid_parameter},
+    problem::{Problem, Result},
 };
 
 /// The limit for reasons, notes and authors. The server has the same one for the reason of a revoke.
 const TEXT_BYTES_MAX: usize = 256;
 
-fn reason(fields: &mut Fields) -> Result<String> {
+/// The body of an action that can have a reason.
+async fn reason(call: &mut Call) -> Result<String> {
+    let mut fields = call.fields().await?;
     let reason: String = fields.or_default("reason")?;
-    if reason.len() > TEXT_BYTES_MAX { Err(fields.invalid("reason", too_long())) } else { Ok(reason) }
+    if reason.len() > TEXT_BYTES_MAX {
+        return Err(fields.invalid("reason", too_long()));
+    }
+    fields.finish().map(|()| reason)
 }
 
-/// Checks the value of a parameter that is stored.
-pub(super) fn short(name: &str, text: &str) -> Result<String> {
+/// A parameter that is stored.
+pub(super) fn short(call: &Call, name: &str) -> Result<String> {
+    let text = call.query.text(name).unwrap_or_default();
     if text.len() > TEXT_BYTES_MAX { Err(invalid_parameter(name, too_long())) } else { Ok(text.to_owned()) }
 }
 
 fn too_long() -> String {
     format!("must not be longer than {TEXT_BYTES_MAX} bytes")
+}
+
+/// The revision that a change is based on. 0 means that there must be nothing yet.
+fn expected_revision(call: &Call) -> Result<Option<i64>> {
+    let text = |name| call.headers.get(name).map(|value| value.to_str().unwrap_or_default().trim());
+    match (text(IF_MATCH), text(IF_NONE_MATCH)) {
+        (None, None) => Ok(None),
+        (None, Some("*")) => Ok(Some(0)),
+        (_, Some(_)) => Err(Problem::invalid("header If-None-Match: use * without If-Match")),
+        // Proxies that compress a response make its tag weak.
+        (Some(tag), None) => (tag.trim_start_matches("W/").trim_matches('"').parse().map(Some))
+            .map_err(|_| Problem::invalid("header If-Match: use the ETag of a response")),
+    }
+}
+
+fn with_tag(response: Response, revision: i64) -> Response {
+    response.with(ETAG, HeaderValue::try_from(format!("\"{revision}\"")).expect("it is a number"))
 }
 
 /// For a response from a copy: for how long the cluster may have had newer data.

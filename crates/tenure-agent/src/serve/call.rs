@@ -9,6 +9,7 @@ use hyper::{
     body::{Body as _, Incoming},
     header::{CONTENT_TYPE, HeaderValue, IntoHeaderName},
 };
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::time::timeout;
@@ -83,18 +84,31 @@ impl Call {
     }
 }
 
-/// The parameters of a URL, decoded.
+/// The parameters of a URL, decoded. Each value is there as bytes, and as text in which invalid UTF-8 is replaced.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Query(Vec<(String, String)>);
+pub(super) struct Query(Vec<(String, Vec<u8>, String)>);
 
 impl Query {
     pub(super) fn parse(text: &str) -> Query {
-        Query(form_urlencoded::parse(text.as_bytes()).into_owned().collect())
+        let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).collect::<Vec<u8>>();
+        let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let value = decode(value);
+            let text = String::from_utf8_lossy(&value).into_owned();
+            (String::from_utf8_lossy(&decode(name)).into_owned(), value, text)
+        });
+        Query(pairs.collect())
     }
 
     /// All values of a parameter that are not empty.
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(move |(key, value)| key == name && !value.is_empty()).map(|(_, value)| &**value)
+        self.0.iter().filter(move |(key, _, text)| key == name && !text.is_empty()).map(|(.., text)| &**text)
+    }
+
+    /// Empty if it is missing.
+    pub(super) fn bytes(&self, name: &str) -> Bytes {
+        let found = self.0.iter().find(|(key, bytes, _)| key == name && !bytes.is_empty());
+        found.map(|(_, bytes, _)| bytes.clone().into()).unwrap_or_default()
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
@@ -115,7 +129,7 @@ impl Query {
             Some(text) => {
                 tenure_text::switch(text).ok_or_else(|| invalid_parameter(name, "use true or false"))
             }
-            None => Ok(self.0.iter().any(|(key, _)| key == name)),
+            None => Ok(self.0.iter().any(|(key, ..)| key == name)),
         }
     }
 }
@@ -166,7 +180,7 @@ impl<B> Builder for hyper::Response<B> {
 
 /// Any text as the value of a header. Bytes other than visible ASCII are percent-encoded, and so are `%` and `+`.
 pub(super) fn header_text(text: &str) -> HeaderValue {
-    const ENCODED: &percent_encoding::AsciiSet = &percent_encoding::CONTROLS.add(b' ').add(b'%').add(b'+');
-    let encoded = percent_encoding::utf8_percent_encode(text, ENCODED).to_string();
+    const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+');
+    let encoded = utf8_percent_encode(text, ENCODED).to_string();
     HeaderValue::try_from(encoded).expect("it is visible ASCII")
 }

@@ -214,8 +214,8 @@ paths:
       summary: Publish these items instead of all that the set has
       x-needs: Admin
       parameters: &change
-        - {name: If-Match, in: header, schema: {type: string}, description: "The `ETag` that was read. If the set has changed since, the status is 412."}
-        - {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: The set must not exist yet.}
+        - &ifMatch {name: If-Match, in: header, schema: {type: string}, description: "The `ETag` that was read. If it has changed since, the status is 412."}
+        - &ifNoneMatch {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: It must not exist yet.}
         - {name: author, in: query, schema: {type: string, maxLength: 256}}
         - {name: note, in: query, schema: {type: string, maxLength: 256}}
       requestBody: &items {required: true, content: {application/json: {schema: {type: object}, example: {workers: 4}}}}
@@ -375,6 +375,116 @@ paths:
       summary: Put an instance back into service
       x-needs: App
       responses: *object
+
+  /api/v1/leases:
+    get:
+      summary: The lease table, as in `tenure lease ls`. With etcd, only `ids` is supported.
+      x-needs: Read
+      parameters:
+        - {name: ended, in: query, schema: {type: boolean}, description: "Ended leases instead of live ones, the last one first."}
+        - {name: ids, in: query, schema: {type: string}, description: Comma-separated.}
+        - {name: holder, in: query, schema: {type: string}}
+        - {name: resource, in: query, schema: {type: string}}
+        - {name: key_prefix, in: query, schema: {type: string}}
+        - {name: parent, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"}, description: The tree below this lease.}
+        - *limit
+        - *page
+      responses: *list
+  /api/v1/leases/{id}:
+    parameters: &lease [{name: id, in: path, required: true, schema: *leaseId}]
+    get:
+      summary: A lease with its keys, even if it has ended
+      x-needs: Read
+      responses: *object
+    delete:
+      summary: Revoke a lease
+      x-needs: Admin
+      requestBody: *reason
+      responses: *object
+  /api/v1/leases/{id}/explanation:
+    parameters: *lease
+    get:
+      summary: What happened to a lease, as in `tenure lease explain`
+      x-needs: Read
+      responses: *object
+  /api/v1/locks:
+    get:
+      summary: The locks that are held, as in `tenure lock ls`
+      x-needs: Read
+      parameters: *search
+      responses: *list
+  /api/v1/lock:
+    get:
+      summary: The holders and the queue of a lock, as in `tenure lock who`
+      x-needs: Read
+      parameters: [&lock {name: name, in: query, required: true, schema: {type: string, minLength: 1}}, *limit, *page]
+      responses: *list
+    delete:
+      summary: Break a lock. If its holder has changed, the status is 409.
+      x-needs: Admin
+      parameters: [*lock, {name: token, in: query, required: true, schema: {type: integer}, description: The fencing token of the holder.}]
+      requestBody: *reason
+      responses: *list
+  /api/v1/jobs:
+    get:
+      summary: The scheduled jobs, as in `tenure cron ls`
+      x-needs: Read
+      parameters: *search
+      responses: *list
+  /api/v1/jobs/{job}:
+    get:
+      summary: The last runs of a job
+      x-needs: Read
+      parameters: [{name: job, in: path, required: true, schema: {type: string}}, *limit, *page]
+      responses: *list
+  /api/v1/keys:
+    get:
+      summary: Keys without their values
+      x-needs: Read
+      parameters:
+        - *prefix
+        - {name: separator, in: query, schema: {type: string}, description: "Keys that contain it after the prefix form folders, each with `prefix` and `count`."}
+        - *limit
+        - *page
+      responses: *list
+  /api/v1/key:
+    parameters: [{name: key, in: query, required: true, schema: {type: string, minLength: 1}, description: "Any bytes, percent-encoded."}]
+    get:
+      summary: A key with its value. Its `ETag` is its revision.
+      x-needs: Read
+      parameters: [{name: revision, in: query, schema: {type: integer, minimum: 0}}]
+      responses: *object
+    put:
+      summary: Write a key. It keeps its lease.
+      x-needs: Admin
+      parameters: [*ifMatch, *ifNoneMatch]
+      requestBody: {description: The value, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+      responses: *object
+    delete:
+      summary: Delete a key
+      x-needs: Admin
+      parameters: [*ifMatch]
+      responses: *object
+  /api/v1/cluster:
+    get:
+      summary: The members, as in `tenure status`
+      x-needs: Read
+      responses: *object
+  /api/v1/cluster/leader:
+    put:
+      summary: Move the leadership to a member
+      x-needs: Admin
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [member], properties: {member: {type: string, description: Its ID or name.}}}
+      responses: *object
+  /api/v1/cluster/backup:
+    get:
+      summary: Download a backup, as in `tenure snapshot save`
+      x-needs: Admin
+      responses: {"200": {description: The backup, content: {application/octet-stream: {}}}, default: {$ref: "#/components/responses/Error"}}
 
 components:
   securitySchemes:

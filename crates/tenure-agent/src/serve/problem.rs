@@ -4,7 +4,10 @@ use hyper::StatusCode;
 use tenure_client::ClientError;
 use tonic::Code;
 
-use crate::{config::ConfigError, services::ServiceError, web_session::WebSessionError};
+use crate::{
+    config::ConfigError, cron::CronError, reports::ReportError, services::ServiceError,
+    web_session::WebSessionError,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -108,6 +111,31 @@ impl From<ConfigError> for Problem {
             | Damaged { .. } => StatusCode::CONFLICT,
         };
         Problem::new(status, error)
+    }
+}
+
+impl From<ReportError> for Problem {
+    fn from(error: ReportError) -> Problem {
+        use ReportError::*;
+        match error {
+            Client(error) => error.into(),
+            UnknownLease(_) | Free { .. } => Problem::not_found(error),
+            UnlistedHolder { .. } | Blocked { .. } | Released { .. } | HolderChanged { .. } | Learner(_) => {
+                Problem::conflict(error)
+            }
+            NoLeader { .. } => Problem::unavailable(error),
+        }
+    }
+}
+
+impl From<CronError> for Problem {
+    fn from(error: CronError) -> Problem {
+        match error {
+            CronError::Client(error) => error.into(),
+            CronError::Name { .. } => Problem::invalid(error),
+            CronError::NoJob(_) => Problem::not_found(error),
+            CronError::Damaged(..) => Problem::conflict(error),
+        }
     }
 }
 

@@ -41,57 +41,74 @@ macro_rules! routes {
 }
 
 routes! {
-    GET    "/health"                                  Nothing       api::agent::health;
-    GET    "/livez"                                   Nothing       api::agent::livez;
-    GET    "/metrics"                                 Read          api::agent::metrics;
-    GET    "/api/v1/openapi.yaml"                     Nothing       api::agent::openapi;
+    GET    "/health"                                      Nothing       api::agent::health;
+    GET    "/livez"                                       Nothing       api::agent::livez;
+    GET    "/metrics"                                     Read          api::agent::metrics;
+    GET    "/api/v1/openapi.yaml"                         Nothing       api::agent::openapi;
 
-    GET    "/v1/agent/self"                           ServiceLists  consul::agent::itself;
-    GET    "/v1/agent/services"                       ServiceLists  consul::agent::services;
-    GET    "/v1/agent/checks"                         ServiceLists  consul::agent::checks;
-    PUT    "/v1/agent/service/register"               App           consul::agent::register;
-    PUT    "/v1/agent/service/deregister/{*id}"       App           consul::agent::deregister;
-    PUT    "/v1/agent/service/maintenance/{id}"       App           consul::agent::maintenance;
-    PUT    "/v1/agent/check/pass/{*check}"            App           consul::agent::pass;
-    PUT    "/v1/agent/check/warn/{*check}"            App           consul::agent::warn;
-    PUT    "/v1/agent/check/fail/{*check}"            App           consul::agent::fail;
-    PUT    "/v1/agent/check/update/{*check}"          App           consul::agent::update;
-    GET    "/v1/status/leader"                        Nothing       consul::agent::leader;
-    GET    "/v1/catalog/services"                     Nothing       consul::catalog::services;
-    GET    "/v1/catalog/service/{service}"            ServiceLists  consul::catalog::service;
-    GET    "/v1/catalog/datacenters"                  ServiceLists  consul::catalog::datacenters;
-    GET    "/v1/health/service/{service}"             ServiceLists  consul::catalog::health;
-    GET    "/v1/health/checks/{service}"              ServiceLists  consul::catalog::checks;
-    GET    "/v1/health/state/{state}"                 ServiceLists  consul::catalog::state;
-    GET    "/v1/kv/"                                  Find          consul::kv::read;
-    GET    "/v1/kv/{*key}"                            Find          consul::kv::read;
+    GET    "/v1/agent/self"                               ServiceLists  consul::agent::itself;
+    GET    "/v1/agent/services"                           ServiceLists  consul::agent::services;
+    GET    "/v1/agent/checks"                             ServiceLists  consul::agent::checks;
+    PUT    "/v1/agent/service/register"                   App           consul::agent::register;
+    PUT    "/v1/agent/service/deregister/{*id}"           App           consul::agent::deregister;
+    PUT    "/v1/agent/service/maintenance/{id}"           App           consul::agent::maintenance;
+    PUT    "/v1/agent/check/pass/{*check}"                App           consul::agent::pass;
+    PUT    "/v1/agent/check/warn/{*check}"                App           consul::agent::warn;
+    PUT    "/v1/agent/check/fail/{*check}"                App           consul::agent::fail;
+    PUT    "/v1/agent/check/update/{*check}"              App           consul::agent::update;
+    GET    "/v1/status/leader"                            Nothing       consul::agent::leader;
+    GET    "/v1/catalog/services"                         Nothing       consul::catalog::services;
+    GET    "/v1/catalog/service/{service}"                ServiceLists  consul::catalog::service;
+    GET    "/v1/catalog/datacenters"                      ServiceLists  consul::catalog::datacenters;
+    GET    "/v1/health/service/{service}"                 ServiceLists  consul::catalog::health;
+    GET    "/v1/health/checks/{service}"                  ServiceLists  consul::catalog::checks;
+    GET    "/v1/health/state/{state}"                     ServiceLists  consul::catalog::state;
+    GET    "/v1/kv/"                                      Find          consul::kv::read;
+    GET    "/v1/kv/{*key}"                                Find          consul::kv::read;
 
-    GET    "/api/v1/config"                           Find          api::config::list;
-    GET    "/api/v1/config/{app}"                     Find          api::config::read;
-    PUT    "/api/v1/config/{app}"                     Admin         api::config::publish;
-    PATCH  "/api/v1/config/{app}"                     Admin         api::config::patch;
-    DELETE "/api/v1/config/{app}"                     Admin         api::config::delete;
-    GET    "/api/v1/config/{app}/history"             Find          api::config::history;
-    POST   "/api/v1/config/{app}/rollback"            Admin         api::config::roll_back;
-    GET    "/api/v1/config/{app}/overrides"           Find          api::config::overrides;
-    PUT    "/api/v1/config/{app}/overrides/{*item}"   Admin         api::config::put_override;
-    DELETE "/api/v1/config/{app}/overrides/{*item}"   Admin         api::config::end_override;
+    GET    "/api/v1/config"                               Find          api::config::list;
+    GET    "/api/v1/config/{app}"                         Find          api::config::read;
+    PUT    "/api/v1/config/{app}"                         Admin         api::config::publish;
+    PATCH  "/api/v1/config/{app}"                         Admin         api::config::patch;
+    DELETE "/api/v1/config/{app}"                         Admin         api::config::delete;
+    GET    "/api/v1/config/{app}/history"                 Find          api::config::history;
+    POST   "/api/v1/config/{app}/rollback"                Admin         api::config::roll_back;
+    GET    "/api/v1/config/{app}/overrides"               Find          api::config::overrides;
+    PUT    "/api/v1/config/{app}/overrides/{*item}"       Admin         api::config::put_override;
+    DELETE "/api/v1/config/{app}/overrides/{*item}"       Admin         api::config::end_override;
 
-    POST   "/api/v1/sessions"                         Sessions      api::sessions::create;
-    GET    "/api/v1/sessions"                         Sessions      api::sessions::list;
-    DELETE "/api/v1/sessions"                         Sessions      api::sessions::end_all;
-    DELETE "/api/v1/sessions/{id}"                    Sessions      api::sessions::end_by_id;
-    GET    "/api/v1/session"                          Sessions      api::sessions::read;
-    PATCH  "/api/v1/session"                          Sessions      api::sessions::change;
-    DELETE "/api/v1/session"                          Sessions      api::sessions::end;
-    POST   "/api/v1/session/rotate"                   Sessions      api::sessions::rotate;
-    GET    "/api/v1/session/check"                    SessionToken  api::sessions::check;
+    POST   "/api/v1/sessions"                             Sessions      api::sessions::create;
+    GET    "/api/v1/sessions"                             Sessions      api::sessions::list;
+    DELETE "/api/v1/sessions"                             Sessions      api::sessions::end_all;
+    DELETE "/api/v1/sessions/{id}"                        Sessions      api::sessions::end_by_id;
+    GET    "/api/v1/session"                              Sessions      api::sessions::read;
+    PATCH  "/api/v1/session"                              Sessions      api::sessions::change;
+    DELETE "/api/v1/session"                              Sessions      api::sessions::end;
+    POST   "/api/v1/session/rotate"                       Sessions      api::sessions::rotate;
+    GET    "/api/v1/session/check"                        SessionToken  api::sessions::check;
 
-    GET    "/api/v1/services"                         Find          api::services::list;
-    GET    "/api/v1/services/{service}"               Find          api::services::instances;
-    DELETE "/api/v1/services/{service}/{id}"          App           api::services::deregister;
-    PUT    "/api/v1/services/{service}/{id}/maintenance"  App       api::services::start_maintenance;
-    DELETE "/api/v1/services/{service}/{id}/maintenance"  App       api::services::end_maintenance;
+    GET    "/api/v1/services"                             Find          api::services::list;
+    GET    "/api/v1/services/{service}"                   Find          api::services::instances;
+    DELETE "/api/v1/services/{service}/{id}"              App           api::services::deregister;
+    PUT    "/api/v1/services/{service}/{id}/maintenance"  App           api::services::start_maintenance;
+    DELETE "/api/v1/services/{service}/{id}/maintenance"  App           api::services::end_maintenance;
+
+    GET    "/api/v1/leases"                               Read          api::leases::list;
+    GET    "/api/v1/leases/{id}"                          Read          api::leases::read;
+    DELETE "/api/v1/leases/{id}"                          Admin         api::leases::revoke;
+    GET    "/api/v1/leases/{id}/explanation"              Read          api::leases::explain;
+    GET    "/api/v1/locks"                                Read          api::locks::list;
+    GET    "/api/v1/lock"                                 Read          api::locks::queue;
+    DELETE "/api/v1/lock"                                 Admin         api::locks::take_away;
+    GET    "/api/v1/jobs"                                 Read          api::jobs::list;
+    GET    "/api/v1/jobs/{job}"                           Read          api::jobs::runs;
+    GET    "/api/v1/keys"                                 Read          api::keys::list;
+    GET    "/api/v1/key"                                  Read          api::keys::read;
+    PUT    "/api/v1/key"                                  Admin         api::keys::write;
+    DELETE "/api/v1/key"                                  Admin         api::keys::delete;
+    GET    "/api/v1/cluster"                              Read          api::cluster::read;
+    PUT    "/api/v1/cluster/leader"                       Admin         api::cluster::move_leader;
+    GET    "/api/v1/cluster/backup"                       Admin         api::cluster::backup;
 }
 
 /// The routes by their paths.

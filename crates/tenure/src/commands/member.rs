@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use tenure_agent::reports::members::Around;
+use tenure_agent::reports::{ReportError, members};
 use tenure_client::{Client, ClientError, etcdserverpb as pb};
-use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::{
     cli::{Member, MemberAdd, MemberList, MemberUpdate, Named},
-    exit::Failure,
+    exit::{self, Failure},
     print::{self, Format, Out},
     view,
 };
@@ -228,51 +227,20 @@ fn changed(
 
 pub async fn move_leader(client: &Client, to: &Named, out: &mut Out) -> Result<()> {
     let (list, to) = known(client, to).await?;
-    if list.members.iter().any(|member| member.id == to && member.is_learner) {
-        return Err(Failure::Conflict(format!("member {to:016x} is a learner; only a voter can lead")).into());
-    }
-    // Only the leader can transfer the leadership, and it may not be among the given endpoints.
-    let Around { client: every, unasked, .. } = Around::of(client, list).await?;
-    let Some((alone, from)) = leader(&every).await else {
-        // The leader may be one of these.
-        unasked.iter().for_each(|why| print::warn(why));
-        return Err(Failure::NoCluster(
-            "no member that answers is the leader; `tenure status` shows the members".into(),
-        )
-        .into());
-    };
-    if from != to
-        && let Err(error) = alone.move_leader(to).await
-    {
-        // The old leader may fail after the transfer, before it answers.
-        let is_done = error.is_unknown() && leader(&every).await.is_some_and(|(_, now)| now == to);
-        if !is_done {
-            return Err(error.into());
+    let moved = members::move_leader(client, list, to).await.map_err(|error| {
+        if let ReportError::NoLeader { unasked } = &error {
+            unasked.iter().for_each(|why| print::warn(why));
         }
-    }
+        exit::of_report(error)
+    })?;
+    let from = moved.from;
     match out.format() {
         Format::Table if from == to => out.line(&format!("member {to:016x} is the leader already"))?,
         Format::Table => out.line(&format!("leadership moved from {from:016x} to {to:016x}"))?,
         Format::Name => out.line(&format!("{to:016x}"))?,
-        Format::Json | Format::Yaml => out.document(&view::MovedLeader::new(from, to))?,
+        Format::Json | Format::Yaml => out.document(&moved)?,
     }
     Ok(())
-}
-
-/// A client for the leader, and its ID. It takes the first member that reports to be the leader and does not wait for members that hang.
-async fn leader(every: &Client) -> Option<(Client, u64)> {
-    let mut asked = JoinSet::new();
-    for alone in every.each() {
-        asked.spawn(async move { (alone.status().await, alone) });
-    }
-    while let Some(answer) = asked.join_next().await {
-        let (Ok(status), alone) = answer.expect("the task neither panics nor is aborted") else { continue };
-        let id = status.header.unwrap_or_default().member_id;
-        if status.leader != 0 && status.leader == id {
-            return Some((alone, id));
-        }
-    }
-    None
 }
 
 #[cfg(test)]

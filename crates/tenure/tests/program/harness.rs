@@ -5,6 +5,7 @@
 //! | start one server, or several members | [`Server`], [`Cluster`] |
 //! | test how a server starts or exits | [`ServerProcess`] |
 //! | run a command, or get a client | [`Endpoints`] |
+//! | start an agent, and send it requests | [`Agent`], [`Request`] |
 //! | read and signal a running command | [`Process`] |
 //! | wait for a condition | [`wait_for`], or [`eventually`] in async code |
 //! | slow down or cut a connection | [`Proxy`] |
@@ -12,10 +13,12 @@
 //! | run out of space | [`fill_store`], [`SmallDisk`] |
 //! | run tests with mutual TLS and a limited user | [`secured`] |
 
+mod agent;
 mod certificates;
 mod cluster;
 mod endpoints;
 mod full_store;
+mod http;
 mod machine;
 mod pipe;
 mod ports;
@@ -33,10 +36,12 @@ mod wait;
 pub use rustix::process::Signal;
 
 pub use self::{
+    agent::Agent,
     certificates::{APP, MEMBER, ROOT},
     cluster::{Cluster, Member, QUICK, Version, put_when_possible},
     endpoints::Endpoints,
     full_store::{SMALL_QUOTA, fill_store, free_store},
+    http::{Reply, Request},
     machine::{in_full, left_out, say, succeeds, without_strace},
     pipe::Pipe,
     ports::{free_address, free_port},

@@ -14,7 +14,7 @@ use crate::harness::{
     wait_for,
 };
 
-const DEV: [&str; 2] = ["dev", "--listen-client-urls=http://127.0.0.1:0"];
+const DEV: [&str; 4] = ["dev", "--listen-client-urls=http://127.0.0.1:0", "--agent-port=0", "--dns-port=0"];
 
 fn run(arguments: &[&str]) -> Output {
     output_of(tenure(arguments))
@@ -88,6 +88,24 @@ fn dev_serves_prints_a_welcome_and_deletes_its_data() {
     assert!(!Path::new(&dir).exists(), "a temporary directory goes with its server");
     let more = server.process.stdout.rest();
     assert_eq!(more.trim(), "", "nothing but the welcome is printed");
+}
+
+#[test]
+fn dev_starts_an_agent_on_a_free_port_if_its_own_is_taken() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = taken.local_addr().expect("it is bound").port().to_string();
+    let dev = Dev::start(&["--agent-port", &port, "--dns-port", &port]);
+    let line = dev.welcome.split_once("The agent listens on http://").expect("an agent").1;
+    let agent = line.split_once(',').expect("an address").0;
+    assert!(!line.contains(&format!(":{port},")) && !line.contains(&format!(":{port} ")), "{line}");
+    crate::harness::Request::new(agent, "PUT", "/v1/agent/service/register")
+        .body(r#"{"Name": "web"}"#)
+        .send()
+        .ok();
+    wait_for("the server has the instance", || {
+        run(&["--endpoints", &dev.address, "service", "get", "web"]).status.success()
+    });
+    assert!(!Dev::start(&["--no-agent"]).welcome.contains("agent"));
 }
 
 /// A Kubernetes volume: root owns the mount point, and the server may write to it only through its group.

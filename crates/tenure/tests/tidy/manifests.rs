@@ -26,7 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("tenure-client", &["tenure-proto", "tenure-text", "tenure-x509"]),
-    ("tenure-agent", &["tenure-client", "tenure-text"]),
+    ("tenure-agent", &["tenure-client", "tenure-text", "tenure-x509"]),
     ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),
     // The program sends a few requests as plain gRPC messages, because the client has no methods for them.

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use futures_util::stream;
-use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use serde_json::json;
 
-use super::with_age;
+use super::{expected_revision, with_age, with_tag};
 use crate::{
     config::{Author, ConfigError, ConfigSet, files::FileFormat, items::Items},
     reports,
     serve::{
-        call::{BODY_BYTES_MAX, Builder, Call, Response, json},
+        call::{BODY_BYTES_MAX, Call, Response, json},
         events::{self, Event},
         live,
         pages::Paging,
@@ -21,7 +20,7 @@ use crate::{
     view,
 };
 
-/// The server's limits for the TTL of a lease are wider.
+/// The shortest TTL of a lease.
 const OVERRIDE_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
@@ -68,17 +67,17 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn publish(mut call: Call) -> Result<Response> {
-    let (items, set) = (items(&mut call).await?, to_change(&call).await?);
+    let (items, set) = (items(&mut call).await?, to_change(&call)?);
     published(&call, &set, set.replace(&author(&call)?, |_| Ok(items.clone())).await?).await
 }
 
 pub(in crate::serve) async fn patch(mut call: Call) -> Result<Response> {
-    let (items, set) = (items(&mut call).await?, to_change(&call).await?);
+    let (items, set) = (items(&mut call).await?, to_change(&call)?);
     published(&call, &set, set.patch(&author(&call)?, &items).await?).await
 }
 
 pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
-    let set = to_change(&call).await?;
+    let set = to_change(&call)?;
     published(&call, &set, Some(set.delete(&author(&call)?).await?)).await
 }
 
@@ -101,7 +100,7 @@ pub(in crate::serve) async fn roll_back(mut call: Call) -> Result<Response> {
     let mut fields = call.fields().await?;
     let version = fields.required("version")?;
     fields.finish()?;
-    let set = to_change(&call).await?;
+    let set = to_change(&call)?;
     published(&call, &set, set.roll_back(version, &author(&call)?.of_rollback(version)).await?).await
 }
 
@@ -123,7 +122,7 @@ pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
     let time = fields.duration("for")?.filter(|time| *time >= OVERRIDE_TIME_MIN);
     let time = time.ok_or_else(|| fields.invalid("for", "use a duration of at least 100ms, such as 30m"))?;
     fields.finish()?;
-    let (set, item) = (to_change(&call).await?, &call.path[1]);
+    let (set, item) = (to_change(&call)?, &call.path[1]);
     let lease = set.put_for(&author(&call)?, item, &value, time).await?;
     call.agent.sets.echo(&set).await;
     Ok(json(&view::Overridden::new(set.name(), item, value, lease)))
@@ -146,23 +145,13 @@ async fn items(call: &mut Call) -> Result<Items> {
 }
 
 /// The set, with the conditions of the request.
-async fn to_change(call: &Call) -> Result<ConfigSet> {
+fn to_change(call: &Call) -> Result<ConfigSet> {
     let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
-    let text = |name| call.headers.get(name).map(|value| value.to_str().unwrap_or_default().trim());
-    let revision = match (text(IF_MATCH), text(IF_NONE_MATCH)) {
-        (None, None) => return Ok(set),
-        (None, Some("*")) => 0,
-        (_, Some(_)) => return Err(Problem::invalid("header If-None-Match: use * without If-Match")),
-        (Some("*"), _) => set.own_with_revision().await?.1,
-        // Proxies that compress a response make its tag weak.
-        (Some(tag), _) => (tag.trim_start_matches("W/").trim_matches('"').parse())
-            .map_err(|_| Problem::invalid("header If-Match: use the ETag of a response"))?,
-    };
-    Ok(set.if_unchanged(revision))
+    Ok(expected_revision(call)?.into_iter().fold(set, ConfigSet::if_unchanged))
 }
 
 fn author(call: &Call) -> Result<Author> {
-    let text = |name| super::short(name, call.query.text(name).unwrap_or_default());
+    let text = |name| super::short(call, name);
     let author = Some(text("author")?).filter(|author| !author.is_empty());
     Ok(Author {
         author: author.unwrap_or_else(|| format!("agent@{}", call.agent.local.node.name)),
@@ -173,8 +162,4 @@ fn author(call: &Call) -> Result<Author> {
 async fn published(call: &Call, set: &ConfigSet, version: Option<u64>) -> Result<Response> {
     call.agent.sets.echo(set).await;
     Ok(json(&view::Published::new(set.name(), version)))
-}
-
-fn with_tag(response: Response, revision: i64) -> Response {
-    response.with(ETAG, HeaderValue::try_from(format!("\"{revision}\"")).expect("it is a number"))
 }

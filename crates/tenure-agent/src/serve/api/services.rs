@@ -85,9 +85,7 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn start_maintenance(mut call: Call) -> Result<Response> {
-    let mut fields = call.fields().await?;
-    let reason = super::reason(&mut fields)?;
-    fields.finish()?;
+    let reason = super::reason(&mut call).await?;
     call.agent.services.start_maintenance(&call.path[0], &call.path[1], &reason).await?;
     done(&call, "in maintenance", |found| found.is_none_or(|one| one.maintenance.is_some())).await
 }

@@ -132,7 +132,7 @@ pub(in crate::serve) async fn maintenance(call: Call) -> Result<Response> {
     let is_on = is_on.ok_or_else(|| invalid_parameter("enable", "use true or false"))?;
     let (agent, id) = (&call.agent, &call.path[0]);
     let Own { service, id, .. } = agent.local.own(id).ok_or_else(|| unknown_service(id))?;
-    let reason = short("reason", call.query.text("reason").unwrap_or_default())?;
+    let reason = short(&call, "reason")?;
     let changed = match is_on {
         true => agent.services.start_maintenance(&service, &id, &reason).await,
         false => agent.services.end_maintenance(&service, &id).await,

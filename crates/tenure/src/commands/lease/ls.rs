@@ -1,10 +1,8 @@
 //! `lease ls`.
 
 use anyhow::Result;
-use tenure_client::{
-    Client, ClientError, LeaseId, etcdserverpb::LeaseTimeToLiveResponse, leases::ListRequest,
-};
-use tokio::task::JoinSet;
+use tenure_agent::reports::leases;
+use tenure_client::{Client, LeaseId, leases::ListRequest};
 
 use super::rows;
 use crate::{
@@ -14,9 +12,6 @@ use crate::{
     print::{Format, Out},
     view,
 };
-
-/// Maximum number of concurrent requests for single leases: enough to hide the network latency, too few to load a server.
-const QUESTIONS_MAX: usize = 16;
 
 /// Prints page by page, because there may be a million leases.
 pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()> {
@@ -82,7 +77,7 @@ async fn ls_seconds(client: &Client, out: &mut Out) -> Result<()> {
         }
         return Ok(());
     }
-    let leases = time_to_live_of_each(client, &ids).await?;
+    let leases = leases::in_seconds(client, &ids).await?;
     if out.format() == Format::Table {
         let rows: Vec<_> = leases
             .iter()
@@ -99,25 +94,4 @@ async fn ls_seconds(client: &Client, out: &mut Out) -> Result<()> {
         return Ok(());
     }
     out.document(&leases.into_iter().map(|lease| view::Lease::of_seconds(lease, true)).collect::<Vec<_>>())
-}
-
-/// In the order of the IDs. Leases that have ended since they were listed are left out.
-async fn time_to_live_of_each(client: &Client, ids: &[LeaseId]) -> Result<Vec<LeaseTimeToLiveResponse>> {
-    let mut answers = vec![None; ids.len()];
-    let mut waiting = ids.iter().copied().enumerate();
-    let mut asked = JoinSet::new();
-    loop {
-        while asked.len() < QUESTIONS_MAX {
-            let Some((place, id)) = waiting.next() else { break };
-            let client = client.clone();
-            asked.spawn(async move { (place, client.time_to_live(id, true).await) });
-        }
-        let Some(answer) = asked.join_next().await else { break };
-        match answer? {
-            (place, Ok(response)) => answers[place] = Some(response),
-            (_, Err(ClientError::LeaseNotFound { .. })) => (),
-            (_, Err(error)) => return Err(error.into()),
-        }
-    }
-    Ok(answers.into_iter().flatten().collect())
 }

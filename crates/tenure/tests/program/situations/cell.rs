@@ -38,6 +38,8 @@ pub enum Role {
     LongJob,
     Instance,
     CheckedInstance,
+    /// An agent. Its instance stays in the list when it stops.
+    InstanceAgent,
     /// Shows the current state of any cluster at its endpoints.
     Reader,
     ConfigReader,
@@ -57,7 +59,7 @@ impl Row {
     pub fn feature(&self) -> &'static str {
         match self.role {
             Role::Job | Role::LongJob => "--job",
-            Role::Instance | Role::CheckedInstance | Role::Reader => "--service",
+            Role::Instance | Role::CheckedInstance | Role::InstanceAgent | Role::Reader => "--service",
             Role::ConfigReader => "--config",
             Role::Holder | Role::Waiter | Role::Renewer | Role::ClusterWatch | Role::KeyWatch => "--lock",
         }
@@ -73,6 +75,8 @@ pub enum OnSignal {
     Forwards(i32),
     /// Exit code 0.
     Succeeds,
+    /// The same, but SIGHUP only reloads its files.
+    Reloads,
     /// A shell reports 128 plus the number of the signal.
     Dies,
 }
@@ -163,7 +167,10 @@ impl Cell {
     pub fn handles(&mut self, signal: Signal, to: To) {
         self.signal(signal, to);
         let code = match self.row.on_signal {
-            OnSignal::Succeeds => 0,
+            OnSignal::Reloads if signal == Signal::HUP => {
+                return drop(self.output.received().wait_for("reloaded"));
+            }
+            OnSignal::Succeeds | OnSignal::Reloads => 0,
             OnSignal::Dies => 128 + signal.as_raw(),
             OnSignal::Forwards(code) => {
                 self.forwards(signal);

@@ -1,6 +1,10 @@
 //! The long-running commands, and how to see that each of them works.
 
-use std::fs;
+use std::{
+    fs,
+    io::{self, Read, Write},
+    os::unix::net::UnixStream,
+};
 
 use serde_json::json;
 use tenure_client::LeaseId;
@@ -14,7 +18,7 @@ use super::{
     },
     script::EXIT_CODE,
 };
-use crate::harness::wait_for;
+use crate::harness::{PATIENCE, Request, wait_for};
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
@@ -37,6 +41,7 @@ pub const COMMANDS: &[Row] = &[
     row(Renewer,         renews_lease,    Dies,                "lease keep-alive $LEASE"),
     row(ClusterWatch,    prints_lease,    Dies,                "lease watch"),
     row(Reader,          prints_lease,    Dies,                "lease ls --watch"),
+    row(InstanceAgent,   serves_list,     Reloads,             "agent --listen unix:agent.sock --dns off --ttl $TTL --grace 0s"),
 ];
 
 const fn row(role: Role, works: fn(&Cell) -> bool, on_signal: OnSignal, line: &'static str) -> Row {
@@ -81,6 +86,32 @@ pub fn fail_check_once(cell: &Cell) {
 fn prints_instance(cell: &Cell) -> bool {
     cell.store.put(&format!("/services/{}/a", cell.name), &json!({"address": cell.marker()}).to_string());
     cell.has_printed(&cell.marker())
+}
+
+/// The instance is registered only once. After that, the agent must keep it in the list.
+fn serves_list(cell: &Cell) -> bool {
+    if !cell.file("registered").exists() {
+        let request =
+            Request::new("agent", "PUT", "/v1/agent/service/register").json(&json!({"Name": cell.name}));
+        if !ask_agent(cell, request).is_ok_and(|response| response.contains(" 200 OK")) {
+            return false;
+        }
+        fs::write(cell.file("registered"), "").expect("a file");
+    }
+    let other = json!({"address": cell.marker(), "health": "critical"});
+    cell.store.put(&format!("/services/{}/other", cell.name), &other.to_string());
+    let request = Request::new("agent", "GET", &format!("/api/v1/services/{}", cell.name));
+    is_healthy(cell)
+        && ask_agent(cell, request)
+            .is_ok_and(|list| list.contains(&cell.marker()) && list.contains("healthy"))
+}
+
+fn ask_agent(cell: &Cell, request: Request) -> io::Result<String> {
+    let token = fs::read_to_string(cell.file("agent.tenure/tokens/app"))?;
+    let (mut stream, mut response) = (UnixStream::connect(cell.file("agent.sock"))?, String::new());
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(&request.header("Tenure-Token", token.trim()).bytes())?;
+    stream.read_to_string(&mut response).map(|_| response)
 }
 
 fn prints_config(cell: &Cell) -> bool {

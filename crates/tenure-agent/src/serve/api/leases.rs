@@ -1,0 +1,95 @@
+//! The lease table, and why a lease ended.
+
+use tenure_client::{LeaseId, leases::ListRequest};
+
+use super::{reason, secrets::Secrets};
+use crate::{
+    reports::{self, explain},
+    serve::{
+        call::{Call, Response, invalid_parameter, json},
+        live::{self, One},
+        pages::{Page, Paging},
+        problem::{Problem, Result},
+        shared::Shared,
+    },
+    view,
+};
+
+pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
+    let (query, paging, secrets) = (&call.query, Paging::of(&call.query)?, Secrets::of(&call));
+    let ids = query.all("ids").flat_map(|ids| ids.split(',')).map(|id| id.parse().map(|LeaseId(id)| id));
+    let request = ListRequest {
+        ids: ids.collect::<Result<_, _>>().map_err(|why| invalid_parameter("ids", why))?,
+        resource: query.bytes("resource"),
+        holder: query.text("holder").unwrap_or_default().to_owned(),
+        key_prefix: query.bytes("key_prefix"),
+        parent: query.parsed::<LeaseId>("parent")?.map_or(0, |parent| parent.0),
+        ended: query.switch("ended")?,
+        ..ListRequest::default()
+    };
+    secrets.check(&request.key_prefix)?;
+    secrets.check_lock(&request.resource)?;
+    live::respond(&call, move |agent| {
+        let (request, paging) = (request.clone(), paging.clone());
+        async move {
+            let mut page = page(&agent, request, paging).await?;
+            page.rows.iter_mut().for_each(|lease| secrets.hide_keys(lease));
+            Ok(page)
+        }
+    })
+    .await
+}
+
+async fn page(agent: &Shared, request: ListRequest, paging: Paging) -> Result<Page<view::Lease>> {
+    // etcd's API has only the list of all live leases, and single ones.
+    let works_on_etcd = request == ListRequest { ids: request.ids.clone(), ..ListRequest::default() };
+    let paged =
+        ListRequest { limit: paging.limit as u32, page: paging.start.clone().into(), ..request.clone() };
+    match agent.client.first_leases(paged).await {
+        Err(error) if error.needs_upgrade() && works_on_etcd => {
+            let mut ids: Vec<_> = request.ids.into_iter().map(LeaseId).collect();
+            if ids.is_empty() {
+                ids = agent.client.leases().await?;
+            }
+            ids.sort_by_key(|id| id.0.to_be_bytes());
+            let page = paging.cut(ids, |id| id.0.to_be_bytes().into());
+            let leases = reports::leases::in_seconds(&agent.client, &page.rows).await?;
+            Ok(page.with_rows(leases.into_iter().map(|lease| view::Lease::of_seconds(lease, true)).collect()))
+        }
+        found => {
+            let found = found?;
+            let leases = found.leases.into_iter().map(|lease| view::Lease::of(lease, request.ended));
+            Ok(Page::new(leases.collect(), &found.next_page))
+        }
+    }
+}
+
+pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
+    let (id, secrets) = (id(&call)?, Secrets::of(&call));
+    live::respond(&call, move |agent| async move {
+        let mut lease = reports::leases::with_keys(&agent.client, id).await?;
+        secrets.hide_keys(&mut lease);
+        Ok(One(lease))
+    })
+    .await
+}
+
+pub(in crate::serve) async fn explain(call: Call) -> Result<Response> {
+    let mut explanation = explain::explain(&call.agent.client, id(&call)?).await?;
+    Secrets::of(&call).hide_keys(&mut explanation.lease);
+    Ok(json(&explanation))
+}
+
+pub(in crate::serve) async fn revoke(mut call: Call) -> Result<Response> {
+    let (id, reason) = (id(&call)?, reason(&mut call).await?);
+    let mut revoked = None;
+    call.agent.client.revoke_any(&[id], &reason, |_, response| revoked = Some(response)).await?;
+    match revoked.filter(|response| response.not_found.is_empty()) {
+        Some(response) => Ok(json(&view::Revoked::new(response.header, id))),
+        None => Err(Problem::not_found(format!("lease {id} has ended, or never existed"))),
+    }
+}
+
+fn id(call: &Call) -> Result<LeaseId> {
+    call.path[0].parse().map_err(|why| Problem::invalid(format!("the ID of the lease: {why}")))
+}

@@ -1,0 +1,51 @@
+//! Hides the keys of web sessions from the read token, in all routes that show keys.
+
+use tenure_client::KeyRange;
+
+use crate::{
+    serve::{
+        access::Need,
+        call::Call,
+        problem::{Problem, Result},
+    },
+    view,
+    web_session::PREFIXES,
+};
+
+#[derive(Clone, Copy)]
+pub(super) struct Secrets {
+    are_hidden: bool,
+}
+
+impl Secrets {
+    pub(super) fn of(call: &Call) -> Secrets {
+        Secrets { are_hidden: !call.caller.may(Need::Sessions) }
+    }
+
+    /// If the key is hidden: all hidden keys around it.
+    pub(super) fn around(self, key: &[u8]) -> Option<KeyRange> {
+        PREFIXES
+            .into_iter()
+            .find(|prefix| self.are_hidden && key.starts_with(prefix.as_bytes()))
+            .map(KeyRange::prefix)
+    }
+
+    /// Refuses a hidden key, or a search for such keys.
+    pub(super) fn check(self, key: &[u8]) -> Result<()> {
+        match self.around(key) {
+            Some(_) => Err(Problem::forbidden(
+                "permission denied: the keys of web sessions need the agent's admin token",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The queue of a lock consists of all keys below its name.
+    pub(super) fn check_lock(self, name: &[u8]) -> Result<()> {
+        self.check(&[name, b"/"].concat())
+    }
+
+    pub(super) fn hide_keys(self, lease: &mut view::Lease) {
+        lease.keys.iter_mut().for_each(|keys| keys.retain(|key| self.around(&key.0).is_none()));
+    }
+}

@@ -1,0 +1,42 @@
+//! `tenure agent`, with real sockets. compat/programs tests it with real clients.
+
+mod access;
+mod checks;
+mod config;
+mod dns;
+mod faults;
+mod limits;
+mod operators;
+mod services;
+mod sessions;
+
+use serde_json::{Value, json};
+
+use crate::harness::{Agent, wait_for};
+
+/// Registers an instance, which must succeed.
+#[track_caller]
+fn register(agent: &Agent, registration: Value) {
+    agent.put("/v1/agent/service/register", registration).ok();
+}
+
+/// An instance of `web` whose health the test reports.
+fn with_ttl(id: &str) -> Value {
+    json!({"Name": "web", "ID": id, "Port": 8080, "Check": {"TTL": "1h", "Status": "passing"}})
+}
+
+/// The IDs of the instances that a query of `/v1/health/service/` returns.
+#[track_caller]
+fn ids(agent: &Agent, query: &str) -> Vec<String> {
+    let entries = agent.get(&format!("/v1/health/service/{query}")).json();
+    let id = |entry: &Value| entry["Service"]["ID"].as_str().expect("an ID").to_owned();
+    entries.as_array().expect("a list").iter().map(id).collect()
+}
+
+#[track_caller]
+fn wait_for_ids(agent: &Agent, query: &str, expected: &[&str]) {
+    wait_for(&format!("{query} has the instances {expected:?}"), || {
+        let found = ids(agent, query);
+        (found == expected).then_some(()).ok_or(format!("{found:?}"))
+    });
+}

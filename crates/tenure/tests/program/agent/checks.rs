@@ -1,0 +1,97 @@
+//! Checks that arrive over HTTP. A unit test covers where they may connect.
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    sync::mpsc,
+    thread,
+};
+
+use serde_json::json;
+
+use super::{ids, register, wait_for_ids};
+use crate::harness::{Agent, PATIENCE, Server, wait_for};
+
+/// Answers each request with this text. Returns its address, and the headers of the requests.
+fn serve(response: &'static str) -> (String, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (address, (sender, heads)) =
+        (listener.local_addr().expect("it is bound").to_string(), mpsc::channel());
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            let _ = stream.write_all(response.as_bytes());
+            if sender.send(head.join("\n")).is_err() {
+                return;
+            }
+        }
+    });
+    (address, heads)
+}
+
+#[test]
+fn an_http_check_sends_its_headers_and_neither_follows_redirects_nor_stores_bodies() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let (address, heads) = serve("HTTP/1.1 302 Found\r\nLocation: /other\r\nContent-Length: 6\r\n\r\nsecret");
+    let headers = json!({"Host": ["shop.example"], "X-Probe": ["1"]});
+    let check = json!({"HTTP": format!("http://{address}/health"), "Method": "POST", "Header": headers, "Interval": "100ms"});
+    register(&agent, json!({"Name": "web", "Check": check}));
+    for _ in 0..2 {
+        let head = heads.recv_timeout(PATIENCE).expect("a check");
+        assert!(head.starts_with("POST /health ") && head.contains("x-probe: 1"), "{head}");
+        assert!(head.contains("host: shop.example") && !head.contains(&address), "{head}");
+    }
+    wait_for("the check has failed", || {
+        agent.get("/v1/health/checks/web").json()[0]["Output"] == "HTTP 302 Found"
+    });
+}
+
+#[test]
+fn a_hanging_check_delays_no_other() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let hanging = json!({"HTTP": format!("http://{}/", silent.local_addr().expect("it is bound")), "Interval": "1s", "Timeout": "1h"});
+    register(&agent, json!({"Name": "db", "Checks": vec![hanging; 16]}));
+    let (address, _heads) = serve("HTTP/1.1 204 No Content\r\n\r\n");
+    let grpc = json!({"GRPC": server.endpoint.split_once("//").expect("a URL").1.replace("127.0.0.1", "localhost"), "Interval": "100ms"});
+    let mut checks = vec![
+        json!({"HTTP": format!("http://{address}/"), "Interval": "100ms"}),
+        json!({"TCP": address, "Interval": "100ms"}),
+    ];
+    checks.extend(server.endpoint.starts_with("http:").then_some(grpc));
+    register(&agent, json!({"Name": "web", "Checks": checks}));
+    wait_for_ids(&agent, "web?passing", &["web"]);
+    assert!(ids(&agent, "db?passing").is_empty());
+}
+
+#[test]
+fn all_ttl_checks_of_an_instance_must_pass() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    register(&agent, json!({"Name": "web", "Checks": [{"TTL": "1h"}, {"TTL": "1h", "CheckID": "disk"}]}));
+    agent.put("/v1/agent/check/fail/disk?note=full", json!({})).ok();
+    agent.put("/v1/agent/check/pass/service:web:1", json!({})).ok();
+    wait_for("the failure is listed", || agent.get("/v1/health/checks/web").json()[0]["Output"] == "full");
+    agent.put("/v1/agent/check/pass/disk", json!({})).ok();
+    wait_for_ids(&agent, "web?passing", &["web"]);
+    let other = json!({"Name": "db", "Check": {"TTL": "1h", "CheckID": "disk"}});
+    agent.put("/v1/agent/service/register", other).fails(409, "field CheckID");
+}
+
+#[test]
+fn an_instance_that_stays_critical_is_deregistered_for_good() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    // It must not wait for the next TTL.
+    register(
+        &agent,
+        json!({"Name": "web", "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "300ms"}}),
+    );
+    agent.put("/v1/agent/check/fail/service:web", json!({})).ok();
+    wait_for_ids(&agent, "web", &[]);
+    wait_for("the agent forgets it", || agent.get("/v1/agent/services").json() == json!({}));
+    agent.put("/v1/agent/check/pass/service:web", json!({})).fails(404, "Unknown check ID");
+}

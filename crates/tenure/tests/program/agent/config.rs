@@ -1,0 +1,123 @@
+//! Configuration sets, through Tenure's routes and as Consul's keys.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Agent, Endpoints, Reply, Server, wait_for};
+
+const SHOP: &str = "/api/v1/config/shop";
+
+fn patch(agent: &Agent, tag: &str, items: Value) -> Reply {
+    agent.request("PATCH", SHOP).header("If-Match", tag).json(&items).send()
+}
+
+#[test]
+fn a_set_is_published_without_losing_updates() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    agent.get(SHOP).fails(404, "there is no configuration set shop");
+    let create =
+        || agent.request("PUT", &format!("{SHOP}?author=ann&note=first")).header("If-None-Match", "*");
+    let items = json!({"log": {"level": "info"}, "workers": 4, "big": 9007199254740993u64});
+    assert_eq!(create().json(&items).send().json(), json!({"set": "shop", "version": 1}));
+    create().json(&json!({"workers": 0})).send().fails(412, "has changed");
+    let tag = wait_for("the copy has the set", || agent.get(SHOP).header("ETag").map(str::to_owned));
+    assert_eq!(agent.get(SHOP).json(), items);
+
+    assert_eq!(patch(&agent, &tag, json!({"log.level": "debug", "big": null})).json()["version"], 2);
+    patch(&agent, &tag, json!({"workers": 5})).fails(412, "shop has changed since it was read");
+    agent.request("DELETE", SHOP).header("If-Match", &tag).send().fails(412, "has changed");
+    patch(&agent, "soon", json!({})).fails(400, "header If-Match");
+    agent.request("PUT", SHOP).body(r#"{"a": 1, "a": 2}"#).send().fails(400, "the body");
+    agent.request("PUT", SHOP).send().fails(400, "the body is empty");
+    assert_eq!(server.json(&["config", "get", "shop"]), json!({"log": {"level": "debug"}, "workers": 4}));
+
+    let rolled_back = agent.request("POST", &format!("{SHOP}/rollback")).json(&json!({"version": 1})).send();
+    assert_eq!(
+        (rolled_back.json()["version"].clone(), agent.get(&format!("{SHOP}?own")).json()),
+        (json!(3), items)
+    );
+    let history = server.json(&["config", "history", "shop"]);
+    assert_eq!(
+        (&history[0]["author"], &history[2]["note"]),
+        (&json!("ann"), &json!("rollback to version 1"))
+    );
+    let first = agent.get(&format!("{SHOP}/history?limit=2"));
+    let rest = agent.get(&format!("{SHOP}/history?page={}", first.header("Tenure-Next-Page").expect("more")));
+    assert_eq!(rest.header("Tenure-Next-Page"), None);
+    assert_eq!((first.json(), rest.json()), (json!([history[0], history[1]]), json!([history[2]])));
+    assert_eq!(agent.get("/api/v1/config").json(), server.admin().json(&["config", "ls"]));
+    agent.delete(SHOP).ok();
+    wait_for("the set is gone", || agent.get(SHOP).status == 404);
+    assert_eq!(agent.get(&format!("{SHOP}?version=2")).json()["log"]["level"], "debug");
+}
+
+#[test]
+fn a_stream_shows_inherited_items_and_overrides_until_they_end() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let mut events = agent.events(SHOP);
+    assert_eq!(events.event(), Value::Null);
+    server.done(&["config", "set", "common", "log.level", "info"]);
+    agent.put(SHOP, json!({"extends": "common"})).ok();
+    assert_eq!(events.event(), json!({"log.level": "info"}));
+    let path = format!("{SHOP}/overrides/log.level?note=orders");
+    agent.put(&path, json!({"value": "debug"})).fails(400, "field for");
+    agent.put(&path, json!({"value": "debug", "for": "1h"})).ok();
+    assert_eq!(events.event(), json!({"log.level": "debug"}));
+    let listed = &agent.get(&format!("{SHOP}/overrides")).json()[0];
+    assert_eq!((&listed["by"], &listed["ttl_ms"]), (&json!("agent@a: orders"), &json!(3_600_000)));
+    agent.delete(&path).ok();
+    assert_eq!(events.event(), json!({"log.level": "info"}));
+    agent.delete(&path).fails(404, "has no override");
+}
+
+#[test]
+fn items_are_consuls_keys() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    agent.put(SHOP, json!({"log": {"level": "info", "file": ""}, "workers": 4})).ok();
+    let pairs = agent.get("/v1/kv/config/shop/?recurse").json();
+    let pairs: Vec<_> =
+        pairs.as_array().expect("a list").iter().map(|pair| json!([pair["Key"], pair["Value"]])).collect();
+    assert_eq!(
+        json!(pairs),
+        json!([
+            ["config/shop/log.file", null],
+            ["config/shop/log.level", "aW5mbw=="],
+            ["config/shop/workers", "NA=="]
+        ])
+    );
+    assert_eq!(agent.get("/v1/kv/config/shop/log/level?raw&consistent").ok().text(), "info");
+    assert_eq!(
+        agent.get("/v1/kv/config/shop?keys&separator=.").json(),
+        json!(["config/shop/log.", "config/shop/workers"])
+    );
+    for path in ["config/shop/other", "config/common/?recurse", "other/key"] {
+        let missing = agent.get(&format!("/v1/kv/{path}"));
+        assert!(
+            missing.status == 404 && missing.index() > 0 && missing.header("X-Consul-LastContact").is_some(),
+            "{path}"
+        );
+    }
+    agent.get("/v1/kv/?recurse").fails(400, "name a configuration set");
+}
+
+/// Spring waits for `APP,PROFILE` first, which is usually empty.
+#[test]
+fn any_change_ends_the_wait_for_a_prefix() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    server.done(&["config", "set", "shop", "workers", "4"]);
+    let before = agent.get("/v1/kv/config/shop/?recurse").index();
+    let (empty, one) =
+        (agent.block("/v1/kv/config/common/?recurse"), agent.block("/v1/kv/config/shop/workers?raw"));
+    server.done(&["config", "set", "shop", "workers", "8"]);
+    assert_eq!((empty.reply().status, one.reply().text()), (404, "8".to_owned()));
+    let changed = agent.get("/v1/kv/config/shop/?recurse").index();
+    assert!(changed > before && changed != agent.get("/v1/kv/config/common/?recurse").index());
+
+    // Spring refreshes its beans if the index changes.
+    let other = agent.block("/v1/kv/config/shop/?recurse");
+    server.done(&["config", "set", "common", "a", "1"]);
+    assert_eq!(other.reply().index(), changed);
+}

@@ -1,0 +1,114 @@
+//! The routes for leases, locks, jobs, keys and the cluster. They return what the commands print.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::harness::{Agent, Cluster, Endpoints, Server, wait_for};
+
+/// Reads a list with one row on each page.
+fn all_pages(agent: &Agent, path: &str) -> Vec<Value> {
+    let (mut rows, mut page) = (Vec::new(), String::new());
+    loop {
+        let reply = agent.get(&format!("{path}&limit=1&page={page}"));
+        let next = reply.header("Tenure-Next-Page").map(str::to_owned);
+        rows.extend(reply.json().as_array().expect("a list").clone());
+        let Some(next) = next else { return rows };
+        page = next;
+    }
+}
+
+#[test]
+fn leases_and_locks_are_listed_explained_and_taken_away() {
+    let server = Server::start();
+    let (admin, agent) = (server.admin(), Agent::start(&server.admin(), &[]));
+    let grant = |holder| {
+        admin
+            .done(&["lease", "grant", "1h", "--on=locks/a b", "--holder", holder, "-o", "name"])
+            .trim()
+            .to_owned()
+    };
+    let (first, second) = (grant("first"), grant("second"));
+    assert_eq!(agent.get("/api/v1/locks?prefix=locks/").json(), admin.json(&["lock", "ls"]));
+    assert_eq!(all_pages(&agent, "/api/v1/leases?").len(), 2);
+    let queue = all_pages(&agent, "/api/v1/lock?name=locks/a+b");
+    assert_eq!(json!([queue[0]["id"], queue[1]["state"]]), json!([first, "pending"]));
+
+    let mut locks = agent.events("/api/v1/locks");
+    let take = format!("/api/v1/lock?name=locks/a+b&token={}", locks.event()[0]["token"]);
+    assert_eq!(agent.delete(&take).json()[0]["holder"], "first");
+    agent.delete(&take).fails(409, "has no holder with token");
+    agent.delete("/api/v1/lock?name=locks/a+b").fails(400, "parameter token: is missing");
+    wait_for("the stream shows the next holder", || locks.event()[0]["holder"] == "second");
+
+    let path = format!("/api/v1/leases/{second}");
+    assert_eq!(agent.get(&path).json()["keys"].as_array().map(Vec::len), Some(1));
+    agent.request("DELETE", &path).json(&json!({"reason": "stuck"})).send().ok();
+    agent.delete(&path).fails(404, "has ended");
+    assert_eq!(agent.get(&format!("{path}/explanation")).json(), admin.json(&["lease", "explain", &second]));
+    assert_eq!(agent.get("/api/v1/leases?ended&holder=second").json()[0]["end"]["reason"], "stuck");
+    assert_eq!(agent.get("/api/v1/lock?name=locks/a+b").json(), json!([]));
+    agent.get("/api/v1/leases/soon").fails(400, "16 hex digits");
+}
+
+#[test]
+fn keys_form_a_tree_and_keep_their_bytes_and_leases() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    for key in ["a", "a/1", "a/2/x", "a/3", "b", "c/1", "c/2", "d", "%FF/%FF"] {
+        agent.request("PUT", &format!("/api/v1/key?key={key}")).body(b"\xff\r\n".to_vec()).send().ok();
+    }
+    let name = |row: &Value| {
+        if row["key"].is_null() { json!([row["prefix"], row["count"]]) } else { row["key"].clone() }
+    };
+    let tree = json!(["a", ["a/", 3], "b", ["c/", 2], "d", [{"base64": "/y8="}, 1]]);
+    let whole = agent.get("/api/v1/keys?separator=/").json();
+    assert_eq!(whole.as_array().expect("a list").iter().map(name).collect::<Value>(), tree);
+    assert_eq!(all_pages(&agent, "/api/v1/keys?separator=/").iter().map(name).collect::<Value>(), tree);
+    assert_eq!(
+        all_pages(&agent, "/api/v1/keys?prefix=a/").iter().map(name).collect::<Value>(),
+        json!(["a/1", "a/2/x", "a/3"])
+    );
+    assert_eq!(agent.get("/api/v1/key?key=%FF/%FF").json()["value"], json!({"base64": "/w0K"}));
+
+    server.admin().done(&["put", "a", "1", "--ttl=1h"]);
+    let read = agent.get("/api/v1/key?key=a");
+    let tag = read.header("ETag").expect("a tag").to_owned();
+    let (old, change) =
+        (read.json(), |method| agent.request(method, "/api/v1/key?key=a").header("If-Match", &tag));
+    change("PUT").body("2").send().ok();
+    change("PUT").body("3").send().fails(412, "has changed");
+    change("DELETE").send().fails(412, "has changed");
+    let new = agent.get("/api/v1/key?key=a").json();
+    assert_eq!((&new["value"], &new["lease"]), (&json!("2"), &old["lease"]));
+    assert_eq!(agent.get(&format!("/api/v1/key?key=a&revision={}", old["mod_revision"])).json(), old);
+    agent.delete("/api/v1/key?key=a").ok();
+    agent.delete("/api/v1/key?key=a").fails(404, "does not exist");
+}
+
+#[test]
+fn jobs_and_their_runs_are_listed() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    let _runner = server.spawn(&["cron", "run", "tick", "--every", "* * * * * *", "--", "true"]);
+    wait_for("a run has ended", || agent.get("/api/v1/jobs/tick").text().contains(r#""exit_code":0"#));
+    assert_eq!(agent.get("/api/v1/jobs").json()[0]["job"], "tick");
+    agent.get("/api/v1/jobs/other").fails(404, "there is no job other");
+}
+
+#[test]
+fn the_leader_moves_and_a_backup_is_complete() {
+    let cluster = Cluster::start(3, &[]);
+    let agent = Agent::start(&cluster.admin(), &[]);
+    let name = agent.get("/api/v1/cluster").json()["members"][0]["name"].clone();
+    let moved = wait_for("the leadership moves", || {
+        Some(agent.put("/api/v1/cluster/leader", json!({"member": name}))).filter(|reply| reply.status == 200)
+    });
+    let to = moved.json()["to"].clone();
+    assert_eq!(agent.get("/api/v1/cluster").json()["members"][0]["id"], to);
+    agent.put("/api/v1/cluster/leader", json!({"member": "other"})).fails(404, "field member");
+
+    let file = cluster.file("backup");
+    fs::write(&file, agent.get("/api/v1/cluster/backup").ok().body).expect("a file");
+    cluster.done(&["snapshot", "status", file.to_str().expect("text")]);
+}

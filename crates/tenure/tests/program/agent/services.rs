@@ -1,0 +1,254 @@
+//! Registrations and queries in Consul's API.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{ids, register, wait_for_ids, with_ttl};
+use crate::harness::{Agent, Endpoints, Server, Signal, wait_for};
+
+fn statuses(agent: &Agent) -> Vec<Value> {
+    let checks = agent.get("/v1/health/checks/web").json();
+    checks
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|check| json!([check["CheckID"], check["Status"], check["Output"]]))
+        .collect()
+}
+
+#[test]
+fn an_instance_is_listed_as_it_was_registered_in_any_spelling() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &["--address=10.0.0.7", "--datacenter=east"]);
+    let addresses = json!({"grpc": {"Address": "grpc://10.0.0.7:9000", "Port": 9000}});
+    register(
+        &agent,
+        json!({"name": "web", "port": 80, "TAGS": ["Blue"], "meta": {"zone": "b"}, "tagged_addresses": addresses,
+            "Weights": {"Passing": 5, "Warning": 2}, "Check": null, "Connect": {}, "EnableTagOverride": true}),
+    );
+    let reply = agent.get("/v1/health/service/WEB?passing&tag=blue&dc=east&stale");
+    assert_eq!(
+        (reply.header("X-Consul-KnownLeader"), reply.header("X-Consul-LastContact")),
+        (Some("true"), Some("0"))
+    );
+    let entry = &reply.json()[0];
+    let service = json!({"ID": "web", "Service": "web", "Tags": ["Blue"], "Address": "10.0.0.7", "TaggedAddresses": addresses,
+        "Meta": {"zone": "b"}, "Port": 80, "Weights": {"Passing": 5, "Warning": 2}, "EnableTagOverride": false});
+    assert_eq!((&entry["Service"], &entry["Node"]["Node"]), (&service, &json!("a")));
+    assert_eq!(agent.get("/v1/agent/services").json(), json!({"web": service}));
+    assert_eq!(agent.get("/v1/catalog/services?consistent").json(), json!({"web": ["Blue"]}));
+    assert_eq!(agent.get("/v1/catalog/service/web").json()[0]["ServicePort"], 80);
+    assert_eq!(agent.get("/v1/agent/self").json()["Config"]["Datacenter"], "east");
+    assert!(
+        server.endpoint.ends_with(
+            agent
+                .get("/v1/status/leader")
+                .json()
+                .as_str()
+                .expect("an address")
+                .rsplit(':')
+                .next()
+                .expect("a port")
+        )
+    );
+    assert!(ids(&agent, "web?tag=blue&tag=green").is_empty());
+
+    let listed = server.json(&["service", "get", "web"]);
+    assert_eq!((&listed[0]["id"], &listed[0]["state"]), (&json!("web@a"), &json!("healthy")));
+    assert_eq!(agent.get("/api/v1/services/web").json(), listed);
+    assert_eq!(agent.get("/api/v1/services").json(), server.admin().json(&["service", "ls"]));
+}
+
+#[test]
+fn reports_and_maintenance_change_the_status() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    register(&agent, json!({"Name": "web", "Check": {"TTL": "1h"}}));
+    assert_eq!(statuses(&agent), [json!(["service:web", "critical", ""])]);
+    for (verb, status, passing_count) in
+        [("pass", "passing", 1), ("warn", "warning", 0), ("fail", "critical", 0)]
+    {
+        agent.put(&format!("/v1/agent/check/{verb}/service:web?note=a+{verb}"), json!({})).ok();
+        wait_for("the status changes", || {
+            statuses(&agent) == [json!(["service:web", status, format!("a {verb}")])]
+        });
+        assert_eq!(ids(&agent, "web?passing=1").len(), passing_count);
+    }
+    agent.put("/v1/agent/check/update/service:web", json!({"Status": "passing", "Output": "ok"})).ok();
+    agent.put("/v1/agent/service/maintenance/web?enable=true&reason=disk", json!({})).ok();
+    let maintenance =
+        wait_for("it is in maintenance", || agent.get("/v1/health/checks/web").json().get(1).cloned());
+    let expected = json!(["_service_maintenance:web", "Service Maintenance Mode", "critical", "disk"]);
+    assert_eq!(json!(["CheckID", "Name", "Status", "Notes"].map(|name| &maintenance[name])), expected);
+    assert!(ids(&agent, "web?passing").is_empty() && ids(&agent, "web?passing=false") == ["web"]);
+    for _ in 0..2 {
+        agent.put("/v1/agent/service/maintenance/web?enable=false", json!({})).ok();
+    }
+    wait_for_ids(&agent, "web?passing", &["web"]);
+    agent.put("/v1/agent/check/pass/service:other", json!({})).fails(404, "Unknown check ID");
+}
+
+#[test]
+fn a_change_ends_only_the_blocked_queries_for_its_service() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    let (web, db) = (agent.block("/v1/health/service/web?passing"), agent.block("/v1/health/service/db"));
+    let (names, mut events) = (agent.block("/v1/catalog/services"), agent.events("/api/v1/services/web"));
+    assert_eq!(events.event(), json!([]));
+    register(&agent, with_ttl("1"));
+    assert_eq!(
+        (web.reply().json()[0]["Service"]["ID"].clone(), names.reply().json()),
+        (json!("1"), json!({"web": []}))
+    );
+    assert_eq!(events.event()[0]["id"], "1@a");
+
+    let (names, states) = (agent.block("/v1/catalog/services"), agent.block("/v1/health/state/any"));
+    agent.put("/v1/agent/check/fail/service:1", json!({})).ok();
+    assert_eq!(
+        (states.reply().json()[0]["Status"].clone(), events.event()[0]["state"].clone()),
+        (json!("critical"), json!("critical"))
+    );
+    // Had these been woken before, they would not show `db`.
+    register(&agent, json!({"Name": "db"}));
+    assert_eq!(db.reply().json()[0]["Service"]["ID"], "db");
+    assert_eq!(names.reply().json(), json!({"db": [], "web": []}));
+
+    let index = agent.get("/v1/health/service/db").index();
+    assert_eq!(agent.get(&format!("/v1/health/service/db?index={index}&wait=10ms")).index(), index);
+    // An index of another agent must not block.
+    assert_eq!(agent.get(&format!("/v1/health/service/db?index={}", u64::MAX)).index(), index);
+}
+
+#[test]
+fn a_second_registration_keeps_the_lease_and_the_health() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let lease = || server.json(&["get", "/services/web/1@a"])["kvs"][0]["lease"].clone();
+    register(&agent, json!({"Name": "web", "ID": "1", "Check": {"TTL": "1h"}}));
+    agent.put("/v1/agent/check/pass/service:1", json!({})).ok();
+    wait_for_ids(&agent, "web?passing", &["1"]);
+    let first = lease();
+    register(&agent, json!({"Name": "web", "ID": "1", "Tags": ["new"], "Check": {"TTL": "1h"}}));
+    wait_for_ids(&agent, "web?passing&tag=new", &["1"]);
+    assert_eq!(lease(), first);
+    register(&agent, json!({"Name": "db", "ID": "1"}));
+    wait_for_ids(&agent, "db", &["1"]);
+    wait_for_ids(&agent, "web", &[]);
+}
+
+#[test]
+fn any_agent_deregisters_an_instance_unless_its_id_is_ambiguous() {
+    let server = Server::start();
+    let [a, b, c] = ["a", "b", "c"].map(|node| Agent::start(&server.admin(), &["--node", node]));
+    let deregister =
+        |agent: &Agent, id: &str| agent.put(&format!("/v1/agent/service/deregister/{id}"), json!({}));
+    [&a, &b].into_iter().for_each(|agent| register(agent, with_ttl("1")));
+    [&a, &c].into_iter().for_each(|agent| wait_for_ids(agent, "web", &["1", "1"]));
+    deregister(&c, "1").fails(409, "web/1@a or web/1@b");
+    deregister(&a, "1").ok();
+    deregister(&a, "1").fails(404, "Unknown service ID");
+    wait_for_ids(&c, "web", &["1"]);
+    assert_eq!(server.done(&["service", "get", "web", "-o", "name"]), "1@b\n");
+
+    deregister(&c, "1").ok();
+    wait_for("its agent forgets the instance", || b.get("/v1/agent/services").json() == json!({}));
+    assert_eq!(fs::read_dir(b.state_file("instances")).expect("a directory").count(), 0);
+    wait_for_ids(&c, "web", &[]);
+}
+
+#[test]
+fn wrong_registrations_are_refused_with_the_name_of_the_field() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    for (fields, why) in [
+        (json!({"Name": null}), "field Name: is missing"),
+        (json!({"Name": "a/b"}), "field Name: must not contain a slash"),
+        (json!({"Name": "a\r\nb"}), "field Name: must not contain line breaks"),
+        (json!({"ID": "x".repeat(120)}), "field ID: together with @a"),
+        (json!({"Port": "80"}), "field Port: must be a number"),
+        (json!({"Port": 65536}), "field Port: must be a number"),
+        (json!({"Address": "a b"}), "field Address"),
+        (json!({"Tags": "blue"}), "field Tags: invalid type"),
+        (json!({"Meta": {"consul-details": "{}"}}), "field Meta"),
+        (json!({"Prot": 80}), "field Prot: is unknown"),
+        (json!({"Connect": {"Native": true}}), "Consul Connect is not supported"),
+        (json!({"Check": {"TTL": 10}}), "field Check.TTL: the unit is missing"),
+        (json!({"Check": {"TTL": "1s", "TCP": ":1"}}), "field Check: needs exactly one of"),
+        (json!({"Checks": [{"TTL": "1s"}, {"TCP": ":1"}]}), "field Checks[1].Interval: is missing"),
+        (json!({"Check": {"TCP": ":1", "Interval": "1ms"}}), "at least 100ms"),
+        (json!({"Check": {"HTTP": "/", "Interval": "1s"}}), "field Check: the check needs a port"),
+        (
+            json!({"Check": {"HTTP": ":1/", "Interval": "1s", "Header": {"a": ["b\r\nc: d"]}}}),
+            "field Check.Header",
+        ),
+        (json!({"Check": {"UDP": ":1", "Interval": "1s"}}), "field Check.UDP: is not supported"),
+        (json!({"Check": {"Args": ["true"], "Interval": "1s"}}), "commands never run from a request"),
+        (json!({"Check": "command=true"}), "commands never run from a request"),
+        (json!({"Checks": vec![json!({"TTL": "1s"}); 17]}), "at most 16 checks"),
+        (json!({"Checks": vec![json!({"TTL": "1s", "CheckID": "a"}); 2]}), "two checks have the same ID"),
+    ] {
+        let mut registration = json!({"Name": "web"});
+        registration
+            .as_object_mut()
+            .expect("an object")
+            .extend(fields.as_object().expect("an object").clone());
+        agent.put("/v1/agent/service/register", registration).fails(400, why);
+    }
+    agent.request("PUT", "/v1/agent/service/register").body("[").send().fails(400, "not a JSON object");
+    assert!(ids(&agent, "web").is_empty());
+}
+
+#[test]
+fn missing_features_of_consul_are_named() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    for (method, path, status, why) in [
+        ("PUT", "session/create", 501, "sessions"),
+        ("GET", "acl/tokens", 501, "ACLs"),
+        ("GET", "health/connect/web", 501, "Connect"),
+        ("PUT", "kv/a?acquire=1", 405, "writes to Consul's KV store"),
+        ("DELETE", "kv/a", 405, "writes to Consul's KV store"),
+        ("GET", "health/service/web?filter=a", 400, "parameter filter: is not supported"),
+        ("GET", "agent/services?filter=a", 400, "parameter filter: is not supported"),
+        ("GET", "health/service/web?dc=other", 400, "parameter dc: only dc1 exists"),
+        ("GET", "health/service/web?wait=soon", 400, "parameter wait"),
+        ("POST", "agent/service/register", 405, "use PUT, not POST"),
+    ] {
+        agent.request(method, &format!("/v1/{path}")).send().fails(status, why);
+    }
+}
+
+#[test]
+fn files_declare_services_and_sighup_reloads_them() {
+    let server = Server::start();
+    let (dir, marker) = (server.file("services"), server.file("it's up"));
+    fs::create_dir(&dir).expect("a directory");
+    let write = |name: &str, text: &str| fs::write(dir.join(name), text).expect("a file");
+    let web =
+        json!({"service": {"name": "web", "check": {"args": ["test", "-e", marker], "interval": "100ms"}}});
+    write("web.json", &format!("\u{feff}{web}\r\n"));
+    write("db.yaml", "services:\n  - name: db\n    checks: ['command=true,every=1h']\n");
+    write("db.yaml~", "not a service");
+    let mut agent = Agent::start(&server, &[&format!("--services={}", dir.display())]);
+    wait_for_ids(&agent, "db?passing", &["db"]);
+    wait_for_ids(&agent, "web", &["web"]);
+    assert!(ids(&agent, "web?passing").is_empty());
+    fs::write(&marker, "").expect("a file");
+    wait_for_ids(&agent, "web?passing", &["web"]);
+    agent.put("/v1/agent/service/register", json!({"Name": "web"})).fails(409, "declared in a file");
+
+    write("db.yaml", "name: db\nprot: 5432\n");
+    agent.process.signal(Signal::HUP);
+    assert!(agent.process.stderr.wait_for("cannot reload").contains("db.yaml: field prot: is unknown"));
+    assert_eq!(ids(&agent, "db"), ["db"]);
+    write("db.yaml", "name: db\nid: db-2\n");
+    agent.process.signal(Signal::HUP);
+    wait_for_ids(&agent, "db", &["db-2"]);
+
+    fs::remove_file(dir.join("db.yaml")).expect("a file");
+    agent.restart();
+    agent.wait_until_healthy();
+    wait_for_ids(&agent, "db", &[]);
+    assert_eq!(ids(&agent, "web?passing"), ["web"]);
+}
