@@ -18,6 +18,7 @@ mod api;
 mod call;
 mod catalog;
 mod consul;
+mod context;
 mod dns;
 mod events;
 mod fields;
@@ -32,7 +33,6 @@ mod pulse;
 mod routes;
 mod sets;
 mod settings;
-mod shared;
 mod state_dir;
 mod tokens;
 
@@ -41,7 +41,7 @@ use std::{net::SocketAddr, sync::Arc};
 use tenure_client::Client;
 use tokio::task::JoinSet;
 
-use self::{listen::Certificate, shared::Shared, state_dir::StateDir, tokens::Tokens};
+use self::{context::Context, listen::Certificate, state_dir::StateDir, tokens::Tokens};
 pub use self::{
     settings::{Listen, Settings, StartError},
     tokens::Role,
@@ -50,7 +50,7 @@ pub use self::{
 /// A running agent.
 #[must_use = "call `stop` to end it and leave its instances in the list"]
 pub struct Agent {
-    shared: Arc<Shared>,
+    context: Arc<Context>,
     urls: Vec<String>,
     dns_address: Option<SocketAddr>,
     needs_tokens: bool,
@@ -67,22 +67,22 @@ impl Agent {
         let certificate = settings.tls.clone().map(Certificate::load).transpose()?;
         let listeners = listen::bind(&settings, certificate.as_ref()).await?;
         let dns = dns::bind(&settings)?;
-        let shared = Arc::new(Shared::new(client, settings, state_dir, tokens).await?);
-        shared.local.start().await?;
+        let context = Arc::new(Context::new(client, settings, state_dir, tokens).await?);
+        context.local.start().await?;
 
         let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(&shared.catalog).follow_all());
-        tasks.spawn(Arc::clone(&shared.pulse).run());
+        tasks.spawn(Arc::clone(&context.catalog).follow_all());
+        tasks.spawn(Arc::clone(&context.pulse).run());
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
         let needs_tokens = listeners.iter().any(|listener| !listener.door.is_open);
         for listener in listeners {
-            tasks.spawn(listener.serve(Arc::clone(&shared)));
+            tasks.spawn(listener.serve(Arc::clone(&context)));
         }
         let dns_address = dns.as_ref().map(|sockets| sockets.address);
         if let Some(sockets) = dns {
-            tasks.spawn(sockets.serve(Arc::clone(&shared)));
+            tasks.spawn(sockets.serve(Arc::clone(&context)));
         }
-        Ok(Agent { shared, urls, dns_address, needs_tokens, certificate, tasks })
+        Ok(Agent { context, urls, dns_address, needs_tokens, certificate, tasks })
     }
 
     /// Where it serves HTTP, in the order of [`Settings::listen`].
@@ -96,7 +96,7 @@ impl Agent {
 
     /// The name that it adds to the IDs of its instances.
     pub fn node(&self) -> &str {
-        &self.shared.local.node.name
+        &self.context.local.node.name
     }
 
     /// Whether the callers on some address need a token.
@@ -105,18 +105,18 @@ impl Agent {
     }
 
     pub fn token(&self, role: Role) -> &str {
-        self.shared.tokens.text(role)
+        self.context.tokens.text(role)
     }
 
     /// Reads the certificate and [`Settings::service_files`] again. If one of them is invalid, its old content remains in effect.
     pub async fn reload(&self) -> Result<(), StartError> {
         let certificate = self.certificate.iter().try_for_each(|certificate| certificate.reload());
-        self.shared.local.load_files().await.and(certificate)
+        self.context.local.load_files().await.and(certificate)
     }
 
     /// Closes the sockets. The instances stay in the list until their leases expire, so that a new process can resume them.
     pub async fn stop(mut self) {
         self.tasks.shutdown().await;
-        self.shared.local.detach().await;
+        self.context.local.detach().await;
     }
 }

@@ -16,9 +16,9 @@ use tokio::time::timeout;
 
 use super::{
     access::Caller,
+    context::Context,
     fields::Fields,
     problem::{Problem, Result},
-    shared::Shared,
 };
 
 /// The limit for bodies, unless a route has a lower one. A value of 1.5 MiB fits into it as base64.
@@ -30,7 +30,7 @@ pub(super) type Body = UnsyncBoxBody<Bytes, Problem>;
 pub(super) type Response = hyper::Response<Body>;
 
 pub(super) struct Call {
-    pub(super) agent: Arc<Shared>,
+    pub(super) agent: Arc<Context>,
     pub(super) caller: Caller,
     pub(super) headers: HeaderMap,
     /// The variable parts of the route, decoded.

@@ -38,11 +38,14 @@ pub(super) struct Catalog {
     services: Services,
     list: Mutex<List>,
     all: watch::Sender<Feed>,
-    singles: Mutex<HashMap<String, (watch::Receiver<Feed>, JoinSet<()>)>>,
+    singles: Mutex<HashMap<String, Single>>,
 }
 
 /// When the cluster last confirmed a copy, or why there is none. `None` until that is known.
 type Feed = Option<Result<Instant>>;
+
+/// A service that is followed by itself, with the task that does it.
+type Single = (watch::Receiver<Feed>, JoinSet<()>);
 
 /// Reports the index of a part of the list.
 pub(super) struct Subscription {
@@ -140,7 +143,7 @@ impl Catalog {
         Ok(feed)
     }
 
-    fn singles(&self) -> MutexGuard<'_, HashMap<String, (watch::Receiver<Feed>, JoinSet<()>)>> {
+    fn singles(&self) -> MutexGuard<'_, HashMap<String, Single>> {
         self.singles.lock().expect("nothing panics while it is locked")
     }
 

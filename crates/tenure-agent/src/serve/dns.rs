@@ -15,9 +15,9 @@ use tokio::{
 
 use self::answer::{Transport, answer};
 use super::{
+    context::Context,
     listen::{ACCEPT_PAUSE, at_free_port, bind_tcp},
     settings::{Settings, StartError},
-    shared::Shared,
 };
 
 /// A TCP connection is closed if a query and its answer take longer.
@@ -53,12 +53,12 @@ pub(super) fn bind(settings: &Settings) -> Result<Option<Sockets>, StartError> {
 }
 
 impl Sockets {
-    pub(super) async fn serve(self, agent: Arc<Shared>) {
+    pub(super) async fn serve(self, agent: Arc<Context>) {
         tokio::join!(serve_udp(self.udp, &agent), serve_tcp(self.tcp, &agent));
     }
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, agent: &Arc<Shared>) {
+async fn serve_udp(socket: Arc<UdpSocket>, agent: &Arc<Context>) {
     let (mut buffer, mut waiting) = (vec![0; QUERY_BYTES_MAX], JoinSet::new());
     loop {
         // An error is about an earlier answer.
@@ -77,7 +77,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, agent: &Arc<Shared>) {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, agent: &Arc<Shared>) {
+async fn serve_tcp(listener: TcpListener, agent: &Arc<Context>) {
     let mut connections = JoinSet::new();
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
@@ -98,7 +98,7 @@ async fn serve_tcp(listener: TcpListener, agent: &Arc<Shared>) {
 }
 
 /// Each message follows its length. `None` ends the connection.
-async fn exchange(stream: &mut TcpStream, agent: &Shared) -> Option<()> {
+async fn exchange(stream: &mut TcpStream, agent: &Context) -> Option<()> {
     let length = stream.read_u16().await.ok().map(usize::from).filter(|length| *length <= QUERY_BYTES_MAX)?;
     let mut query = vec![0; length];
     stream.read_exact(&mut query).await.ok()?;

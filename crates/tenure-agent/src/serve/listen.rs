@@ -27,9 +27,9 @@ use self::patient::Patient;
 pub(super) use self::tls::Certificate;
 use super::{
     access::Door,
+    context::Context,
     routes,
     settings::{Listen, Settings, StartError, is_loopback},
-    shared::Shared,
 };
 
 const HEADER_BYTES_MAX: usize = 64 * 1024;
@@ -162,7 +162,7 @@ impl Drop for Socket {
 
 impl Listener {
     /// Its connections end with it.
-    pub(super) async fn serve(self, agent: Arc<Shared>) {
+    pub(super) async fn serve(self, agent: Arc<Context>) {
         let (mut connections, mut refusals) = (JoinSet::new(), JoinSet::new());
         loop {
             let accepted = tokio::select! {
@@ -194,7 +194,7 @@ impl Listener {
 async fn converse(
     mut stream: Box<dyn Stream>,
     tls: Option<TlsAcceptor>,
-    agent: Arc<Shared>,
+    agent: Arc<Context>,
     door: Door,
     is_admitted: bool,
 ) -> Option<()> {

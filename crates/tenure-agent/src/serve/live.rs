@@ -10,10 +10,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     call::{Call, Response, json},
+    context::Context,
     events::{self, Event},
     pages::Page,
     problem::Result,
-    shared::Shared,
 };
 
 const PAUSE_MIN: Duration = Duration::from_millis(200);
@@ -53,7 +53,7 @@ impl<T: Serialize + Send + 'static> Document for One<T> {
 
 pub(super) async fn respond<D, F>(
     call: &Call,
-    read: impl Fn(Arc<Shared>) -> F + Send + Sync + 'static,
+    read: impl Fn(Arc<Context>) -> F + Send + Sync + 'static,
 ) -> Result<Response>
 where
     D: Document,

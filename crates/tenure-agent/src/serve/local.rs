@@ -24,14 +24,15 @@ use tokio::{
     time::timeout,
 };
 
+use self::{
+    check::Origin,
+    definition::Definition,
+    table::{Entry, Saved, Table},
+};
 pub(super) use self::{
     definition::{DETAILS, Details, TaggedAddress, Weights},
     node::{Node, host_name, split_id},
     table::Own,
-};
-use self::{
-    definition::{Definition, Origin},
-    table::{Entry, Saved, Table},
 };
 use super::{
     problem::{Problem, Result, is_about_login},

@@ -22,8 +22,8 @@ use super::{
     api,
     call::{Builder, Call, Query, Response, content, json},
     consul,
+    context::Context,
     problem::{Problem, Result},
-    shared::Shared,
 };
 
 struct Route {
@@ -120,7 +120,7 @@ static ROUTER: LazyLock<Router<Vec<&Route>>> = LazyLock::new(|| {
     router
 });
 
-pub(super) async fn respond(agent: Arc<Shared>, door: Door, request: Request<Incoming>) -> Response {
+pub(super) async fn respond(agent: Arc<Context>, door: Door, request: Request<Incoming>) -> Response {
     let is_consul = is_consul(&request);
     let found = ROUTER.at(request.uri().path()).ok();
     let routes: &[&Route] = found.as_ref().map_or(&[], |found| found.value);
@@ -142,7 +142,7 @@ pub(super) async fn respond(agent: Arc<Shared>, door: Door, request: Request<Inc
 }
 
 async fn handle(
-    agent: Arc<Shared>,
+    agent: Arc<Context>,
     door: Door,
     route: &Route,
     path: Result<Vec<String>>,
@@ -161,7 +161,7 @@ async fn handle(
 }
 
 /// The response on a connection above the limit.
-pub(super) fn refuse_connection(agent: &Shared, request: &Request<Incoming>) -> Response {
+pub(super) fn refuse_connection(agent: &Context, request: &Request<Incoming>) -> Response {
     let max = agent.settings.connection_count_max;
     let problem =
         Problem::unavailable(format!("the agent has {max} connections; raise its --max-connections"));

@@ -7,10 +7,10 @@ use crate::{
     reports::{self, explain},
     serve::{
         call::{Call, Response, invalid_parameter, json},
+        context::Context,
         live::{self, One},
         pages::{Page, Paging},
         problem::{Problem, Result},
-        shared::Shared,
     },
     view,
 };
@@ -40,7 +40,7 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     .await
 }
 
-async fn page(agent: &Shared, request: ListRequest, paging: Paging) -> Result<Page<view::Lease>> {
+async fn page(agent: &Context, request: ListRequest, paging: Paging) -> Result<Page<view::Lease>> {
     // etcd's API has only the list of all live leases, and single ones.
     let works_on_etcd = request == ListRequest { ids: request.ids.clone(), ..ListRequest::default() };
     let paged =

@@ -14,11 +14,11 @@ use crate::{
     serve::{
         access::bearer,
         call::{Builder, Call, Response, empty, header_text, json},
+        context::Context,
         fields::Fields,
         live,
         pages::Paging,
         problem::{Problem, Result},
-        shared::Shared,
     },
     view,
     web_session::{Content, DATA_BYTES_MAX, SessionId, Token, WebSession},
@@ -73,7 +73,7 @@ pub(in crate::serve) async fn end(call: Call) -> Result<Response> {
     end_one(&call.agent, given(&call)?, ended()).await
 }
 
-async fn end_one(agent: &Shared, id: SessionId, if_missing: Problem) -> Result<Response> {
+async fn end_one(agent: &Context, id: SessionId, if_missing: Problem) -> Result<Response> {
     let existed = agent.sessions.end(id).await?;
     forget(agent, id);
     if existed { Ok(json(&view::EndedSessions::new(1))) } else { Err(if_missing) }
@@ -172,11 +172,11 @@ fn ended() -> Problem {
 }
 
 /// Other agents learn of the change through their watches.
-fn forget(agent: &Shared, id: SessionId) {
+fn forget(agent: &Context, id: SessionId) {
     agent.cached_sessions.get().into_iter().for_each(|cache| cache.forget(id));
 }
 
-async fn show(agent: &Shared, session: WebSession, token: Option<Token>) -> Result<Response> {
+async fn show(agent: &Context, session: WebSession, token: Option<Token>) -> Result<Response> {
     let mut session = describe(&agent.client, vec![session]).await?.pop().ok_or_else(ended)?;
     session.token = token.map(|token| token.to_string());
     Ok(json(&session))

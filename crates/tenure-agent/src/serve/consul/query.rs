@@ -8,9 +8,9 @@ use tokio::{sync::watch, time::timeout};
 use crate::serve::{
     call::{Builder, Call, Response, invalid_parameter},
     catalog::OUTDATED_AFTER,
+    context::Context,
     index,
     problem::Result,
-    shared::Shared,
 };
 
 /// Consul's default and limit. A longer wait is shortened, as there.
@@ -43,7 +43,7 @@ impl Read {
     }
 
     /// Waits until the index changes, or the time is over.
-    pub(super) async fn wait(&self, agent: &Shared, index: &mut watch::Receiver<u64>) -> Result<()> {
+    pub(super) async fn wait(&self, agent: &Context, index: &mut watch::Receiver<u64>) -> Result<()> {
         let _waiting = agent.start_waiting()?;
         let _ = timeout(self.wait, index.changed()).await;
         Ok(())

@@ -14,7 +14,7 @@ use rand::seq::SliceRandom;
 
 use super::question::{Question, label};
 use crate::{
-    serve::{consul::view, shared::Shared},
+    serve::{consul::view, context::Context},
     services::{Instance, State},
 };
 
@@ -31,7 +31,7 @@ pub(super) enum Transport {
 }
 
 /// `None` if the bytes are no query.
-pub(super) async fn answer(agent: &Shared, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+pub(super) async fn answer(agent: &Context, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
     let header =
         Header::from_bytes(bytes).ok().filter(|header| header.metadata.message_type == MessageType::Query)?;
     let mut response = Message::response(header.metadata.id, header.metadata.op_code);
@@ -51,7 +51,7 @@ pub(super) async fn answer(agent: &Shared, bytes: &[u8], transport: Transport) -
 }
 
 async fn respond(
-    agent: &Shared,
+    agent: &Context,
     mut request: Message,
     response: &mut Message,
     count_max: usize,
@@ -108,7 +108,7 @@ struct Target {
 }
 
 /// The healthy instances for the first reading that has instances. `None` if the agent has no copy of the list.
-async fn targets(agent: &Shared, readings: Vec<(String, Option<String>)>) -> Option<Vec<Target>> {
+async fn targets(agent: &Context, readings: Vec<(String, Option<String>)>) -> Option<Vec<Target>> {
     for (service, tag) in readings {
         match agent.catalog.age(Some(&service)).await {
             Ok(_) => {}

@@ -6,9 +6,10 @@ use hyper::{
     HeaderMap, Method,
     header::{HeaderName, HeaderValue},
 };
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{definition::Origin, node::Node};
+use super::node::Node;
 use crate::{
     serve::{
         fields::Fields,
@@ -25,7 +26,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
 
-pub(super) struct Context<'a> {
+/// Where a registration comes from. Only files are trusted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Origin {
+    Http,
+    File,
+}
+
+/// The instance that a check belongs to.
+pub(super) struct Owner<'a> {
     pub(super) origin: Origin,
     pub(super) node: &'a Node,
     pub(super) record: &'a Record,
@@ -53,10 +63,10 @@ impl Defined {
 }
 
 /// `name` is the field of `outer` that had the value.
-pub(super) fn read(outer: &Fields, name: &str, value: Value, context: &Context) -> Result<Defined> {
+pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> Result<Defined> {
     let invalid = |why: String| outer.invalid(name, why);
-    let reach = (context.origin == Origin::Http).then(|| Arc::clone(&context.node.reach));
-    let mut options = ProbeOptions { tls: context.node.check_tls.clone(), reach, ..ProbeOptions::default() };
+    let reach = (owner.origin == Origin::Http).then(|| Arc::clone(&owner.node.reach));
+    let mut options = ProbeOptions { tls: owner.node.check_tls.clone(), reach, ..ProbeOptions::default() };
     let (mut id, mut starts_healthy, mut server_name) = (None, false, None);
     let check = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
@@ -79,7 +89,7 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, context: &Context) 
     };
     let mut refusal = None;
     match &check.kind {
-        Kind::Command(_) if context.origin == Origin::Http => {
+        Kind::Command(_) if owner.origin == Origin::Http => {
             return Err(invalid(
                 "commands never run from a request; declare the service with the agent's --services".into(),
             ));
@@ -88,7 +98,7 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, context: &Context) 
             return Err(invalid(format!("the interval must be at least {INTERVAL_MIN:?}")));
         }
         Kind::Http(target) | Kind::Tcp(target) | Kind::Grpc(target) => {
-            let server = target.server(&context.record.address, context.record.port);
+            let server = target.server(&owner.record.address, owner.record.port);
             let host = server.map_err(|error| invalid(error.to_string()))?.host;
             let reach = options.reach.as_ref().zip(host.parse().ok());
             refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid);

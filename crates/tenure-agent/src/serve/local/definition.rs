@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
-    check::{self, CheckId, Context},
+    check::{self, CheckId, Origin, Owner},
     node::Node,
 };
 use crate::{
@@ -22,13 +22,6 @@ pub(in crate::serve) const DETAILS: &str = "consul-details";
 
 /// Each check is a task with its own connections.
 const CHECKS_MAX: usize = 16;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Origin {
-    Http,
-    File,
-}
 
 pub(super) struct Definition {
     pub(super) id: String,
@@ -77,7 +70,7 @@ impl Definition {
         let mut fields = Fields::new(object);
         let (name, id) = names(&mut fields, node)?;
         let record = record(&mut fields, node)?;
-        let checks = checks(&mut fields, &Context { origin, node, record: &record })?;
+        let checks = checks(&mut fields, &Owner { origin, node, record: &record })?;
         if let Some(name) = ["Kind", "Proxy", "Connect"].into_iter().find(|name| fields.is_set(name)) {
             return Err(fields.invalid(name, "Consul Connect is not supported"));
         }
@@ -177,7 +170,7 @@ fn details(fields: &mut Fields) -> Result<Details> {
     Ok(details)
 }
 
-fn checks(fields: &mut Fields, context: &Context) -> Result<Vec<check::Defined>> {
+fn checks(fields: &mut Fields, owner: &Owner) -> Result<Vec<check::Defined>> {
     let one = fields.take("Check").map(|value| ("Check".to_owned(), value));
     let many = fields.or_default::<Vec<Value>>("Checks")?.into_iter().enumerate();
     let all = one.into_iter().chain(many.map(|(place, value)| (format!("Checks[{place}]"), value)));
@@ -185,5 +178,5 @@ fn checks(fields: &mut Fields, context: &Context) -> Result<Vec<check::Defined>>
     if all.len() > CHECKS_MAX {
         return Err(fields.invalid("Checks", format!("an instance can have at most {CHECKS_MAX} checks")));
     }
-    all.into_iter().map(|(name, value)| check::read(fields, &name, value, context)).collect()
+    all.into_iter().map(|(name, value)| check::read(fields, &name, value, owner)).collect()
 }

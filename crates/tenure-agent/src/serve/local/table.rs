@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
-    check::CheckId,
-    definition::{Definition, Origin},
+    check::{CheckId, Origin},
+    definition::Definition,
     node::Node,
 };
 use crate::{

@@ -24,7 +24,7 @@ use crate::{
 /// The memory for all bodies that have not arrived completely.
 const BODIES_BYTES_MAX: usize = 64 << 20;
 
-pub(super) struct Shared {
+pub(super) struct Context {
     pub(super) client: Client,
     pub(super) settings: Settings,
     pub(super) tokens: Tokens,
@@ -44,15 +44,15 @@ pub(super) struct Shared {
     body_bytes: Arc<Semaphore>,
 }
 
-impl Shared {
+impl Context {
     pub(super) async fn new(
         client: Client,
         settings: Settings,
         state_dir: StateDir,
         tokens: Tokens,
-    ) -> Result<Shared, StartError> {
+    ) -> Result<Context, StartError> {
         let services = Services::new(client.clone()).supervise_checks(settings.supervisor.clone());
-        Ok(Shared {
+        Ok(Context {
             tokens,
             hosts: settings.hosts.iter().cloned().chain([host_name()]).collect(),
             catalog: Arc::new(Catalog::new(services.clone())),
