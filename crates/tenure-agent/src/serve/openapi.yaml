@@ -4,21 +4,22 @@ info:
   version: "1"
   license: {name: Apache-2.0}
   description: |
-    Services, configuration and web sessions for programs in any language. Routes below `/v1/` are Consul's, and their errors are plain
-    text. Routes below `/api/v1/` use the JSON that the `tenure` commands print, and their errors are `{"error": "..."}`.
+    Services, configuration and web sessions for programs in any language. Routes under `/v1/` follow Consul's API, and return errors
+    as plain text. Routes under `/api/v1/` return the same JSON that the `tenure` commands print, and errors as `{"error": "..."}`.
 
     If the agent requires tokens, `x-needs` says which ones a route accepts in addition to the admin token:
 
     | x-needs | token |
     |---|---|
     | Nothing | none |
-    | SessionToken | none, but the token of a web session |
-    | ServiceLists | read or app. Callers on the agent's machine need none, but then get no metadata and no output of checks. |
+    | SessionToken | only the token of a web session |
+    | ServiceLists | read or app. Callers on the agent's machine need none, but then get no metadata or check output. |
     | Find | read or app |
-    | App, Read, Sessions | the token of this name |
-    | Admin | no other |
+    | App, Read, Sessions | the token with the same name |
+    | Admin | only the admin token |
 
-    Lists below `/api/v1/` have pages. With `Accept: text/event-stream`, a list or a set is sent as an event, and again after each change.
+    Lists under `/api/v1/` are paginated. With `Accept: text/event-stream`, the agent sends the page or configuration set as an event, and
+    sends it again after each change.
 servers:
   - url: http://127.0.0.1:8500
 security: [{token: []}, {consulToken: []}, {}]
@@ -26,12 +27,12 @@ security: [{token: []}, {consulToken: []}, {}]
 paths:
   /health:
     get:
-      summary: Whether the agent has read the service list, and the cluster is available
+      summary: Check that the agent has read the service list and that the cluster is available
       x-needs: Nothing
       responses: {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/Error"}}
   /livez:
     get:
-      summary: Whether the agent runs
+      summary: Check that the agent is running
       x-needs: Nothing
       responses: &object {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/Error"}}
   /metrics:
@@ -62,19 +63,19 @@ paths:
       responses: *consulObject
   /v1/agent/service/register:
     put:
-      summary: Register an instance, or change one
+      summary: Register or update an instance
       x-needs: App
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}}
       responses: &consulDone {"200": {description: Done}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/agent/service/deregister/{id}:
     put:
-      summary: Deregister an instance of this agent, or else the only instance with this ID in the cluster
+      summary: Deregister this agent's instance with this ID or, if it has none, the only such instance in the cluster
       x-needs: App
       parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE` or `SERVICE/ID@NODE`"}]
       responses: *consulDone
   /v1/agent/service/maintenance/{id}:
     put:
-      summary: Start or end the maintenance of an instance of this agent
+      summary: Start or end maintenance for one of this agent's instances
       x-needs: App
       parameters:
         - &id {name: id, in: path, required: true, schema: {type: string}}
@@ -83,7 +84,7 @@ paths:
       responses: *consulDone
   /v1/agent/check/pass/{check}:
     put:
-      summary: Report to a TTL check that the instance is healthy
+      summary: Mark a TTL check as passing
       x-needs: App
       parameters: &report
         - &check {name: check, in: path, required: true, schema: {type: string}, example: "service:web"}
@@ -91,19 +92,19 @@ paths:
       responses: *consulDone
   /v1/agent/check/warn/{check}:
     put:
-      summary: Report to a TTL check that the instance works, but has a problem
+      summary: Mark a TTL check as warning, which means that the instance works but has a problem
       x-needs: App
       parameters: *report
       responses: *consulDone
   /v1/agent/check/fail/{check}:
     put:
-      summary: Report to a TTL check that the instance is critical
+      summary: Mark a TTL check as critical
       x-needs: App
       parameters: *report
       responses: *consulDone
   /v1/agent/check/update/{check}:
     put:
-      summary: Report any status to a TTL check
+      summary: Set the status of a TTL check
       x-needs: App
       parameters: [*check]
       requestBody:
@@ -121,12 +122,15 @@ paths:
         default: {$ref: "#/components/responses/ConsulError"}
   /v1/catalog/services:
     get:
-      summary: The names of all services. Callers who may list instances also get their tags.
+      summary: The names of all services. Tags are included if the caller is allowed to list instances.
       x-needs: Nothing
       parameters: &blocking
-        - &index {name: index, in: query, schema: {type: integer, minimum: 0}, description: Wait for newer data than that of the response with this `X-Consul-Index`.}
-        - &wait {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms, description: "The time limit for that, at most 10 minutes."}
-        - &consistent {name: consistent, in: query, schema: {type: boolean}, description: Read from the cluster instead of the agent's copy.}
+        - &index {name: index, in: query, schema: {type: integer, minimum: 0},
+          description: The `X-Consul-Index` of an earlier response. The request blocks until there is newer data.}
+        - &wait {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms,
+          description: "How long a request with `index` can block. The maximum is 10 minutes."}
+        - &consistent {name: consistent, in: query, schema: {type: boolean},
+          description: Read from the cluster instead of the agent's copy.}
       responses: *consulObject
   /v1/catalog/service/{service}:
     get:
@@ -141,10 +145,10 @@ paths:
       responses: &consulList {"200": {$ref: "#/components/responses/ConsulList"}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/catalog/datacenters:
     get:
-      summary: The only datacenter
+      summary: The list of datacenters, which always has one entry
       x-needs: ServiceLists
       responses:
-        "200": {description: Its name, content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        "200": {description: The datacenter name, content: {application/json: {schema: {type: array, items: {type: string}}}}}
         default: {$ref: "#/components/responses/ConsulError"}
   /v1/health/service/{service}:
     get:
@@ -160,7 +164,7 @@ paths:
       responses: *consulList
   /v1/health/state/{state}:
     get:
-      summary: The checks of all services that have this status
+      summary: All checks with this status, across all services
       x-needs: ServiceLists
       parameters:
         - {name: state, in: path, required: true, schema: {type: string, enum: [any, passing, warning, critical]}}
@@ -174,48 +178,52 @@ paths:
       x-needs: Find
       parameters:
         - {name: key, in: path, required: true, schema: {type: string}, example: config/shop/workers}
-        - {name: recurse, in: query, schema: {type: boolean}, description: All keys with this prefix.}
-        - {name: keys, in: query, schema: {type: boolean}, description: Only their names.}
-        - {name: separator, in: query, schema: {type: string}, description: Cut these names after this text.}
-        - {name: raw, in: query, schema: {type: boolean}, description: Only the value of one key.}
+        - {name: recurse, in: query, schema: {type: boolean}, description: Return all keys with this prefix.}
+        - {name: keys, in: query, schema: {type: boolean}, description: Return only the names of the keys with this prefix.}
+        - {name: separator, in: query, schema: {type: string}, description: "With `keys`, cut each name after the first separator."}
+        - {name: raw, in: query, schema: {type: boolean}, description: Return only the value of a single key.}
         - *index
         - *wait
         - *consistent
       responses:
-        "200": {description: "Objects with `Key` and `Value` in base64, or names, or one value", content: {application/json: {}, text/plain: {}}}
+        "200": {description: "Objects with `Key` and a base64-encoded `Value`, key names (with `keys`), or a single value (with `raw`)",
+          content: {application/json: {}, text/plain: {}}}
         default: {$ref: "#/components/responses/ConsulError"}
 
   /api/v1/config:
     get:
-      summary: All sets, as in `tenure config ls`
+      summary: All configuration sets, as in `tenure config ls`
       x-needs: Find
       parameters: &search
-        - &prefix {name: prefix, in: query, schema: {type: string}, description: Only names that begin with this.}
+        - &prefix {name: prefix, in: query, schema: {type: string}, description: Only names with this prefix.}
         - &limit {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
-        - &page {name: page, in: query, schema: {type: string}, description: The header `Tenure-Next-Page` of the previous page.}
+        - &page {name: page, in: query, schema: {type: string}, description: The `Tenure-Next-Page` header of the previous page.}
       responses: &list {"200": {$ref: "#/components/responses/Page"}, default: {$ref: "#/components/responses/Error"}}
   /api/v1/config/{app}:
     parameters: &app [{name: app, in: path, required: true, schema: {type: string}, example: shop}]
     get:
-      summary: The items of a set, with those that it inherits and with its overrides
+      summary: The items of a set, including inherited items and overrides
       x-needs: Find
       parameters:
-        - {name: own, in: query, schema: {type: boolean}, description: "Only what the set itself has published, with `extends`. Use it to edit the set."}
-        - {name: version, in: query, schema: {type: integer, minimum: 1}, description: A version of the history.}
+        - {name: own, in: query, schema: {type: boolean},
+          description: "Return only the set's own published items, including `extends`. Use this to edit the set."}
+        - {name: version, in: query, schema: {type: integer, minimum: 1}, description: Return this version from the history.}
       responses:
         "200":
           description: The items. In a stream, `null` means that the set does not exist.
           headers:
-            ETag: {schema: {type: string}, description: For `If-Match`.}
-            Tenure-Age-Ms: {schema: {type: integer}, description: For how long the cluster may have had newer data.}
+            ETag: {schema: {type: string}, description: Send this as `If-Match` when you change the set.}
+            Tenure-Age-Ms: {schema: {type: integer}, description: The age of the agent's copy in milliseconds.}
           content: {application/json: {schema: {type: object}}, text/event-stream: {}}
         default: {$ref: "#/components/responses/Error"}
     put:
-      summary: Publish these items instead of all that the set has
+      summary: Publish a version that replaces all items of the set
       x-needs: Admin
       parameters: &change
-        - &ifMatch {name: If-Match, in: header, schema: {type: string}, description: "The `ETag` that was read. If it has changed since, the status is 412."}
-        - &ifNoneMatch {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: It must not exist yet.}
+        - &ifMatch {name: If-Match, in: header, schema: {type: string},
+          description: "The `ETag` of an earlier read. If it no longer matches, the request fails with 412."}
+        - &ifNoneMatch {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]},
+          description: The request fails if the set or key already exists.}
         - {name: author, in: query, schema: {type: string, maxLength: 256}}
         - {name: note, in: query, schema: {type: string, maxLength: 256}}
       requestBody: &items {required: true, content: {application/json: {schema: {type: object}, example: {workers: 4}}}}
@@ -234,7 +242,7 @@ paths:
   /api/v1/config/{app}/history:
     parameters: *app
     get:
-      summary: The last 100 versions, the oldest first
+      summary: The last 100 versions, oldest first
       x-needs: Find
       parameters: &paging [*limit, *page]
       responses: *list
@@ -251,7 +259,7 @@ paths:
   /api/v1/config/{app}/overrides:
     parameters: *app
     get:
-      summary: The overrides of the set and of those that it extends, with their authors and remaining times
+      summary: The overrides of the set and of the sets that it extends, each with its author and remaining time
       x-needs: Find
       parameters: *paging
       responses: *list
@@ -260,7 +268,7 @@ paths:
       - {name: app, in: path, required: true, schema: {type: string}, example: shop}
       - {name: item, in: path, required: true, schema: {type: string}, example: log.level}
     put:
-      summary: Give an item a value for a limited time
+      summary: Override an item for a limited time
       x-needs: Admin
       parameters: *change
       requestBody:
@@ -276,7 +284,7 @@ paths:
 
   /api/v1/sessions:
     post:
-      summary: Create a web session. Only this response and that of a rotation contain its token.
+      summary: Create a web session. Its token is returned only on creation and on rotation.
       x-needs: Sessions
       requestBody:
         content:
@@ -301,13 +309,13 @@ paths:
       responses: *object
   /api/v1/sessions/{id}:
     delete:
-      summary: End the session with this ID, which is not its token
+      summary: End a session by its ID (not its token)
       x-needs: Sessions
       parameters: [{name: id, in: path, required: true, schema: {type: string, pattern: "^[0-9a-f]{32}$"}}]
       responses: *object
   /api/v1/session:
     get:
-      summary: Read the session whose token the request has
+      summary: Read the session identified by the request's session token
       x-needs: Sessions
       security: &withSession [{token: [], session: []}, {token: [], cookie: []}, {session: []}, {cookie: []}]
       parameters: [{name: touch, in: query, schema: {type: boolean}, description: Also restart its idle timeout.}]
@@ -328,7 +336,7 @@ paths:
       responses: *object
   /api/v1/session/rotate:
     post:
-      summary: Give the session a new token. The old one is invalid at once.
+      summary: Give the session a new token. The old token becomes invalid immediately.
       x-needs: Sessions
       security: *withSession
       responses: *session
@@ -341,14 +349,14 @@ paths:
         "200":
           description: The session exists and has a user.
           headers:
-            Tenure-User: {schema: {type: string}, description: Percent-encoded.}
+            Tenure-User: {schema: {type: string}, description: The percent-encoded user name.}
             Tenure-Session: {schema: {type: string}, description: The ID of the session.}
         "401": {description: "There is no such session, or it has no user."}
         default: {$ref: "#/components/responses/Error"}
 
   /api/v1/services:
     get:
-      summary: The services with the number of their instances in each state, as in `tenure service ls`
+      summary: All services with their instance counts by state, as in `tenure service ls`
       x-needs: Find
       parameters: *search
       responses: *list
@@ -381,12 +389,13 @@ paths:
       summary: The lease table, as in `tenure lease ls`. With etcd, only `ids` is supported.
       x-needs: Read
       parameters:
-        - {name: ended, in: query, schema: {type: boolean}, description: "Ended leases instead of live ones, the last one first."}
-        - {name: ids, in: query, schema: {type: string}, description: Comma-separated.}
+        - {name: ended, in: query, schema: {type: boolean}, description: "List ended leases instead of live ones, most recent first."}
+        - {name: ids, in: query, schema: {type: string}, description: Comma-separated lease IDs.}
         - {name: holder, in: query, schema: {type: string}}
         - {name: resource, in: query, schema: {type: string}}
         - {name: key_prefix, in: query, schema: {type: string}}
-        - {name: parent, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"}, description: The tree below this lease.}
+        - {name: parent, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"},
+          description: List the tree of leases under this lease.}
         - *limit
         - *page
       responses: *list
@@ -420,7 +429,7 @@ paths:
       parameters: [&lock {name: name, in: query, required: true, schema: {type: string, minLength: 1}}, *limit, *page]
       responses: *list
     delete:
-      summary: Break a lock. If its holder has changed, the status is 409.
+      summary: Break a lock. If its holder has changed, the request fails with 409.
       x-needs: Admin
       parameters: [*lock, {name: token, in: query, required: true, schema: {type: integer}, description: The fencing token of the holder.}]
       requestBody: *reason
@@ -433,7 +442,7 @@ paths:
       responses: *list
   /api/v1/jobs/{job}:
     get:
-      summary: The last runs of a job
+      summary: The most recent runs of a job
       x-needs: Read
       parameters: [{name: job, in: path, required: true, schema: {type: string}}, *limit, *page]
       responses: *list
@@ -443,19 +452,20 @@ paths:
       x-needs: Read
       parameters:
         - *prefix
-        - {name: separator, in: query, schema: {type: string}, description: "Keys that contain it after the prefix form folders, each with `prefix` and `count`."}
+        - {name: separator, in: query, schema: {type: string},
+          description: "Keys that contain this separator after the prefix are grouped into folders, each with `prefix` and `count`."}
         - *limit
         - *page
       responses: *list
   /api/v1/key:
     parameters: [{name: key, in: query, required: true, schema: {type: string, minLength: 1}, description: "Any bytes, percent-encoded."}]
     get:
-      summary: A key with its value. Its `ETag` is its revision.
+      summary: A key with its value. The `ETag` is the key's revision.
       x-needs: Read
       parameters: [{name: revision, in: query, schema: {type: integer, minimum: 0}}]
       responses: *object
     put:
-      summary: Write a key. It keeps its lease.
+      summary: Write a key. An existing key keeps its lease.
       x-needs: Admin
       parameters: [*ifMatch, *ifNoneMatch]
       requestBody: {description: The value, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
@@ -472,19 +482,21 @@ paths:
       responses: *object
   /api/v1/cluster/leader:
     put:
-      summary: Move the leadership to a member
+      summary: Transfer leadership to a member
       x-needs: Admin
       requestBody:
         required: true
         content:
           application/json:
-            schema: {type: object, required: [member], properties: {member: {type: string, description: Its ID or name.}}}
+            schema: {type: object, required: [member], properties: {member: {type: string, description: The member's ID or name.}}}
       responses: *object
   /api/v1/cluster/backup:
     get:
       summary: Download a backup, as in `tenure snapshot save`
       x-needs: Admin
-      responses: {"200": {description: The backup, content: {application/octet-stream: {}}}, default: {$ref: "#/components/responses/Error"}}
+      responses:
+        "200": {description: The backup, content: {application/octet-stream: {}}}
+        default: {$ref: "#/components/responses/Error"}
 
 components:
   securitySchemes:
@@ -498,7 +510,7 @@ components:
       content: {application/json: {schema: {type: object}}, text/event-stream: {}}
     Page:
       description: A page of the list
-      headers: {Tenure-Next-Page: {schema: {type: string}, description: Missing on the last page.}}
+      headers: {Tenure-Next-Page: {schema: {type: string}, description: Absent on the last page.}}
       content: {application/json: {schema: {type: array, items: {type: object}}}, text/event-stream: {}}
     Published:
       description: The new version, or `null` if nothing has changed
@@ -507,17 +519,17 @@ components:
       description: The session
       content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
     Error:
-      description: What is wrong, and what to do
+      description: An error message that describes the problem and how to fix it
       content: {application/json: {schema: {type: object, required: [error], properties: {error: {type: string}}}}}
     ConsulList:
       description: A list in Consul's format
       headers:
         X-Consul-Index: {schema: {type: integer}}
         X-Consul-KnownLeader: {schema: {type: boolean}, description: False if the copy is out of date.}
-        X-Consul-LastContact: {schema: {type: integer}, description: Its age in milliseconds in that case.}
+        X-Consul-LastContact: {schema: {type: integer}, description: The age of an out-of-date copy in milliseconds. Otherwise 0.}
       content: {application/json: {schema: {type: array, items: {type: object}}}}
     ConsulError:
-      description: What is wrong, and what to do
+      description: An error message that describes the problem and how to fix it
       content: {text/plain: {}}
   schemas:
     Duration: {type: string, pattern: "^([0-9]+(ms|s|m|h|d))+$", example: 30s}
@@ -531,18 +543,18 @@ components:
         data: {type: object}
         idle_ms: {type: integer}
         left_ms: {type: integer}
-        lifetime_ms: {type: integer, description: 0 if it is not limited.}
+        lifetime_ms: {type: integer, description: 0 if the lifetime is unlimited.}
         created_at: {type: string, format: date-time}
         lease: {type: string}
         revision: {type: integer}
     Registration:
       type: object
-      description: The case of the names of fields does not matter. The limit is 64 KiB.
+      description: Field names are case-insensitive. The maximum size is 64 KiB.
       required: [Name]
       additionalProperties: false
       properties:
         Name: {type: string, minLength: 1, maxLength: 120, example: web}
-        ID: {type: string, description: Unique on this agent. The default is the name.}
+        ID: {type: string, description: Must be unique within this agent. The default is `Name`.}
         Address: {type: string, description: The default is the agent's address., example: 127.0.0.1}
         Port: {type: integer, minimum: 0, maximum: 65535}
         Tags: {type: array, items: {type: string}}
@@ -555,7 +567,7 @@ components:
         Checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/Check"}}
     Check:
       type: object
-      description: It has one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three need `Interval`.
+      description: A check must have exactly one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three also require `Interval`.
       additionalProperties: false
       properties:
         CheckID: {type: string, description: "The default is `service:ID`, or `service:ID:N` if there are several checks."}

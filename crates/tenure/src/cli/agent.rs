@@ -12,13 +12,13 @@ use crate::duration;
 /// Serve services, configuration and web sessions to programs in any language
 ///
 /// The agent runs next to your applications. It speaks Consul's service API, DNS and plain HTTP. It checks the health of the instances that
-/// register with it, renews their leases, and answers reads from an up-to-date copy.
+/// register with it, renews their leases, and answers reads from an up-to-date local copy of the data.
 ///
-/// Callers act with the agent's permissions. They need a token if the agent logs in, has a client certificate, or listens on an address that
-/// other machines can reach.
+/// Callers act with the agent's permissions. They need a token if the agent logs in to the cluster or has a client
+/// certificate, or if they connect to an address that other machines can reach.
 ///
-/// SIGHUP reloads --services and --tls-cert. When the agent stops, its instances stay in the list until their leases expire, so a restart
-/// within --ttl interrupts nothing.
+/// SIGHUP reloads --services and --tls-cert. When the agent stops, its instances stay in the list until their leases expire. A restart
+/// that takes less than two thirds of --ttl does not affect them.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -33,7 +33,7 @@ Then:
   curl localhost:8500/api/v1/config/shop
   curl localhost:8500/api/v1/openapi.yaml  # all routes")]
 pub struct Agent {
-    /// Directory for the registrations and the tokens
+    /// Directory in which the agent stores registrations and tokens
     #[arg(long, env = "TENURE_AGENT_STATE_DIR", value_name = "DIR", value_hint = ValueHint::DirPath, default_value = "agent.tenure")]
     pub state_dir: PathBuf,
     /// Address for HTTP: PORT, IP:PORT, http://IP:PORT, https://IP:PORT or unix:PATH. Can be repeated
@@ -71,28 +71,28 @@ pub struct Access {
     /// PEM file with the private key of --tls-cert
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
-    /// Serve other machines without TLS. Everybody on the network can then read the tokens
+    /// Serve other machines without TLS. Anyone on the network can then read the tokens
     #[arg(long)]
     pub allow_plain_http: bool,
-    /// Serve DNS to other machines. It has no tokens
+    /// Serve DNS to other machines. DNS has no authentication
     #[arg(long)]
     pub allow_remote_dns: bool,
-    /// Also accept this name in the header Host. Can be repeated
+    /// Also accept this name in the Host header. Can be repeated
     #[arg(long, value_name = "NAME", value_parser = host, value_delimiter = ',')]
     pub allow_host: Vec<String>,
-    /// Require tokens from callers on this machine, even if the agent does not log in
+    /// Require tokens from callers on this machine, even if the agent has no credentials for the cluster
     #[arg(long)]
     pub require_tokens: bool,
-    /// File with the token that shows everything except backups and web sessions [default: created in STATE_DIR/tokens]
+    /// File with the token for reading everything except backups and web sessions [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub read_token_file: Option<PathBuf>,
-    /// The same for the token that registers and finds services, and reads configuration
+    /// File with the token for registering and finding services, and reading configuration [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub app_token_file: Option<PathBuf>,
-    /// The same for the token that creates, lists and changes web sessions
+    /// File with the token for creating, listing, changing and ending web sessions [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub sessions_token_file: Option<PathBuf>,
-    /// The same for the token that may do everything
+    /// File with the token that allows all requests [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub admin_token_file: Option<PathBuf>,
 }
@@ -100,25 +100,25 @@ pub struct Access {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Services")]
 pub struct Services {
-    /// File that declares services, or a directory of such files: JSON, YAML or TOML. Can be repeated
+    /// JSON, YAML or TOML file that declares services, or a directory of such files. Can be repeated
     #[arg(long = "services", value_name = "PATH", value_hint = ValueHint::AnyPath)]
     pub files: Vec<PathBuf>,
-    /// Name that makes the IDs of this agent's instances unique [default: the host name at the first start]
+    /// Node name, appended to instance IDs to make them unique in the cluster [default: the host name at the first start]
     #[arg(long, env = "TENURE_AGENT_NODE", value_name = "NAME")]
     pub node: Option<String>,
-    /// Address of instances that register none [default: the address with which this machine connects to the cluster]
+    /// Address for instances that register without one [default: the address from which this machine connects to the cluster]
     #[arg(long, env = "TENURE_AGENT_ADDRESS", value_name = "HOST", value_parser = host)]
     pub address: Option<String>,
     /// Name of the datacenter in Consul's API and in DNS
     #[arg(long, value_name = "NAME", default_value = "dc1")]
     pub datacenter: String,
-    /// How long instances count as healthy if the agent stops
+    /// How long instances stay healthy after the agent stops
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "10s")]
     pub ttl: Duration,
-    /// How long they are listed as late after that
+    /// How long instances are listed as late after --ttl has elapsed
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "30s")]
     pub grace: Duration,
-    /// Let checks that arrive over HTTP also connect to this network, such as 10.0.0.0/8. Can be repeated
+    /// Also allow checks that are registered over HTTP to connect to this network, such as 10.0.0.0/8. Can be repeated
     #[arg(long, value_name = "CIDR", value_parser = network, value_delimiter = ',')]
     pub allow_check_network: Vec<IpNet>,
     #[command(flatten)]
@@ -128,19 +128,19 @@ pub struct Services {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Web sessions and limits")]
 pub struct Limits {
-    /// Name of the cookie that contains the token of a session
+    /// Name of the cookie that contains the session token
     #[arg(long, value_name = "NAME", default_value = "session")]
     pub session_cookie: String,
-    /// How long after its end a cached session can still pass a check
+    /// How long a cached session can still pass a check after it has ended
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "1s")]
     pub session_max_stale: Duration,
-    /// Memory for cached sessions
+    /// Memory limit for cached sessions
     #[arg(long, value_name = "BYTES", default_value = "67108864")]
     pub session_cache_bytes: usize,
-    /// Refuse further connections. Four fifths of them can wait for changes
+    /// Maximum number of connections. Blocking queries and streams can use four fifths of them
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(5..=1_000_000), default_value = "10000")]
     pub max_connections: u32,
-    /// Refuse further registrations
+    /// Maximum number of instances registered with this agent
     #[arg(long, value_name = "N", default_value = "20000")]
     pub max_instances: usize,
 }
