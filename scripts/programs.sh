@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Tests the server with real programs that were written for etcd, and installs them first. compat/README.md lists the
-# suites.
+# Tests the server and the agent with real programs that were written for etcd or Consul, and installs them first.
+# compat/README.md lists the suites.
 set -euo pipefail
 
 usage() {
 	cat <<-'END'
 		usage: scripts/programs.sh [SUITE…] [OPTION…]
 
-		  SUITE          a file compat/programs/test_SUITE.py (default: all)
-		  --server etcd  test etcd instead of Tenure, to see whether an expectation is right
-		  other options  are passed to pytest, such as -k NAME
+		  SUITE              a file compat/programs/test_SUITE.py (default: all)
+		  --server etcd      test etcd instead of Tenure, to see whether an expectation is right
+		  --registry consul  test Consul instead of Tenure's agent
+		  other options      are passed to pytest, such as -k NAME
 
 		environment:
 		  TENURE_BIN            use this tenure binary instead of building one
@@ -44,11 +45,34 @@ provide_patroni() {
 	PATH="$PATH:$bin"
 }
 
-case " ${files[*]} " in *test_patroni.py*) provide_patroni ;; esac
-case " ${files[*]} " in *test_kubernetes.py*) provide conda kubernetes-server=1.34.3 ;; esac
-case " ${files[*]} " in *test_grpcurl.py*) provide conda grpcurl=1.9.3 ;; esac
-# The gate runs only etcd3gw, which needs none of etcd's programs.
-[ "${files[*]}$*" = "$tests/test_etcd3gw.py" ] || provide go etcd etcdctl etcdutl
+# runs SUITE…: whether one of these suites is selected.
+runs() {
+	local suite
+	for suite in "$@"; do
+		[[ " ${files[*]} " != *"/test_$suite.py "* ]] || return 0
+	done
+	return 1
+}
+
+if runs patroni; then provide_patroni; fi
+if runs kubernetes; then provide conda kubernetes-server=1.34.3; fi
+if runs grpcurl; then provide conda grpcurl=1.9.3; fi
+if runs tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
+	provide go etcd etcdctl etcdutl
+fi
+if [[ "$*" == *--registry[\ =]consul* ]]; then provide conda consul=1.7.3; fi
+if runs discovery; then
+	provide debian haproxy
+	provide conda prometheus=2.34.0 traefik=3.7.1 nginx=1.31.1
+elif runs nginx; then
+	provide debian nginx
+fi
+if runs spring; then
+	nice mvn -q -B -f "$root/compat/spring" compile dependency:build-classpath -Dmdep.outputFile=target/classpath
+fi
+# The tests have no network, so this also downloads the modules for them.
+if runs go_consul; then nice go vet -C "$root/compat/consul" ./...; fi
+if runs openapi; then provide pip "$tests/schemathesis.txt"; fi
 provide pip "$tests/requirements.txt"
 
 if [ -z "${TENURE_BIN:-}" ]; then

@@ -9,18 +9,21 @@ import pytest
 
 from cluster import Cluster, members
 from processes import Processes, Word
+from registry import Agent, Consul, Registry, Tenure
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tenure", type=Path, help="the tenure program")
     parser.addoption("--server", choices=["tenure", "etcd"], default="tenure", help="the server to test")
+    parser.addoption("--registry", choices=["tenure", "consul"], default="tenure", help="the agent to test")
 
 
 @pytest.fixture(scope="session", autouse=True)
 def environment(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> None:
     """Puts `tenure` on the PATH, and removes the user's settings, which could lead a client to another server."""
+    prefixes = ("ETCD", "TENURE_", "PATRONI", "PG", "KUBE", "CONSUL", "SPRING", "TRAEFIK")
     for name in list(os.environ):
-        if name.startswith(("ETCD", "TENURE_", "PATRONI", "PG", "KUBE")) or name.lower().endswith("_proxy"):
+        if name.startswith(prefixes) or name.lower().endswith("_proxy"):
             del os.environ[name]
     # With files of the normal size, each member would first write 256 MiB of zeros.
     os.environ.update(TENURE_WAL_SEGMENT_BYTES="8388608", TENURE_BALLAST_BYTES="0")
@@ -66,3 +69,22 @@ def three_members(processes: Processes, server: Word) -> Cluster:
 def etcd(processes: Processes) -> Cluster:
     """Three members of the real etcd, as the start of a move."""
     return Cluster(processes, "etcd", members(3)).start()
+
+
+@pytest.fixture
+def registry(pytestconfig: pytest.Config, processes: Processes, tenure_as_etcd: Path) -> Registry:
+    """What `--registry` selects."""
+    return Consul(processes) if pytestconfig.getoption("registry") == "consul" else Tenure(processes, tenure_as_etcd)
+
+
+@pytest.fixture
+def agent(registry: Registry) -> Agent:
+    return registry.agent
+
+
+@pytest.fixture
+def tenure(pytestconfig: pytest.Config, processes: Processes, tenure_as_etcd: Path) -> Tenure:
+    """For tests of features that Consul lacks."""
+    if pytestconfig.getoption("registry") == "consul":
+        pytest.skip("Consul lacks this feature")
+    return Tenure(processes, tenure_as_etcd)

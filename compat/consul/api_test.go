@@ -1,0 +1,162 @@
+// Tests with Consul's client for Go. `scripts/programs.sh go_consul` starts an agent and runs them.
+package consul
+
+import (
+	"errors"
+	"flag"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+)
+
+var (
+	address  = flag.String("agent", "", "the address of the agent")
+	isConsul = flag.Bool("consul", false, "the agent is Consul")
+)
+
+// Only a failing test waits this long.
+const deadline = 2 * time.Minute
+
+func connect(t *testing.T) *api.Client {
+	if *address == "" {
+		t.Skip("needs -agent")
+	}
+	client, err := api.NewClient(&api.Config{Address: *address})
+	check(t, err)
+	return client
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func equal[T any](t *testing.T, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Fatalf("got %+v, want %+v", got, want)
+	}
+}
+
+// await blocks on a service until its instances have these states. Only a change can end a query before the deadline.
+func await(t *testing.T, client *api.Client, service string, states ...string) ([]*api.ServiceEntry, uint64) {
+	t.Helper()
+	options, end := &api.QueryOptions{WaitTime: deadline}, time.Now().Add(deadline)
+	for {
+		entries, meta, err := client.Health().Service(service, "", false, options)
+		check(t, err)
+		var found []string
+		for _, entry := range entries {
+			found = append(found, entry.Checks.AggregatedStatus())
+		}
+		if time.Now().After(end) {
+			t.Fatalf("timed out with the states %v, want %v", found, states)
+		}
+		if reflect.DeepEqual(found, states) {
+			return entries, meta.LastIndex
+		}
+		options.WaitIndex = meta.LastIndex
+	}
+}
+
+func TestRegistrationKeepsAllFields(t *testing.T) {
+	client := connect(t)
+	sent := &api.AgentServiceRegistration{
+		ID: "orders-1", Name: "orders", Address: "127.0.0.2", Port: 81,
+		Tags:            []string{"blue", "v2"},
+		Meta:            map[string]string{"version": "7"},
+		TaggedAddresses: map[string]api.ServiceAddress{"grpc": {Address: "grpc://127.0.0.2:82", Port: 82}},
+		Weights:         &api.AgentWeights{Passing: 10, Warning: 2},
+	}
+	check(t, client.Agent().ServiceRegisterOpts(sent, api.ServiceRegisterOpts{ReplaceExistingChecks: true}))
+	entries, _ := await(t, client, "orders", api.HealthPassing)
+	got := entries[0].Service
+	equal(t,
+		[]any{got.ID, got.Service, got.Address, got.Port, got.Tags, got.Meta, got.TaggedAddresses["grpc"], got.Weights},
+		[]any{sent.ID, sent.Name, sent.Address, sent.Port, sent.Tags, sent.Meta, sent.TaggedAddresses["grpc"], *sent.Weights})
+
+	for tag, count := range map[string]int{"v2": 1, "v3": 0} {
+		listed, _, err := client.Catalog().ServiceMultipleTags("orders", []string{"blue", tag}, nil)
+		check(t, err)
+		equal(t, len(listed), count)
+	}
+	check(t, client.Agent().ServiceDeregister("orders-1"))
+	await(t, client, "orders")
+}
+
+func TestReportsAndMaintenanceChangeTheState(t *testing.T) {
+	client := connect(t)
+	agent := client.Agent()
+	check(t, agent.ServiceRegister(&api.AgentServiceRegistration{Name: "mail", Check: &api.AgentServiceCheck{TTL: "10m"}}))
+	await(t, client, "mail", api.HealthCritical)
+	for _, state := range []string{api.HealthWarning, api.HealthCritical, api.HealthPassing} {
+		check(t, agent.UpdateTTL("service:mail", "now "+state, state))
+		await(t, client, "mail", state)
+		checks, _, err := client.Health().Checks("mail", nil)
+		check(t, err)
+		equal(t, checks[0].Output, "now "+state)
+	}
+	check(t, agent.EnableServiceMaintenance("mail", "new disk"))
+	await(t, client, "mail", api.HealthMaint)
+	check(t, agent.DisableServiceMaintenance("mail"))
+	await(t, client, "mail", api.HealthPassing)
+}
+
+func TestAQueryBlocksUntilItsServiceChanges(t *testing.T) {
+	client := connect(t)
+	register := func(name, id string) {
+		if err := client.Agent().ServiceRegister(&api.AgentServiceRegistration{Name: name, ID: id}); err != nil {
+			t.Error(err)
+		}
+	}
+	register("search", "search-1")
+	_, index := await(t, client, "search", api.HealthPassing)
+
+	started, done := time.Now(), make(chan struct{})
+	go func() {
+		defer close(done)
+		register("other", "other-1")
+	}()
+	_, meta, err := client.Health().Service("search", "", false, &api.QueryOptions{WaitIndex: index, WaitTime: 2 * time.Second})
+	waited := time.Since(started)
+	<-done
+	check(t, err)
+	equal(t, []any{meta.LastIndex, meta.KnownLeader, waited >= 2*time.Second}, []any{index, true, true})
+
+	// The change arrives while the query is blocked, unless the machine is very busy. Both orders must work.
+	time.AfterFunc(200*time.Millisecond, func() { register("search", "search-2") })
+	await(t, client, "search", api.HealthPassing, api.HealthPassing)
+}
+
+func TestConfigurationIsReadAsKeys(t *testing.T) {
+	kv := connect(t).KV()
+	pairs, _, err := kv.List("config/shop/", nil)
+	check(t, err)
+	equal(t, len(pairs), 1)
+	equal(t, []string{pairs[0].Key, string(pairs[0].Value)}, []string{"config/shop/log.level", "info"})
+
+	missing, meta, err := kv.Get("config/shop/missing", nil)
+	check(t, err)
+	equal(t, []bool{missing == nil, meta.LastIndex > 0}, []bool{true, true})
+}
+
+// docs/integrations.md lists these differences.
+func TestOnlyConsulHasWritesSessionsAndFilters(t *testing.T) {
+	client := connect(t)
+	_, write := client.KV().Put(&api.KVPair{Key: "greeting"}, nil)
+	_, _, session := client.Session().Create(nil, nil)
+	_, _, filter := client.Health().Service("web", "", false, &api.QueryOptions{Filter: "Service.Port == 1"})
+	if *isConsul {
+		check(t, errors.Join(write, session, filter))
+		return
+	}
+	for status, err := range map[int]error{405: write, 501: session, 400: filter} {
+		var refusal api.StatusError
+		equal(t, errors.As(err, &refusal), true)
+		equal(t, refusal.Code, status)
+	}
+}

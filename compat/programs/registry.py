@@ -1,0 +1,125 @@
+"""Agents of Tenure or Consul. Both serve Consul's HTTP API and DNS."""
+
+import itertools
+from abc import ABC, abstractmethod
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+import requests
+
+from cluster import Cluster, members
+from ports import free_port
+from processes import Processes, run
+from waiting import DEADLINE_SECONDS
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Agent:
+    node: str
+    port: int
+    dns_port: int
+
+    @property
+    def url(self) -> str:
+        return f"http://127.0.0.1:{self.port}"
+
+    def get(self, path: str) -> requests.Response:
+        return requests.get(self.url + path, timeout=DEADLINE_SECONDS)
+
+    def put(self, path: str, body: Any = None) -> requests.Response:
+        return requests.put(self.url + path, json=body, timeout=DEADLINE_SECONDS)
+
+
+class Registry(ABC):
+    """A cluster with one server, and its agents."""
+
+    def __init__(self, processes: Processes) -> None:
+        self.processes = processes
+        self._numbers = itertools.count(1)
+        self.agent = self.add_agent()
+
+    def add_agent(self) -> Agent:
+        agent = Agent(f"node-{next(self._numbers)}", free_port(), free_port())
+        self._start(agent)
+        return agent
+
+    @abstractmethod
+    def _start(self, agent: Agent) -> None:
+        """Returns when the agent is ready."""
+
+    @abstractmethod
+    def configure(self, app: str, item: str, value: str) -> None:
+        """Sets the key config/APP/ITEM."""
+
+    @abstractmethod
+    def pick(self, *, consul: T, tenure: T) -> T:
+        """Chooses between the expectations of an intentional difference."""
+
+
+class Tenure(Registry):
+    def __init__(self, processes: Processes, tenure_as_etcd: Path) -> None:
+        self.cluster = Cluster(processes, tenure_as_etcd, members(1)).start()
+        super().__init__(processes)
+
+    def _start(self, agent: Agent) -> None:
+        process = self.processes.start(
+            agent.node,
+            "tenure",
+            "agent",
+            f"--endpoints={self.cluster.endpoints}",
+            f"--listen=127.0.0.1:{agent.port}",
+            f"--dns=127.0.0.1:{agent.dns_port}",
+            f"--state-dir={agent.node}",
+            f"--node={agent.node}",
+            # On a busy machine, instances could become late with the default.
+            "--ttl=2m",
+        )
+        process.wait_for("the agent to be ready", lambda: agent.get("/health").ok)
+
+    def configure(self, app: str, item: str, value: str) -> None:
+        run("tenure", "config", "set", f"--endpoints={self.cluster.endpoints}", app, item, value)
+
+    def pick(self, *, consul: T, tenure: T) -> T:
+        return tenure
+
+
+class Consul(Registry):
+    """The first agent is also the server."""
+
+    _gossip_port: int | None = None
+
+    def _start(self, agent: Agent) -> None:
+        gossip_port = free_port()
+        if self._gossip_port is None:
+            self._gossip_port = gossip_port
+            role = ["-dev", f"-server-port={free_port()}", "-serf-wan-port=-1", "-grpc-port=-1"]
+        else:
+            role = [f"-data-dir={agent.node}", f"-retry-join=127.0.0.1:{self._gossip_port}", "-retry-interval=1s"]
+        process = self.processes.start(
+            agent.node,
+            "consul",
+            "agent",
+            *role,
+            "-bind=127.0.0.1",
+            f"-serf-lan-port={gossip_port}",
+            f"-http-port={agent.port}",
+            f"-dns-port={agent.dns_port}",
+            f"-node={agent.node}",
+            "-log-level=info",
+            "-hcl=disable_update_check = true",
+        )
+
+        def is_in_catalog() -> bool:
+            response = agent.get(f"/v1/catalog/node/{agent.node}")
+            return bool(response.ok and response.json() and response.json()["Node"]["TaggedAddresses"])
+
+        process.wait_for("the agent to be ready", is_in_catalog)
+
+    def configure(self, app: str, item: str, value: str) -> None:
+        run("consul", "kv", "put", f"-http-addr={self.agent.url}", f"config/{app}/{item}", value)
+
+    def pick(self, *, consul: T, tenure: T) -> T:
+        return consul

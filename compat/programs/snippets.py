@@ -1,0 +1,21 @@
+"""The code blocks of docs/integrations.md. Tests run them, so that the page stays correct."""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+PAGE = Path(__file__).parents[2] / "docs" / "integrations.md"
+
+
+def section(heading: str) -> str:
+    _, text = PAGE.read_text().split(f"\n## {heading}\n")
+    return text.partition("\n## ")[0]
+
+
+def snippet(heading: str, changes: Mapping[str, object], place: int = 0) -> str:
+    """Returns a block of a section. `changes` replaces texts in it, such as ports, and each of them must occur."""
+    block: str = re.findall(r"^```\w+\n(.*?)^```$", section(heading), re.MULTILINE | re.DOTALL)[place]
+    for old in changes:
+        assert old in block, f"the block below {heading!r} does not contain {old!r}"
+    # In one pass, because a new port can contain the digits of an old one.
+    return re.sub("|".join(map(re.escape, changes)), lambda found: str(changes[found[0]]), block) if changes else block
