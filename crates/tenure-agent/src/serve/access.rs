@@ -83,7 +83,9 @@ pub(super) fn authorize(headers: &HeaderMap, need: Need, door: Door, tokens: &To
     Err(Problem::forbidden(match known {
         Some(role) => format!("permission denied: {needed}, not the {role} token"),
         None if is_unknown => format!("permission denied: the token is unknown; {needed}"),
-        None => format!("permission denied: {needed} in the header Tenure-Token or X-Consul-Token"),
+        None => format!(
+            "permission denied: {needed} in the header Tenure-Token or X-Consul-Token. By default, tokens are in STATE_DIR/tokens"
+        ),
     }))
 }
 

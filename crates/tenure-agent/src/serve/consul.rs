@@ -38,7 +38,7 @@ pub(super) fn unsupported(method: &Method, path: &str) -> Problem {
             "writes to Consul's catalog are not supported; use /v1/agent/service/register and /v1/agent/service/deregister/ID"
         }
         () if has(&["/v1/agent/check/register", "/v1/agent/check/deregister"]) => {
-            "checks without a service are not supported; send them with the service to /v1/agent/service/register"
+            "separate checks are not supported; send them with their service to /v1/agent/service/register"
         }
         () => "this part of Consul's API is not supported; /api/v1/openapi.yaml lists the routes",
     };

@@ -12,19 +12,23 @@ use super::problem::{Problem, Result};
 pub(super) struct Fields {
     /// What precedes the names in errors, such as `Checks[1].`.
     prefix: String,
+    /// The names that were asked for.
+    known: Vec<String>,
     /// The fields that were not taken yet.
     rest: Map<String, Value>,
 }
 
 impl Fields {
     pub(super) fn new(object: Map<String, Value>) -> Fields {
-        Fields { prefix: String::new(), rest: object }
+        Fields { prefix: String::new(), known: Vec::new(), rest: object }
     }
 
     /// The fields of the value that this object has under `name`.
     pub(super) fn inner(&self, name: &str, value: Value) -> Result<Fields> {
         match value {
-            Value::Object(rest) => Ok(Fields { prefix: format!("{}{name}.", self.prefix), rest }),
+            Value::Object(rest) => {
+                Ok(Fields { prefix: format!("{}{name}.", self.prefix), known: Vec::new(), rest })
+            }
             _ => Err(self.invalid(name, "must be an object")),
         }
     }
@@ -62,6 +66,7 @@ impl Fields {
 
     /// The value as it is, even if it is `null`. If there are several spellings, it takes one that has a value.
     pub(super) fn take(&mut self, name: &str) -> Option<Value> {
+        self.known.push(name.to_owned());
         let spellings = self.rest.iter().filter(|(key, _)| letters(key).eq(letters(name)));
         let key = spellings.min_by_key(|(_, value)| is_empty(value))?.0.clone();
         self.rest.remove(&key)
@@ -74,12 +79,15 @@ impl Fields {
 
     /// Refuses the remaining fields, so that a typo is not ignored. Clients send empty ones for features that they do not use.
     pub(super) fn finish(self) -> Result<()> {
-        match self.rest.iter().find(|(_, value)| !is_empty(value)) {
-            Some((name, _)) => {
-                Err(self.invalid(&name.escape_debug().to_string(), "is unknown, or is set twice"))
-            }
-            None => Ok(()),
-        }
+        let Some((name, _)) = self.rest.iter().find(|(_, value)| !is_empty(value)) else { return Ok(()) };
+        let distance =
+            |known: &&String| strsim::osa_distance(&known.to_ascii_lowercase(), &name.to_ascii_lowercase());
+        let why = match self.known.iter().min_by_key(distance) {
+            Some(known) if letters(known).eq(letters(name)) => "is set twice".to_owned(),
+            Some(known) if distance(&known) <= 2 => format!("is unknown; did you mean {known}?"),
+            _ => "is unknown; /api/v1/openapi.yaml lists the fields".to_owned(),
+        };
+        Err(self.invalid(&name.escape_debug().to_string(), why))
     }
 
     pub(super) fn invalid(&self, name: &str, why: impl std::fmt::Display) -> Problem {

@@ -182,7 +182,7 @@ impl Local {
                 if is_about_login(error) && definition.origin == Origin::Http =>
             {
                 self.remove(id).await?;
-                return Err(Problem::forbidden(format!("the cluster refuses the agent's user: {error}")));
+                return Err(Problem::of_login(error));
             }
             _ => {}
         }
@@ -208,7 +208,7 @@ impl Local {
     async fn follow_status(self: Arc<Self>, id: String, mut status: watch::Receiver<Status>) {
         while status.changed().await.is_ok() {
             if let Err(error) = Box::pin(self.react(&id, &status)).await {
-                tracing::warn!(%error, ?id, "a registration was not saved");
+                tracing::warn!(%error, id, "a registration was not saved");
             }
         }
     }
@@ -240,7 +240,7 @@ impl Local {
                 } else {
                     "it was deregistered"
                 };
-                tracing::info!(?id, "removed an instance, because {why}");
+                tracing::info!(id, "removed an instance, because {why}");
                 self.remove(id).await?;
             }
         }
@@ -250,7 +250,7 @@ impl Local {
     fn warn(&self, id: &str, error: String) {
         let mut table = self.table();
         if table.logged != error {
-            tracing::warn!(%error, ?id, "an instance is not registered now, and maybe others; retrying");
+            tracing::warn!(%error, id, "an instance is not registered now, and maybe others; retrying");
             table.logged = error;
         }
     }
@@ -304,7 +304,9 @@ impl Local {
     /// Passes on a report to a TTL check.
     pub(super) async fn report(&self, check_id: &str, health: Result<&str, &str>) -> Result<Own> {
         let unknown = || {
-            Problem::not_found(format!("Unknown check ID {check_id:?}; register its service with this agent"))
+            Problem::not_found(format!(
+                "Unknown check ID {check_id:?}; register its service with this agent. The default is `service:ID`"
+            ))
         };
         let id = self.table().checks.get(check_id).cloned().ok_or_else(unknown)?;
         let _turn = self.turn(&id).await;
@@ -329,10 +331,15 @@ impl Local {
         self.table().removed.iter().any(|removed| removed == id)
     }
 
-    /// The instances as they were defined, without their health.
+    /// An instance as it was defined, without its health.
+    pub(super) fn instance(&self, id: &str) -> Option<Instance> {
+        let saved = self.table().entries.get(id)?.saved.clone();
+        Some(self.prepare(saved.object().ok()?, saved.origin).ok()?.0.instance)
+    }
+
     pub(super) fn instances(&self) -> Vec<Instance> {
-        let read = |entry: &Entry| self.prepare(entry.saved.object().ok()?, entry.saved.origin).ok();
-        self.table().entries.values().filter_map(read).map(|(definition, _)| definition.instance).collect()
+        let ids: Vec<_> = self.table().entries.keys().cloned().collect();
+        ids.iter().filter_map(|id| self.instance(id)).collect()
     }
 
     /// The number of all instances, and of those that the cluster does not have now.

@@ -61,6 +61,12 @@ paths:
       summary: The checks of this agent's instances, by ID
       x-needs: ServiceLists
       responses: *consulObject
+  /v1/agent/service/{id}:
+    get:
+      summary: One instance of this agent
+      x-needs: ServiceLists
+      parameters: [&id {name: id, in: path, required: true, schema: {type: string}}]
+      responses: *consulObject
   /v1/agent/service/register:
     put:
       summary: Register or update an instance
@@ -78,7 +84,7 @@ paths:
       summary: Start or end maintenance for one of this agent's instances
       x-needs: App
       parameters:
-        - &id {name: id, in: path, required: true, schema: {type: string}}
+        - *id
         - {name: enable, in: query, required: true, schema: {type: boolean}}
         - {name: reason, in: query, schema: {type: string, maxLength: 256}}
       responses: *consulDone

@@ -48,6 +48,15 @@ impl Problem {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
+    /// For an error of which [`is_about_login`] is true.
+    pub(super) fn of_login(error: &str) -> Problem {
+        let hint = match error.contains("permission denied") {
+            true => "grant the permission with `tenure role allow`",
+            false => "check the agent's --user and --password",
+        };
+        Problem::forbidden(format!("the cluster refuses the agent's user: {error}; {hint}"))
+    }
+
     pub(super) fn is_forbidden(&self) -> bool {
         self.status == StatusCode::FORBIDDEN
     }
@@ -61,7 +70,7 @@ impl From<ClientError> for Problem {
             _ if error.is_lease_not_found() => StatusCode::NOT_FOUND,
             _ if error.is_passing() => StatusCode::SERVICE_UNAVAILABLE,
             _ if is_about_login(&text) => {
-                return Problem::forbidden(format!("the cluster refuses the agent's user: {text}"));
+                return Problem::of_login(&text);
             }
             _ if text.ends_with("database space exceeded") => StatusCode::INSUFFICIENT_STORAGE,
             Some(Code::ResourceExhausted) => StatusCode::PAYLOAD_TOO_LARGE,

@@ -33,8 +33,10 @@ impl Pulse {
             let leader = self.ask().await;
             let pause = if leader.is_ok() { PAUSE } else { PAUSE_AFTER_ERROR };
             match (self.leader.send_replace(Some(leader.clone())), leader) {
-                (Some(Err(_)), Ok(_)) => tracing::info!("the cluster is available again"),
-                (None | Some(Ok(_)), Err(error)) => tracing::warn!(%error, "the cluster is not available"),
+                (Some(Err(_)), Ok(_)) => tracing::info!("the agent can use the cluster again"),
+                (None | Some(Ok(_)), Err(error)) => {
+                    tracing::warn!(%error, "the agent cannot use the cluster")
+                }
                 _ => {}
             }
             sleep(pause).await;

@@ -49,6 +49,7 @@ routes! {
     GET    "/v1/agent/self"                               ServiceLists  consul::agent::itself;
     GET    "/v1/agent/services"                           ServiceLists  consul::agent::services;
     GET    "/v1/agent/checks"                             ServiceLists  consul::agent::checks;
+    GET    "/v1/agent/service/{id}"                       ServiceLists  consul::agent::service;
     PUT    "/v1/agent/service/register"                   App           consul::agent::register;
     PUT    "/v1/agent/service/deregister/{*id}"           App           consul::agent::deregister;
     PUT    "/v1/agent/service/maintenance/{id}"           App           consul::agent::maintenance;

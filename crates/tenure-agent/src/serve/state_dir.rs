@@ -27,9 +27,10 @@ impl StateDir {
             private(&path.join("lock")).map_err(|error| failed("write to --state-dir", path, &error))?;
         match lock.try_lock() {
             Ok(()) => Ok(StateDir { path: path.to_owned(), _lock: lock }),
-            Err(TryLockError::WouldBlock) => {
-                Err(format!("another agent uses {}; give each its own --state-dir", path.display()))
-            }
+            Err(TryLockError::WouldBlock) => Err(format!(
+                "another agent uses {}; give each its own --state-dir and --node",
+                path.display()
+            )),
             Err(TryLockError::Error(error)) => Err(failed("lock", path, &error)),
         }
     }

@@ -20,6 +20,7 @@ pub enum Cert {
     Init(CertInit),
     Member(CertMember),
     Client(CertClient),
+    Agent(CertAgent),
 }
 
 /// Create a CA and all files for a new cluster
@@ -82,6 +83,25 @@ pub struct CertClient {
     #[arg(value_name = "USER", value_parser = name, required = true)]
     pub clients: Vec<String>,
     /// Replace existing certificates, and keep their keys
+    #[arg(long)]
+    pub renew: bool,
+    #[command(flatten)]
+    pub options: CertOptions,
+}
+
+/// Create or renew certificates for agents that serve HTTPS
+///
+/// Such a certificate is only for `tenure agent --tls-cert`. It cannot be used to log in, or to act as a member.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure cert agent web-1=web-1.example.com,10.0.1.1
+  tenure cert agent web-1 --renew")]
+pub struct CertAgent {
+    /// A name for the files, and all host names or IP addresses at which callers reach the agent
+    #[arg(value_name = "NAME=HOST,...", value_parser = member_or_name, required = true)]
+    pub agents: Vec<MemberHosts>,
+    /// Replace existing certificates, and keep their keys and hosts. Given hosts are added
     #[arg(long)]
     pub renew: bool,
     #[command(flatten)]

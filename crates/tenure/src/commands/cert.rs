@@ -44,14 +44,8 @@ pub fn cert(command: &Cert, out: &mut Out) -> Result<()> {
         Cert::Client(args) => {
             add(args.clients.iter().map(|user| Subject::Client(user)), args.renew, &args.options, out)
         }
+        Cert::Agent(args) => add(args.agents.iter().map(Subject::Agent), args.renew, &args.options, out),
         Cert::Member(args) => {
-            if let Some(member) = args.members.iter().find(|member| member.hosts.is_empty() && !args.renew) {
-                return Err(Failure::Usage(format!(
-                    "a new member needs its hosts: {}=HOST,...",
-                    member.name
-                ))
-                .into());
-            }
             add(args.members.iter().map(Subject::Member), args.renew, &args.options, out)?;
             if !args.renew {
                 print::note(&format!(
@@ -91,11 +85,19 @@ fn init(args: &CertInit, out: &mut Out) -> Result<()> {
 }
 
 fn add<'a>(
-    subjects: impl Iterator<Item = Subject<'a>>,
+    subjects: impl Iterator<Item = Subject<'a>> + Clone,
     is_renewal: bool,
     options: &CertOptions,
     out: &mut Out,
 ) -> Result<()> {
+    if let Some(subject) = subjects.clone().find(|subject| subject.lacks_hosts() && !is_renewal) {
+        return Err(Failure::Usage(format!(
+            "a new {} needs its hosts: {}=HOST,...",
+            subject.kind(),
+            subject.name()
+        ))
+        .into());
+    }
     let mut directory = Directory::new(&options.dir)?;
     let path = directory.path("ca", "pem");
     if !directory.has("ca", "pem") {
@@ -143,7 +145,8 @@ fn renew(
         return Err(Failure::NotFound(format!("{path} does not exist; to create it, omit --renew")).into());
     }
     let hosts = subject.hosts_of(&directory.certificates(name)?[0]).ok_or_else(|| {
-        Failure::Conflict(format!("{path} is not the certificate of a {kind} named {name}"))
+        let article = if matches!(subject, Subject::Agent(_)) { "an" } else { "a" };
+        Failure::Conflict(format!("{path} is not the certificate of {article} {kind} named {name}"))
     })?;
     let signed = authority.sign(subject, &hosts, &directory.key(name)?, valid_for)?;
     let created = Created::new(directory, name, kind, &signed);

@@ -1,6 +1,6 @@
 //! What `tenure dev` adds to a server: its own flags and defaults, an agent, and a welcome.
 
-use std::{net::Ipv4Addr, process};
+use std::{net::Ipv4Addr, path::PathBuf, process};
 
 use anyhow::{Context, Result};
 use tempfile::TempDir;
@@ -36,6 +36,7 @@ To use another port:
 The agent (see tenure agent --help) uses a free port if its own is taken. It does not log in, and keeps no registrations:
   --agent-port 8500                            for HTTP
   --dns-port 8600                              for DNS
+  --services PATH                              declares services in a file or a directory
   --no-agent                                   starts only the server
 
 Examples:
@@ -45,10 +46,11 @@ Examples:
 ";
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
-pub const FLAGS: [(&str, &str, bool); 4] = [
+pub const FLAGS: [(&str, &str, bool); 5] = [
     ("port", "Listen on this port of 127.0.0.1", true),
     ("agent-port", "Port of the agent for HTTP", true),
     ("dns-port", "Port of the agent for DNS", true),
+    ("services", "Declare services in this file or directory", true),
     ("no-agent", "Start only the server", false),
 ];
 
@@ -58,6 +60,7 @@ pub struct Dev {
     temporary: Option<TempDir>,
     agent_port: Option<u16>,
     dns_port: Option<u16>,
+    service_files: Vec<PathBuf>,
     has_no_agent: bool,
 }
 
@@ -107,8 +110,8 @@ impl Dev {
             let flag = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')).unwrap_or_default();
             let (name, value) =
                 flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
-            let mut port = || {
-                let text = value.map(str::to_owned).or_else(|| args.next()).unwrap_or_default();
+            let mut text = || value.map(str::to_owned).or_else(|| args.next()).unwrap_or_default();
+            let port = |text: String| {
                 let invalid = |_| {
                     Failure::Usage(format!("--{name} {text}: use a number from 0 to 65535, such as 3379"))
                 };
@@ -119,9 +122,10 @@ impl Dev {
                 value.map_or(Some(true), tenure_text::switch).ok_or_else(invalid)
             };
             match name {
-                "port" => rest.push(format!("--listen-client-urls=http://127.0.0.1:{}", port()?)),
-                "agent-port" => self.agent_port = Some(port()?),
-                "dns-port" => self.dns_port = Some(port()?),
+                "port" => rest.push(format!("--listen-client-urls=http://127.0.0.1:{}", port(text())?)),
+                "agent-port" => self.agent_port = Some(port(text())?),
+                "dns-port" => self.dns_port = Some(port(text())?),
+                "services" => self.service_files.push(text().into()),
                 "no-agent" => self.has_no_agent = switch()?,
                 _ => rest.push(arg),
             }
@@ -151,6 +155,7 @@ impl Dev {
             settings.listen = vec![Listen::Tcp { address: loopback(port), uses_tls: None }];
         }
         settings.dns = self.dns_port.map(loopback).or(settings.dns);
+        settings.service_files.clone_from(&self.service_files);
         settings.moves_ports = true;
         Ok(DevAgent(agent::start(client, settings).await?, dir))
     }

@@ -157,7 +157,7 @@ fn given(call: &Call) -> Result<SessionId> {
         .find_map(|text| text.trim_matches('"').parse::<Token>().ok());
     token.map(|token| token.id()).ok_or_else(|| {
         let text = format!(
-            "send the token of a session as `Authorization: Bearer TOKEN`, or in the cookie `{name}`"
+            "the request has no valid token of a session; send it as `Authorization: Bearer TOKEN`, or in the cookie `{name}`"
         );
         Problem::new(StatusCode::UNAUTHORIZED, text)
     })

@@ -46,6 +46,12 @@ pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
     Ok(json(&services.map(|service| (service.id, service)).collect::<BTreeMap<_, _>>()))
 }
 
+pub(in crate::serve) async fn service(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let instance = call.agent.local.instance(&call.path[0]).ok_or_else(|| unknown_service(&call.path[0]))?;
+    Ok(json(&view(&call).service(&instance)))
+}
+
 pub(in crate::serve) async fn checks(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let (own, view) = (call.agent.local.instances(), view(&call));

@@ -7,11 +7,12 @@ use std::{
 };
 
 use tenure_text::pem;
-use tenure_x509::IdentityError;
+use tenure_x509::{IdentityError, Role};
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         ServerConfig,
+        pki_types::UnixTime,
         server::{ClientHello, ResolvesServerCert},
         sign::CertifiedKey,
     },
@@ -55,6 +56,12 @@ impl ResolvesServerCert for Certificate {
 
 fn identity((certificate, key): &(PathBuf, PathBuf)) -> Result<Arc<CertifiedKey>, StartError> {
     let chain = read("--tls-cert", certificate, pem::certificates)?;
+    let leaf = tenure_x509::Certificate::parse(chain.first().map_or(&[], Vec::as_slice));
+    if let Err(refusal) = leaf.and_then(|leaf| leaf.check_own(Role::Server, UnixTime::now())) {
+        return Err(StartError::Invalid(format!(
+            "--tls-cert: the certificate {refusal}. `tenure cert agent` creates a valid one"
+        )));
+    }
     let identity = tenure_x509::identity(chain, &read("--tls-key", key, pem::private_key)?);
     identity.map(Arc::new).map_err(|error| {
         StartError::Invalid(match error {

@@ -1,6 +1,9 @@
 //! Reads the registration of an instance in Consul's format, from a request or from a file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
@@ -135,9 +138,7 @@ fn names(fields: &mut Fields, node: &Node) -> Result<(String, String)> {
 
 fn record(fields: &mut Fields, node: &Node) -> Result<Record> {
     let address = fields.text("Address")?.unwrap_or_else(|| node.address.clone());
-    if address.len() > 255 || address.contains(|one: char| one.is_whitespace() || one.is_control()) {
-        return Err(fields.invalid("Address", "must be a host name or an IP address"));
-    }
+    check_address(&address).map_err(|why| fields.invalid("Address", why))?;
     let port =
         fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
     let mut meta: BTreeMap<String, String> = fields.or_default("Meta")?;
@@ -150,6 +151,19 @@ fn record(fields: &mut Fields, node: &Node) -> Result<Record> {
     }
     let (port, tags) = (port.filter(|port| *port != 0), fields.or_default("Tags")?);
     Ok(Record { address, port, tags, meta, health: Health::Critical, output: String::new() })
+}
+
+fn check_address(address: &str) -> Result<(), &'static str> {
+    let is_foreign = |one: char| one.is_whitespace() || one.is_control() || ":/[]".contains(one);
+    match address.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) if address.is_unspecified() => {
+            Err("clients cannot connect to it; leave it out to use the agent's address")
+        }
+        Err(_) if address.len() > 255 || address.contains(is_foreign) => {
+            Err("must be a host name or an IP address, without a port")
+        }
+        _ => Ok(()),
+    }
 }
 
 fn details(fields: &mut Fields) -> Result<Details> {

@@ -26,6 +26,7 @@ const BACKDATED_BY: Duration = Duration::from_secs(60 * 60);
 pub enum Subject<'a> {
     Member(&'a MemberHosts),
     Client(&'a str),
+    Agent(&'a MemberHosts),
 }
 
 pub struct Signed {
@@ -84,10 +85,8 @@ impl Authority {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if let Subject::Member(_) = subject {
-            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-        }
+        params.extended_key_usages.extend(subject.is_client().then_some(ExtendedKeyUsagePurpose::ClientAuth));
+        params.extended_key_usages.extend(subject.is_server().then_some(ExtendedKeyUsagePurpose::ServerAuth));
         let certificate = params.signed_by(key, &self.issuer)?;
         // rcgen keeps one attribute of each type, so it would shorten a name such as `DC=example,DC=com`.
         ensure!(
@@ -103,9 +102,11 @@ impl Authority {
         let verify = |host| {
             self.trust.verify(certificate, &[], host, UnixTime::now()).map_err(|refusal| anyhow!("this CA cannot sign a usable certificate; use the program that created it. Members would say: {refusal}"))
         };
-        let host = ServerName::try_from(MEMBER_HOST)?;
-        verify(None)?;
-        if let Subject::Member(_) = subject {
+        let host = ServerName::try_from(if subject.is_client() { MEMBER_HOST } else { "localhost" })?;
+        if subject.is_client() {
+            verify(None)?;
+        }
+        if subject.is_server() {
             verify(Some(&host))?;
         }
         Ok(())
@@ -126,7 +127,7 @@ fn params(name: &str, hosts: Vec<String>, valid_for: Duration) -> Result<Certifi
 impl<'a> Subject<'a> {
     pub fn name(self) -> &'a str {
         match self {
-            Subject::Member(member) => &member.name,
+            Subject::Member(named) | Subject::Agent(named) => &named.name,
             Subject::Client(user) => user,
         }
     }
@@ -135,22 +136,37 @@ impl<'a> Subject<'a> {
         match self {
             Subject::Member(_) => "member",
             Subject::Client(_) => "client",
+            Subject::Agent(_) => "agent",
         }
+    }
+
+    pub fn lacks_hosts(self) -> bool {
+        matches!(self, Subject::Member(named) | Subject::Agent(named) if named.hosts.is_empty())
+    }
+
+    fn is_client(self) -> bool {
+        !matches!(self, Subject::Agent(_))
+    }
+
+    fn is_server(self) -> bool {
+        !matches!(self, Subject::Client(_))
     }
 
     /// The hosts in an earlier certificate. `None` if it has another subject: a renewal must not change the user, or make it a member.
     pub fn hosts_of(self, old: &[u8]) -> Option<Vec<String>> {
-        let is_member = matches!(self, Subject::Member(_));
         let (_, fields) = parse_x509_certificate(old).ok()?;
-        let is_same_kind =
-            fields.extended_key_usage().ok()?.is_none_or(|usage| usage.value.server_auth == is_member);
+        let usage = fields.extended_key_usage().ok()?.map(|usage| usage.value);
+        let is_same_kind = usage.is_none_or(|usage| {
+            (usage.client_auth, usage.server_auth) == (self.is_client(), self.is_server())
+        });
         let old = Certificate::parse(old).ok()?;
         (is_same_kind && old.common_name()? == self.name()).then(|| old.host_names())
     }
 
     fn hosts(self) -> Vec<String> {
-        let Subject::Member(MemberHosts { hosts, .. }) = self else { return Vec::new() };
-        let implied = ["localhost", "127.0.0.1", "::1", MEMBER_HOST].map(str::to_owned);
-        hosts.iter().cloned().chain(implied).collect()
+        let (Subject::Member(named) | Subject::Agent(named)) = self else { return Vec::new() };
+        let implied =
+            ["localhost", "127.0.0.1", "::1"].into_iter().chain(self.is_client().then_some(MEMBER_HOST));
+        named.hosts.iter().cloned().chain(implied.map(str::to_owned)).collect()
     }
 }

@@ -8,10 +8,11 @@ use std::{
 
 use serde_json::json;
 use tenure_agent::config::files::FileFormat;
+use tenure_client::{Pem, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::register;
-use crate::harness::{Agent, Endpoints, MEMBER, Reply, Request, Server, block_on, free_address};
+use crate::harness::{Agent, Endpoints, Reply, Request, Server, block_on, free_address};
 
 /// Each route of the OpenAPI file as a method and a path, with what it needs. A unit test checks that the file is complete.
 fn routes(agent: &Agent) -> Vec<(String, String, String)> {
@@ -210,7 +211,23 @@ fn tokens_are_private_files_that_survive_a_restart_or_are_given() {
 fn it_also_serves_a_unix_socket_and_tls() {
     let server = Server::start();
     let (socket, secure) = (server.file("agent.sock"), free_address());
-    let [_, certificate, key] = MEMBER.files().map(|file| file.display().to_string());
+    let file = |name: &str| server.file(name).display().to_string();
+    let cert = |words: &[&str]| server.run(&[&["cert"], words, &["--dir", &file("")]].concat());
+    for words in [&["init"][..], &["agent", "web-1=web-1.example"], &["agent", "web-1", "--renew"]] {
+        assert_eq!(cert(words).0, Some(0), "{words:?}");
+    }
+    assert!(cert(&["member", "web-1", "--renew"]).2.contains("not the certificate of a member"));
+    let of_client = [
+        "agent",
+        "--state-dir",
+        &file("state"),
+        "--tls-cert",
+        &file("root.pem"),
+        "--tls-key",
+        &file("root.key"),
+    ];
+    assert!(server.fails(&of_client).1.contains("`tenure cert agent`"));
+    let (certificate, key) = (file("web-1.pem"), file("web-1.key"));
     let (unix, https) = (format!("--listen=unix:{}", socket.display()), format!("--listen=https://{secure}"));
     let mut agent = Agent::launch(&server, &[&unix, &https, "--tls-cert", &certificate, "--tls-key", &key]);
     // The first process leaves its socket behind.
@@ -224,7 +241,11 @@ fn it_also_serves_a_unix_socket_and_tls() {
     response.clear();
     block_on(async {
         let stream = tokio::net::TcpStream::connect(&secure).await.expect("it listens");
-        let mut stream = MEMBER.tls().connect_http1(stream, "127.0.0.1").await.expect("a valid certificate");
+        let mut stream = Tls::default()
+            .ca(Pem::file(file("ca.pem")))
+            .connect_http1(stream, "127.0.0.1")
+            .await
+            .expect("a valid certificate");
         stream.write_all(&request).await.expect("it reads");
         stream.read_to_end(&mut response).await.expect("a response");
     });

@@ -37,6 +37,7 @@ fn an_instance_is_listed_as_it_was_registered_in_any_spelling() {
         "Meta": {"zone": "b"}, "Port": 80, "Weights": {"Passing": 5, "Warning": 2}, "EnableTagOverride": false});
     assert_eq!((&entry["Service"], &entry["Node"]["Node"]), (&service, &json!("a")));
     assert_eq!(agent.get("/v1/agent/services").json(), json!({"web": service}));
+    assert_eq!(agent.get("/v1/agent/service/web").json(), service);
     assert_eq!(agent.get("/v1/catalog/services?consistent").json(), json!({"web": ["Blue"]}));
     assert_eq!(agent.get("/v1/catalog/service/web").json()[0]["ServicePort"], 80);
     assert_eq!(agent.get("/v1/agent/self").json()["Config"]["Datacenter"], "east");
@@ -169,9 +170,15 @@ fn wrong_registrations_are_refused_with_the_name_of_the_field() {
         (json!({"Port": "80"}), "field Port: must be a number"),
         (json!({"Port": 65536}), "field Port: must be a number"),
         (json!({"Address": "a b"}), "field Address"),
+        (
+            json!({"Address": "127.0.0.1:80"}),
+            "field Address: must be a host name or an IP address, without a port",
+        ),
+        (json!({"Address": "0.0.0.0"}), "field Address: clients cannot connect"),
+        (json!({"name": "db"}), "is set twice"),
         (json!({"Tags": "blue"}), "field Tags: invalid type"),
         (json!({"Meta": {"consul-details": "{}"}}), "field Meta"),
-        (json!({"Prot": 80}), "field Prot: is unknown"),
+        (json!({"Prot": 80}), "field Prot: is unknown; did you mean Port?"),
         (json!({"Connect": {"Native": true}}), "Consul Connect is not supported"),
         (json!({"Check": {"TTL": 10}}), "field Check.TTL: the unit is missing"),
         (json!({"Check": {"TTL": "1s", "TCP": ":1"}}), "field Check: needs exactly one of"),

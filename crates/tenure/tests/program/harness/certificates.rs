@@ -35,8 +35,7 @@ impl Identity {
         flags.chain([format!("{prefix}client-cert-auth")]).collect()
     }
 
-    /// Those of the CA, the certificate and the key.
-    pub fn files(self) -> [PathBuf; 3] {
+    fn files(self) -> [PathBuf; 3] {
         [DIR.join("ca.pem"), DIR.join(format!("{}.pem", self.0)), DIR.join(format!("{}.key", self.0))]
     }
 }
