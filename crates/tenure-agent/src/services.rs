@@ -54,9 +54,10 @@ use self::{
     reconcile::{Memory, Registrar},
 };
 pub(crate) use self::{
-    health::WARNING,
+    health::{Outcome, WARNING},
     probe::{ProbeOptions, Reach},
     reconcile::Start,
+    registration::Outcomes,
 };
 
 pub use address::local_address;
@@ -198,6 +199,8 @@ impl Services {
         let default_report = probes.iter().position(|(_, probe)| probe.is_none());
         let is_stopping = watch::Sender::new(false);
         let (sender, status) = watch::channel(Status::Registering { error: None });
+        let checks = Checks::start(probes, &start.outcomes, &reports, is_stopping.subscribe());
+        let outcomes = Outcomes(checks.verdicts.clone());
         let registrar = Registrar {
             client: self.client.clone(),
             group: self.group.clone(),
@@ -207,13 +210,29 @@ impl Services {
             record: Record { address, port, tags, meta, health: Health::Critical, output: String::new() },
             ttl,
             grace,
-            checks: Checks::start(probes, &reports, is_stopping.subscribe()),
+            checks,
             status: sender,
             memory: Memory::new(start),
         };
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(registrar.run(stopped));
-        Registration { place, reports, default_report, is_stopping, status, stop, task }
+        Registration { place, reports, default_report, outcomes, is_stopping, status, stop, task }
+    }
+
+    /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.
+    pub(crate) async fn retire(
+        &self,
+        service: &str,
+        id: &str,
+        lease: Option<LeaseId>,
+    ) -> Result<(), ServiceError> {
+        if let Some(lease) = lease {
+            revoke(&self.client, lease, DEREGISTERED).await?;
+        }
+        let place = Place::new(service, id)?;
+        let is_gone = Compare::create_revision(place.instance_key()).equal(0);
+        self.client.txn(Txn::new().when(is_gone).then(Delete::key(place.maintenance_key()))).await?;
+        Ok(())
     }
 
     /// The instances of a service, or of all, sorted by service and ID.

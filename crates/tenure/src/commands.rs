@@ -1,6 +1,6 @@
 //! The client commands. Each file implements one group: it sends the requests and prints the responses.
 
-pub mod agent;
+mod agent;
 mod alarm;
 mod answers;
 mod auth;

@@ -2,6 +2,7 @@
 //! `commands` runs the command, and `exit` turns the result into an exit code.
 
 mod abandoned;
+mod agent;
 mod bench;
 mod child;
 mod cli;

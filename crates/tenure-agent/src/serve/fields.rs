@@ -64,6 +64,10 @@ impl Fields {
         tenure_text::duration(&text, None).map(Some).map_err(|why| self.invalid(name, why))
     }
 
+    pub(super) fn peek(&self, name: &str) -> Option<&Value> {
+        self.rest.iter().find(|(key, _)| letters(key).eq(letters(name))).map(|(_, value)| value)
+    }
+
     /// The value as it is, even if it is `null`. If there are several spellings, it takes one that has a value.
     pub(super) fn take(&mut self, name: &str) -> Option<Value> {
         self.known.push(name.to_owned());

@@ -21,13 +21,13 @@ use tenure_client::{Client, LeaseId};
 use tokio::{
     sync::{self, watch},
     task::spawn_blocking,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use self::{
     check::Origin,
     definition::Definition,
-    table::{Entry, Saved, Table},
+    table::{Saved, Table},
 };
 pub(super) use self::{
     definition::{DETAILS, Details, TaggedAddress, Weights},
@@ -39,10 +39,12 @@ use super::{
     settings::{Settings, StartError},
     state_dir::StateDir,
 };
-use crate::services::{Instance, Prepared, Registration, ServiceError, Services, Start, Status};
+use crate::services::{Instance, Outcomes, Prepared, Registration, ServiceError, Services, Start, Status};
 
 /// A registration is accepted after this time even if the cluster has not answered. It is then repeated in the background.
 const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Changes to one ID take turns. Other IDs share its lock with this chance.
 const TURN_COUNT: u64 = 256;
@@ -99,9 +101,10 @@ impl Local {
         let saved: Saved = serde_json::from_slice(content).map_err(Problem::invalid)?;
         let (definition, prepared) = self.prepare(saved.object()?, saved.origin)?;
         let lease = saved.lease.map(LeaseId);
-        let start = Start { lease, is_restart: saved.origin == Origin::Http, is_healthy: false };
+        let outcomes = definition.outcomes(&saved.outcomes);
+        let start = Start { lease, is_restart: saved.origin == Origin::Http, outcomes };
         let id = definition.id.clone();
-        self.table().insert(&definition, saved);
+        self.table().insert(&definition, saved, true);
         self.run(&id, prepared, start);
         Ok(lease)
     }
@@ -160,17 +163,18 @@ impl Local {
         let old = {
             let mut table = self.table();
             table.admit(&definition, self.count_max)?;
-            let saved =
-                Saved { origin: definition.origin, registration: definition.json.clone(), lease: None };
-            table.insert(&definition, saved)
+            table.insert(&definition, Saved::new(&definition), false)
         };
-        let mut lease = None;
-        match old.and_then(|old| Some((old.service, old.registration?))) {
-            Some((service, old)) if service == definition.instance.service => lease = old.detach().await,
-            Some((service, old)) => self.leave(&service, old).await,
+        let (mut lease, mut earlier) = (None, Default::default());
+        match old.and_then(|old| Some((old.outcomes(), old.service, old.registration?))) {
+            Some((outcomes, service, old)) if service == definition.instance.service => {
+                (lease, earlier) = (old.detach().await, outcomes);
+            }
+            Some((_, service, old)) => self.leave(&service, old).await,
             None => {}
         }
-        let start = Start { lease, is_restart: false, is_healthy: definition.starts_healthy };
+        let is_new = lease.is_none();
+        let start = Start { lease, is_restart: false, outcomes: definition.outcomes(&earlier) };
         let mut status = self.run(id, prepared, start);
         let has_answer = |status: &Status| *status != Status::Registering { error: None };
         let _ = timeout(CLUSTER_WAIT_MAX, status.wait_for(has_answer)).await;
@@ -188,7 +192,7 @@ impl Local {
         }
         if let Err(problem) = self.save(id, lease).await {
             // An instance that is listed, but not saved, would vanish at the next restart.
-            if start.lease.is_none() {
+            if is_new {
                 let _ = self.remove(id).await;
             }
             return Err(problem);
@@ -198,15 +202,24 @@ impl Local {
 
     fn run(self: &Arc<Self>, id: &str, prepared: Prepared, start: Start) -> watch::Receiver<Status> {
         let registration = self.services.start(prepared, start);
-        let status = registration.status();
+        let (status, outcomes) = (registration.status(), registration.outcomes.clone());
         self.table().entries.get_mut(id).expect("it was just added").registration = Some(registration);
-        tokio::spawn(Arc::clone(self).follow_status(id.to_owned(), status.clone()));
+        tokio::spawn(Arc::clone(self).follow_status(id.to_owned(), status.clone(), outcomes));
         status
     }
 
     /// Ends with the registration.
-    async fn follow_status(self: Arc<Self>, id: String, mut status: watch::Receiver<Status>) {
-        while status.changed().await.is_ok() {
+    async fn follow_status(
+        self: Arc<Self>,
+        id: String,
+        mut status: watch::Receiver<Status>,
+        mut outcomes: Outcomes,
+    ) {
+        loop {
+            tokio::select! {
+                changed = status.changed() => if changed.is_err() { return },
+                true = outcomes.changed() => {}
+            }
             if let Err(error) = Box::pin(self.react(&id, &status)).await {
                 tracing::warn!(%error, id, "a registration was not saved");
             }
@@ -216,17 +229,15 @@ impl Local {
     async fn react(&self, id: &str, status: &watch::Receiver<Status>) -> Result<()> {
         let _turn = self.turn(id).await;
         let is_same = |own: &Registration| own.status().same_channel(status);
-        let saved = (self.table().entries.get(id))
+        let origin = (self.table().entries.get(id))
             .filter(|entry| entry.registration.as_ref().is_some_and(is_same))
-            .map(|entry| (entry.saved.origin, entry.saved.lease));
-        let Some((origin, saved_lease)) = saved else { return Ok(()) };
+            .map(|entry| entry.saved.origin);
+        let Some(origin) = origin else { return Ok(()) };
         let status = status.borrow().clone();
         match status {
             Status::Registered { lease } => {
                 self.table().logged.clear();
-                if saved_lease != Some(lease.0) {
-                    self.save(id, Some(lease)).await?;
-                }
+                return self.save(id, Some(lease)).await;
             }
             Status::Registering { error } => error.into_iter().for_each(|error| self.warn(id, error)),
             Status::Replaced => {
@@ -244,7 +255,7 @@ impl Local {
                 self.remove(id).await?;
             }
         }
-        Ok(())
+        self.save(id, None).await
     }
 
     fn warn(&self, id: &str, error: String) {
@@ -272,25 +283,34 @@ impl Local {
         Ok(Some(own))
     }
 
-    /// Also ends the maintenance. If the cluster does not answer, the instance leaves the list when its lease expires.
+    /// Also ends the maintenance. If the cluster does not answer, this is repeated in the background.
     async fn leave(&self, service: &str, registration: Registration) {
-        let id = registration.id().to_owned();
-        let leave = async {
-            registration.deregister().await;
-            let _: Result<(), ServiceError> = self.services.end_maintenance(service, &id).await;
-        };
+        let (services, service, id) =
+            (self.services.clone(), service.to_owned(), registration.id().to_owned());
+        let lease = registration.detach().await;
+        let leave = tokio::spawn(async move {
+            // Without a lease, there is nothing to wait for. So an outage leaves at most one task for each listed instance.
+            while let Err(ServiceError::Client(error)) = services.retire(&service, &id, lease).await
+                && error.is_passing()
+                && lease.is_some()
+            {
+                sleep(RETRY_PAUSE).await;
+            }
+        });
         let _ = timeout(CLUSTER_WAIT_MAX, leave).await;
     }
 
+    /// Writes the file of an instance if it is out of date. Without a lease, the saved one remains.
     async fn save(&self, id: &str, lease: Option<LeaseId>) -> Result<()> {
-        let content = {
-            let mut table = self.table();
-            let Some(entry) = table.entries.get_mut(id) else { return Ok(()) };
-            entry.saved.lease = lease.map(|lease| lease.0);
-            serde_json::to_vec(&entry.saved).expect("all keys are texts")
+        let Some(saved) = self.table().entries.get(id).and_then(|entry| entry.to_save(lease)) else {
+            return Ok(());
         };
-        let name = file_name(id);
-        self.on_disk(move |dir| dir.write(&name, &content)).await
+        let (name, content) = (file_name(id), serde_json::to_vec(&saved).expect("all keys are texts"));
+        self.on_disk(move |dir| dir.write(&name, &content)).await?;
+        if let Some(entry) = self.table().entries.get_mut(id) {
+            (entry.saved, entry.is_on_disk) = (saved, true);
+        }
+        Ok(())
     }
 
     async fn on_disk(
@@ -310,16 +330,22 @@ impl Local {
         };
         let id = self.table().checks.get(check_id).cloned().ok_or_else(unknown)?;
         let _turn = self.turn(&id).await;
-        let table = self.table();
-        let entry = table.entries.get(&id).ok_or_else(unknown)?;
-        let place = entry.check_ids.iter().position(|own| own.id == check_id).ok_or_else(unknown)?;
-        if !entry.check_ids[place].has_ttl {
-            return Err(Problem::invalid(format!(
-                "the check {check_id:?} has no TTL; the agent runs it itself"
-            )));
-        }
-        entry.registration.as_ref().ok_or_else(unknown)?.report_to(place, health);
-        Ok(entry.own(&self.node, &id))
+        let (own, place, mut outcomes) = {
+            let table = self.table();
+            let entry = table.entries.get(&id).ok_or_else(unknown)?;
+            let place = entry.check_ids.iter().position(|own| own.id == check_id).ok_or_else(unknown)?;
+            if !entry.check_ids[place].has_ttl {
+                return Err(Problem::invalid(format!(
+                    "the check {check_id:?} has no TTL; the agent runs it itself"
+                )));
+            }
+            let registration = entry.registration.as_ref().ok_or_else(unknown)?;
+            registration.report_to(place, health);
+            (entry.own(&self.node, &id), place, registration.outcomes.clone())
+        };
+        // The service may not report again for a long time, so a change is saved before the response.
+        let _ = timeout(RETRY_PAUSE, outcomes.reach(place, health)).await;
+        self.save(&id, None).await.map(|()| own)
     }
 
     pub(super) fn own(&self, id: &str) -> Option<Own> {

@@ -342,7 +342,7 @@ paths:
       responses: *object
   /api/v1/session/rotate:
     post:
-      summary: Give the session a new token. The old token becomes invalid immediately.
+      summary: Give the session a new token. Checks on other agents refuse the old one within a second.
       x-needs: Sessions
       security: *withSession
       responses: *session

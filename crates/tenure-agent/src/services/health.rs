@@ -15,7 +15,7 @@ use super::{
 };
 
 /// The output of a check or the text of a report; an error if it has failed.
-pub(super) type Outcome = Result<String, String>;
+pub(crate) type Outcome = Result<String, String>;
 
 /// The output of a report begins with this if the instance is healthy, but has a problem.
 pub(crate) const WARNING: &str = "[warning] ";
@@ -44,8 +44,24 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
+    pub(super) fn of(outcome: Option<&Outcome>) -> Verdict {
+        match outcome {
+            Some(Ok(output)) => Verdict { phase: Phase::Healthy, output: cut(output) },
+            Some(Err(output)) => Verdict { phase: Phase::Critical, output: cut(output) },
+            None => UNCHECKED,
+        }
+    }
+
+    pub(super) fn outcome(&self) -> Option<Outcome> {
+        match self.phase {
+            Phase::Healthy => Some(Ok(self.output.clone())),
+            Phase::Critical | Phase::Dropped => Some(Err(self.output.clone())),
+            Phase::Unchecked => None,
+        }
+    }
+
     /// Only a change of this is published.
-    fn severity(&self) -> (Phase, bool) {
+    pub(super) fn severity(&self) -> (Phase, bool) {
         (self.phase, self.output.starts_with(WARNING.trim_end()))
     }
 }
@@ -54,19 +70,22 @@ const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::ne
 
 /// The running checks of an instance. They end when this is dropped.
 pub(super) struct Checks {
-    verdicts: watch::Receiver<Vec<Verdict>>,
+    pub(super) verdicts: watch::Receiver<Vec<Verdict>>,
     is_stopping: watch::Receiver<bool>,
     _tasks: JoinSet<()>,
 }
 
 impl Checks {
-    /// A check without a probe waits for reports. Checks pause while the service is stopping, and then start anew.
+    /// A check without a probe waits for reports. Checks pause while the service is stopping, and then start anew. `earlier` has the
+    /// results that they continue with.
     pub(super) fn start(
         checks: Vec<(Check, Option<Probe>)>,
+        earlier: &[Option<Outcome>],
         reports: &[watch::Sender<Option<Outcome>>],
         is_stopping: watch::Receiver<bool>,
     ) -> Checks {
-        let (sender, verdicts) = watch::channel(vec![UNCHECKED; checks.len()]);
+        let first = (0..checks.len()).map(|index| Verdict::of(earlier.get(index).and_then(Option::as_ref)));
+        let (sender, verdicts) = watch::channel(first.collect());
         let mut tasks = JoinSet::new();
         for (index, (check, probe)) in checks.into_iter().enumerate() {
             let checker = Checker {
@@ -124,7 +143,8 @@ impl Checker {
 
     async fn repeat(&mut self) {
         let Check { every, timeout, .. } = self.check;
-        let mut judge = Judge::new(&self.check, Instant::now());
+        let phase = self.verdicts.borrow()[self.index].phase;
+        let mut judge = Judge { phase, ..Judge::new(&self.check, Instant::now()) };
         let mut pause = every.mul_f64(rand::random());
         loop {
             let outcome = match &self.probe {
@@ -179,7 +199,7 @@ impl Judge {
     }
 
     fn until_dropped(&self, now: Instant) -> Duration {
-        let after = self.drop_after.filter(|_| self.phase == Phase::Critical);
+        let after = self.drop_after.filter(|_| matches!(self.phase, Phase::Critical | Phase::Unchecked));
         after.map_or(Duration::MAX, |after| after.saturating_sub(now.duration_since(self.unhealthy_since)))
     }
 

@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{
     audit::Audit,
-    health::{Checks, Phase, Verdict},
+    health::{Checks, Outcome, Phase, Verdict},
     instance::{Health, Place, Record},
     late,
     lease::{self, DEREGISTERED, End, Lease},
@@ -46,14 +46,14 @@ pub(super) struct Registrar {
 }
 
 /// What a registration takes over from an earlier one.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Start {
-    /// If this lease still exists, the instance keeps it. It also keeps its health until its checks have a result.
+    /// If this lease still exists, the instance keeps it. It also keeps its health until all checks have a result.
     pub(crate) lease: Option<LeaseId>,
     /// Nobody has asked for the registration again. So if that lease was deregistered, the instance stays so.
     pub(crate) is_restart: bool,
-    /// A new instance counts as healthy until its checks have a result.
-    pub(crate) is_healthy: bool,
+    /// The last result of each check.
+    pub(crate) outcomes: Vec<Option<Outcome>>,
 }
 
 /// What one round leaves to the next.
@@ -74,8 +74,7 @@ pub(super) struct Memory {
 
 impl Memory {
     pub(super) fn new(start: Start) -> Memory {
-        let assumed = start.is_healthy.then(|| Verdict { phase: Phase::Healthy, output: String::new() });
-        Memory { start, assumed, ..Memory::default() }
+        Memory { start, ..Memory::default() }
     }
 }
 

@@ -6,7 +6,10 @@ use tokio::{
     task::JoinHandle,
 };
 
-use super::{health::Outcome, instance::Place};
+use super::{
+    health::{Outcome, Phase, Verdict},
+    instance::Place,
+};
 
 /// An instance that is kept registered in the background. Dropping this value deregisters it.
 #[must_use = "dropping it deregisters the instance"]
@@ -16,11 +19,36 @@ pub struct Registration {
     pub(super) reports: Vec<watch::Sender<Option<Outcome>>>,
     /// The first check that waits for reports.
     pub(super) default_report: Option<usize>,
+    pub(crate) outcomes: Outcomes,
     pub(super) is_stopping: watch::Sender<bool>,
     pub(super) status: watch::Receiver<Status>,
     /// Dropping it deregisters the instance. A message ends the task without that.
     pub(super) stop: oneshot::Sender<()>,
     pub(super) task: JoinHandle<Option<LeaseId>>,
+}
+
+/// The result that last changed the health of each check.
+#[derive(Clone)]
+pub(crate) struct Outcomes(pub(super) watch::Receiver<Vec<Verdict>>);
+
+impl Outcomes {
+    pub(crate) fn now(&self) -> Vec<Option<Outcome>> {
+        self.0.borrow().iter().map(Verdict::outcome).collect()
+    }
+
+    /// Returns false if the checks have ended.
+    pub(crate) async fn changed(&mut self) -> bool {
+        self.0.changed().await.is_ok()
+    }
+
+    /// Waits until a check has the health of a report.
+    pub(crate) async fn reach(&mut self, check: usize, report: Result<&str, &str>) {
+        let wanted = Verdict::of(Some(&report.map(str::to_owned).map_err(str::to_owned))).severity();
+        let _ = self
+            .0
+            .wait_for(|all| all[check].severity() == wanted || all[check].phase == Phase::Dropped)
+            .await;
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,23 +1,15 @@
 //! `agent`: runs the server of [`tenure_agent::serve`] until it gets a signal.
 
-use anyhow::{Error, Result};
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
-use tenure_agent::serve::{Agent, Role, Settings, StartError};
+use anyhow::Result;
+use rustix::process::Signal;
+use tenure_agent::serve::{Role, Settings};
 use tenure_client::Client;
 use tenure_server::{
     config::{LogConfig, LogFormat, LogOutput},
     logging,
 };
 
-use crate::{
-    child::{self, Signals},
-    cli,
-    exit::Failure,
-    notify,
-};
-
-/// Checks, the state directory and the connection to the cluster get a quarter of the file descriptors.
-const CONNECTIONS_PER_4_DESCRIPTORS: u64 = 3;
+use crate::{agent::start, child::Signals, cli, exit::Failure, notify};
 
 pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
     let mut signals = Signals::catch()?;
@@ -52,30 +44,6 @@ pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
     tracing::info!("stopping; the instances stay in the list until their leases expire");
     agent.stop().await;
     Ok(())
-}
-
-/// Starts an agent in this process.
-pub async fn start(client: Client, mut settings: Settings) -> Result<Agent> {
-    settings.supervisor = child::supervisor_of_checks();
-    let possible = descriptor_limit().saturating_mul(CONNECTIONS_PER_4_DESCRIPTORS) / 4;
-    if possible < settings.connection_count_max as u64 {
-        tracing::info!(
-            "the limit for open files allows only {possible} connections; raise it with `ulimit -n`"
-        );
-        settings.connection_count_max = possible as usize;
-    }
-    Agent::start(client, settings).await.map_err(|error| match error {
-        StartError::Invalid(text) => Failure::Usage(text).into(),
-        other => Error::from(other),
-    })
-}
-
-/// Raises the limit as far as this process may.
-fn descriptor_limit() -> u64 {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // If it fails, the old limit remains.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 fn settings(

@@ -11,7 +11,7 @@ use tenure_server::{
     config::{Asked, ListenUrl},
 };
 
-use crate::{commands::agent, exit::Failure};
+use crate::{agent, exit::Failure};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:2379";
 

@@ -21,11 +21,14 @@ use crate::{
         problem::{Problem, Result},
     },
     view,
-    web_session::{Content, DATA_BYTES_MAX, SessionId, Token, WebSession},
+    web_session::{Content, DATA_BYTES_MAX, SessionId, Token, WebSession, WebSessionError},
 };
 
 /// JSON can have spaces and escapes that are not stored.
 const BODY_BYTES_MAX: usize = 4 * DATA_BYTES_MAX;
+
+/// Browsers send a cookie once for each domain and path that has set it. Each token can cause a read.
+const TOKENS_MAX: usize = 4;
 
 /// A visitor waits for each check, so it gives up sooner than other requests.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(3);
@@ -66,17 +69,21 @@ pub(in crate::serve) async fn end_all(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn end_by_id(call: Call) -> Result<Response> {
     let id = call.path[0].parse().map_err(Problem::invalid)?;
-    end_one(&call.agent, id, Problem::not_found(format!("session {id} has ended, or never existed"))).await
+    end_these(&call.agent, &[id], Problem::not_found(format!("session {id} has ended, or never existed")))
+        .await
 }
 
 pub(in crate::serve) async fn end(call: Call) -> Result<Response> {
-    end_one(&call.agent, given(&call)?, ended()).await
+    end_these(&call.agent, &given(&call)?, ended()).await
 }
 
-async fn end_one(agent: &Context, id: SessionId, if_missing: Problem) -> Result<Response> {
-    let existed = agent.sessions.end(id).await?;
-    forget(agent, id);
-    if existed { Ok(json(&view::EndedSessions::new(1))) } else { Err(if_missing) }
+async fn end_these(agent: &Context, ids: &[SessionId], if_missing: Problem) -> Result<Response> {
+    let mut count = 0;
+    for id in ids {
+        count += usize::from(agent.sessions.end(*id).await?);
+        forget(agent, *id);
+    }
+    if count > 0 { Ok(json(&view::EndedSessions::new(count))) } else { Err(if_missing) }
 }
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
@@ -118,22 +125,12 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
             .with_status(StatusCode::UNAUTHORIZED)
             .with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
     };
-    let (Ok(id), agent) = (given(&call), &call.agent) else { return Ok(refusal()) };
-    let check = async {
-        let start = || {
-            Box::pin(
-                agent
-                    .sessions
-                    .cached(agent.settings.session_max_stale, agent.settings.session_cache_bytes_max),
-            )
-        };
-        agent.cached_sessions.get_or_try_init(start).await?.check(id).await
-    };
-    match timeout(CHECK_TIME_MAX, check).await.map(|checked| checked.map_err(Problem::from)) {
-        // A visitor who has not signed in must not pass.
-        Ok(Ok(Some(session))) if !session.content.user.is_empty() => Ok(empty()
+    let Ok(ids) = given(&call) else { return Ok(refusal()) };
+    let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, ids)).await;
+    match checked.map(|checked| checked.map_err(Problem::from)) {
+        Ok(Ok(Some(session))) => Ok(empty()
             .with("tenure-user", header_text(&session.content.user))
-            .with("tenure-session", header_text(&id.to_string()))),
+            .with("tenure-session", header_text(&session.id.to_string()))),
         Ok(Ok(_)) => Ok(refusal()),
         Ok(Err(problem)) if problem.status == StatusCode::CONFLICT => Ok(refusal()),
         Ok(Err(problem)) if problem.is_forbidden() => {
@@ -143,28 +140,53 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
     }
 }
 
+/// A visitor who has not signed in must not pass.
+async fn first_with_user(
+    agent: &Context,
+    ids: Vec<SessionId>,
+) -> Result<Option<WebSession>, WebSessionError> {
+    let (max_stale, bytes_max) = (agent.settings.session_max_stale, agent.settings.session_cache_bytes_max);
+    let cache = agent
+        .cached_sessions
+        .get_or_try_init(|| Box::pin(agent.sessions.cached(max_stale, bytes_max)))
+        .await?;
+    for id in ids {
+        if let Some(session) = cache.check(id).await?.filter(|session| !session.content.user.is_empty()) {
+            return Ok(Some(session));
+        }
+    }
+    Ok(None)
+}
+
 /// The website may use `Authorization` for something else.
-fn given(call: &Call) -> Result<SessionId> {
+fn given(call: &Call) -> Result<Vec<SessionId>> {
     let name = &call.agent.settings.session_cookie;
     // Other cookies may contain any bytes.
     let cookies =
         call.headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     let cookies = cookies
         .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(name)?.strip_prefix('='));
-    let token = bearer(&call.headers)
+    let tokens = bearer(&call.headers)
         .into_iter()
         .chain(cookies)
-        .find_map(|text| text.trim_matches('"').parse::<Token>().ok());
-    token.map(|token| token.id()).ok_or_else(|| {
+        .filter_map(|text| text.trim_matches('"').parse().ok());
+    let ids: Vec<_> = tokens.take(TOKENS_MAX).map(|token: Token| token.id()).collect();
+    if ids.is_empty() {
         let text = format!(
             "the request has no valid token of a session; send it as `Authorization: Bearer TOKEN`, or in the cookie `{name}`"
         );
-        Problem::new(StatusCode::UNAUTHORIZED, text)
-    })
+        return Err(Problem::new(StatusCode::UNAUTHORIZED, text));
+    }
+    Ok(ids)
 }
 
 async fn find(call: &Call) -> Result<WebSession> {
-    call.agent.sessions.get(given(call)?).await?.ok_or_else(ended)
+    for id in given(call)? {
+        if let Some(session) = call.agent.sessions.get(id).await? {
+            return Ok(session);
+        }
+    }
+    Err(ended())
 }
 
 fn ended() -> Problem {

@@ -33,7 +33,8 @@ impl Question {
             rest => rest,
         };
         match rest {
-            [] | ["service" | "addr"] | ["_tcp", "service"] => Question::Parent,
+            [] | ["service" | "addr"] => Question::Parent,
+            [tag, "service"] if tag.starts_with('_') => Question::Parent,
             [hex, "addr"] => address(hex).map_or(Question::Missing, Question::Address),
             [labels @ .., "service"] => Question::Service(readings(labels)),
             _ => Question::Missing,

@@ -45,7 +45,7 @@ pub(super) struct Defined {
     id: Option<String>,
     pub(super) check: Check,
     pub(super) options: ProbeOptions,
-    pub(super) starts_healthy: bool,
+    starts_healthy: bool,
     /// Its target is an address that it may not connect to.
     pub(super) refusal: Option<Problem>,
 }
@@ -54,11 +54,16 @@ pub(super) struct Defined {
 pub(super) struct CheckId {
     pub(super) id: String,
     pub(super) has_ttl: bool,
+    pub(super) starts_healthy: bool,
 }
 
 impl Defined {
     pub(super) fn id(&self, default: impl FnOnce() -> String) -> CheckId {
-        CheckId { id: self.id.clone().unwrap_or_else(default), has_ttl: self.check.kind == Kind::Report }
+        CheckId {
+            id: self.id.clone().unwrap_or_else(default),
+            has_ttl: self.check.kind == Kind::Report,
+            starts_healthy: self.starts_healthy,
+        }
     }
 }
 
@@ -129,7 +134,7 @@ fn check(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Che
         kinds.extend((!words.is_empty()).then(|| Check::command(quoted.join(" "))));
     }
     kinds.extend(fields.text("Script")?.map(Check::command));
-    let mut duration = |name| Ok::<_, Problem>(fields.duration(name)?.filter(|time| !time.is_zero()));
+    let mut duration = |name| duration(fields, name);
     kinds.extend(duration("TTL")?.map(Check::reports));
     let (interval, timeout, drop_after) =
         (duration("Interval")?, duration("Timeout")?, duration("DeregisterCriticalServiceAfter")?);
@@ -144,6 +149,15 @@ fn check(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Che
         return Err(fields.invalid("TTL", format!("must be at least {INTERVAL_MIN:?}")));
     }
     Ok(Check { drop_after, ..check })
+}
+
+/// Consul reads a number as nanoseconds. A small one is more likely a mistake.
+fn duration(fields: &mut Fields, name: &str) -> Result<Option<Duration>> {
+    let time = match fields.peek(name).and_then(Value::as_u64).map(Duration::from_nanos) {
+        Some(time) if time >= INTERVAL_MIN => fields.take(name).map(|_| time),
+        _ => fields.duration(name)?,
+    };
+    Ok(time.filter(|time| !time.is_zero()))
 }
 
 fn is_passing(fields: &mut Fields) -> Result<bool> {

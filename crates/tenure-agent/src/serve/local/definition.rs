@@ -17,7 +17,7 @@ use crate::{
         fields::{Fields, is_empty},
         problem::{Problem, Result},
     },
-    services::{Health, Instance, Prepared, Record, Service, Services, State, check_name},
+    services::{Health, Instance, Outcome, Prepared, Record, Service, Services, State, check_name},
 };
 
 /// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
@@ -34,7 +34,6 @@ pub(super) struct Definition {
     /// Its state and health have no meaning.
     pub(super) instance: Instance,
     pub(super) check_ids: Vec<CheckId>,
-    pub(super) starts_healthy: bool,
     /// Set if a check may not connect to its target now. That stops a new registration, but not one that is resumed.
     pub(super) refusal: Option<Problem>,
 }
@@ -63,6 +62,14 @@ pub(in crate::serve) struct Weights {
 }
 
 impl Definition {
+    /// What the checks start with: the result of an earlier check with the same ID, or else their `Status`.
+    pub(super) fn outcomes(&self, earlier: &BTreeMap<String, Outcome>) -> Vec<Option<Outcome>> {
+        let first = |check: &CheckId| {
+            earlier.get(&check.id).cloned().or(check.starts_healthy.then(|| Ok(String::new())))
+        };
+        self.check_ids.iter().map(first).collect()
+    }
+
     pub(super) fn read(
         object: Map<String, Value>,
         origin: Origin,
@@ -82,8 +89,9 @@ impl Definition {
                 return Err(fields.invalid(name, "only `default` is supported"));
             }
         }
-        // It lets writes to Consul's catalog change the tags. There are none.
+        // These matter only for writes to Consul's catalog, and for its proxies.
         fields.take("EnableTagOverride");
+        fields.take("Locality");
         fields.finish()?;
 
         let default_id = |place: usize| match checks.len() {
@@ -118,7 +126,6 @@ impl Definition {
             origin,
             json,
             check_ids,
-            starts_healthy: checks.iter().all(|check| check.starts_healthy),
             refusal: checks.iter().find_map(|check| check.refusal.clone()),
         };
         Ok((definition, services.prepare(service, checks.into_iter().map(|check| check.options))?))

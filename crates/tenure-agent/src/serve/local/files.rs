@@ -48,6 +48,12 @@ fn read_file(file: &Path) -> Result<Vec<Object>, String> {
     let format = format(file).ok_or("the format must be JSON, YAML or TOML, with that extension")?;
     let bytes = fs::read(file).map_err(|error| error.to_string())?;
     let document = format.read(&bytes).map_err(|error| error.to_string())?;
+    // An editor or a failed script may have truncated it.
+    if document.is_empty() {
+        return Err(
+            "it is empty; to declare no services, delete it or give `services` an empty list".to_owned()
+        );
+    }
     registrations(document).map_err(|problem| problem.message)
 }
 

@@ -1,9 +1,10 @@
 //! The instances of an agent and their checks, by the IDs that callers know.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
+use tenure_client::LeaseId;
 
 use super::{
     check::{CheckId, Origin},
@@ -12,7 +13,7 @@ use super::{
 };
 use crate::{
     serve::problem::{Problem, Result},
-    services::Registration,
+    services::{Outcome, Registration},
 };
 
 /// How many IDs of removed instances are remembered.
@@ -35,6 +36,7 @@ pub(super) struct Entry {
     /// `None` while it waits for its predecessor to stop.
     pub(super) registration: Option<Registration>,
     pub(super) saved: Saved,
+    pub(super) is_on_disk: bool,
 }
 
 /// The content of an instance's file.
@@ -43,6 +45,8 @@ pub(super) struct Saved {
     pub(super) origin: Origin,
     pub(super) registration: Box<RawValue>,
     pub(super) lease: Option<i64>,
+    /// By the IDs of the checks.
+    pub(super) outcomes: BTreeMap<String, Outcome>,
 }
 
 /// An instance of this agent, under its names in the cluster.
@@ -80,11 +84,12 @@ impl Table {
     }
 
     /// Returns the entry that it replaces.
-    pub(super) fn insert(&mut self, new: &Definition, saved: Saved) -> Option<Entry> {
+    pub(super) fn insert(&mut self, new: &Definition, saved: Saved, is_on_disk: bool) -> Option<Entry> {
         let old = self.take(&new.id);
         self.checks.extend(new.check_ids.iter().map(|check| (check.id.clone(), new.id.clone())));
         let (service, check_ids) = (new.instance.service.clone(), new.check_ids.clone());
-        self.entries.insert(new.id.clone(), Entry { service, check_ids, registration: None, saved });
+        self.entries
+            .insert(new.id.clone(), Entry { service, check_ids, registration: None, saved, is_on_disk });
         old
     }
 
@@ -102,12 +107,32 @@ impl Table {
 }
 
 impl Entry {
+    pub(super) fn outcomes(&self) -> BTreeMap<String, Outcome> {
+        let outcomes = self.registration.iter().flat_map(|registration| registration.outcomes.now());
+        self.check_ids
+            .iter()
+            .zip(outcomes)
+            .filter_map(|(check, outcome)| Some((check.id.clone(), outcome?)))
+            .collect()
+    }
+
+    /// `None` if the file is up to date.
+    pub(super) fn to_save(&self, lease: Option<LeaseId>) -> Option<Saved> {
+        let (lease, outcomes) = (lease.map(|lease| lease.0).or(self.saved.lease), self.outcomes());
+        let is_saved = self.is_on_disk && (lease, &outcomes) == (self.saved.lease, &self.saved.outcomes);
+        (!is_saved).then(|| Saved { lease, outcomes, ..self.saved.clone() })
+    }
+
     pub(super) fn own(&self, node: &Node, id: &str) -> Own {
         Own { service: self.service.clone(), id: node.stored_id(id), check_count: self.check_ids.len() }
     }
 }
 
 impl Saved {
+    pub(super) fn new(Definition { origin, json, .. }: &Definition) -> Saved {
+        Saved { origin: *origin, registration: json.clone(), lease: None, outcomes: BTreeMap::new() }
+    }
+
     pub(super) fn object(&self) -> Result<Map<String, Value>> {
         serde_json::from_str(self.registration.get()).map_err(Problem::invalid)
     }

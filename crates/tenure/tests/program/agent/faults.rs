@@ -60,7 +60,7 @@ fn the_instances_of_a_dead_agent_become_critical_and_return_unless_they_were_der
     agent.process.stderr.wait_for("damaged.json");
     wait_until_registered(&agent, 2.0);
     wait_for_ids(&other, "web", &["1", "3"]);
-    wait_for_ids(&other, "web?passing", &["1"]);
+    wait_for_ids(&other, "web?passing", &["1", "3"]);
 }
 
 #[test]
@@ -92,6 +92,26 @@ fn during_an_outage_reads_come_from_the_last_copy_and_registrations_wait() {
         agent.wait_until_healthy();
         wait_for_ids(agent, "web?passing", &["1", "2"]);
     }
+}
+
+#[test]
+fn reports_and_deregistrations_during_an_outage_arrive_later() {
+    let mut server = Server::start();
+    let mut agent = Agent::start(&server, &["--ttl=1h"]);
+    ["1", "2"].into_iter().for_each(|id| register(&agent, with_ttl(id)));
+    wait_until_registered(&agent, 2.0);
+    agent.put("/v1/agent/service/maintenance/2?enable=true", json!({})).ok();
+    server.kill();
+    agent.put("/v1/agent/check/fail/service:1", json!({})).ok();
+    agent.restart();
+    agent.put("/v1/agent/service/deregister/2", json!({})).ok();
+    server.restart();
+    agent.wait_until_healthy();
+    wait_for_ids(&agent, "web", &["1"]);
+    wait_for_ids(&agent, "web?passing", &[]);
+    wait_for("the maintenance has ended", || {
+        server.json(&["get", "--prefix", "/maintenance/web/"])["count"] == 0
+    });
 }
 
 #[test]

@@ -249,6 +249,9 @@ fn files_declare_services_and_sighup_reloads_them() {
     agent.process.signal(Signal::HUP);
     assert!(agent.process.stderr.wait_for("cannot reload").contains("db.yaml: field prot: is unknown"));
     assert_eq!(ids(&agent, "db"), ["db"]);
+    write("db.yaml", "");
+    agent.process.signal(Signal::HUP);
+    agent.process.stderr.wait_for("db.yaml: it is empty");
     write("db.yaml", "name: db\nid: db-2\n");
     agent.process.signal(Signal::HUP);
     wait_for_ids(&agent, "db", &["db-2"]);

@@ -41,6 +41,8 @@ fn a_session_is_changed_rotated_and_ended() {
     let rotated = own(&agent, "POST", "/rotate", &token).send().json();
     let new = rotated["token"].as_str().expect("a token");
     assert_eq!((check(&agent, &token).status, check(&agent, new).status), (401, 200));
+    // Browsers send an old cookie first.
+    check(&agent, &format!("{token}; session={new}")).ok();
     assert_eq!(own(&agent, "GET", "?touch", new).send().json()["token"], Value::Null);
     assert!(
         run_with_input(server.command(&["session", "get"]), new)
