@@ -52,6 +52,7 @@ use self::{
     lease::{DEREGISTERED, revoke},
     probe::Probe,
     reconcile::{Memory, Registrar},
+    value::Value,
 };
 pub(crate) use self::{
     health::{Outcome, WARNING},
@@ -197,25 +198,26 @@ impl Services {
             prepared;
         let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
         let default_report = probes.iter().position(|(_, probe)| probe.is_none());
-        let is_stopping = watch::Sender::new(false);
+        let is_stopping = start.is_stopping.clone();
         let (sender, status) = watch::channel(Status::Registering { error: None });
         let checks = Checks::start(probes, &start.outcomes, &reports, is_stopping.subscribe());
         let outcomes = Outcomes(checks.verdicts.clone());
+        let record = Record { address, port, tags, meta, health: Health::Critical, output: String::new() };
         let registrar = Registrar {
             client: self.client.clone(),
             group: self.group.clone(),
             audit: self.audit.clone(),
             rounds: Arc::clone(&self.rounds),
             place: place.clone(),
-            record: Record { address, port, tags, meta, health: Health::Critical, output: String::new() },
+            value: Value { record, is_stand_in: false }.encode().into(),
             ttl,
             grace,
             checks,
             status: sender,
-            memory: Memory::new(start),
+            memory: Memory::new(&start),
         };
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(registrar.run(stopped));
+        let task = tokio::spawn(Box::new(registrar).run(stopped));
         Registration { place, reports, default_report, outcomes, is_stopping, status, stop, task }
     }
 

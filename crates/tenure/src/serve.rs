@@ -64,7 +64,7 @@ pub fn asked_for(args: impl IntoIterator<Item = OsString>) -> Option<(Verb, Vec<
 
 /// Runs a server until it gets a signal.
 pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
-    want_small_pages();
+    memory::want_small_pages();
     let args = args.into_iter().map(text).collect::<Result<Vec<_>>>()?;
     let env = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
@@ -113,14 +113,6 @@ pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
         return Err(Failure::Silent(code).into());
     }
     Err(error)
-}
-
-/// Turns off transparent huge pages. The allocator requests pages of 2 MiB, and the system clears a whole page on first use. On virtual
-/// machines, this blocked the replica's loop for up to 250 ms.
-fn want_small_pages() {
-    // If it fails, the server works, but with such pauses.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 fn text(arg: OsString) -> Result<String> {

@@ -59,6 +59,8 @@ pub(super) struct Local {
     table: Mutex<Table>,
     turns: Vec<sync::Mutex<()>>,
     hasher: RandomState,
+    /// It is always false.
+    is_stopping: watch::Sender<bool>,
 }
 
 impl Local {
@@ -78,6 +80,7 @@ impl Local {
             table: Mutex::default(),
             turns: (0..TURN_COUNT).map(|_| sync::Mutex::default()).collect(),
             hasher: RandomState::new(),
+            is_stopping: watch::Sender::default(),
         })
     }
 
@@ -102,7 +105,12 @@ impl Local {
         let (definition, prepared) = self.prepare(saved.object()?, saved.origin)?;
         let lease = saved.lease.map(LeaseId);
         let outcomes = definition.outcomes(&saved.outcomes);
-        let start = Start { lease, is_restart: saved.origin == Origin::Http, outcomes };
+        let start = Start {
+            lease,
+            is_restart: saved.origin == Origin::Http,
+            outcomes,
+            is_stopping: self.is_stopping.clone(),
+        };
         let id = definition.id.clone();
         self.table().insert(&definition, saved, true);
         self.run(&id, prepared, start);
@@ -174,7 +182,12 @@ impl Local {
             None => {}
         }
         let is_new = lease.is_none();
-        let start = Start { lease, is_restart: false, outcomes: definition.outcomes(&earlier) };
+        let start = Start {
+            lease,
+            is_restart: false,
+            outcomes: definition.outcomes(&earlier),
+            is_stopping: self.is_stopping.clone(),
+        };
         let mut status = self.run(id, prepared, start);
         let has_answer = |status: &Status| *status != Status::Registering { error: None };
         let _ = timeout(CLUSTER_WAIT_MAX, status.wait_for(has_answer)).await;

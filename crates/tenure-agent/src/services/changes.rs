@@ -5,10 +5,11 @@ use std::{
     mem,
 };
 
+use bytes::Bytes;
 use tenure_client::CacheUpdate;
 
 use super::{
-    instance::{INSTANCES, Instance, MAINTENANCE, Place, Record},
+    instance::{INSTANCES, Instance, MAINTENANCE, Place},
     value::Value,
 };
 
@@ -33,17 +34,26 @@ pub(super) struct Updates {
 /// The list as it was reported. Its keys are `<service>/<id>`, which sort like those in the cluster.
 #[derive(Default)]
 pub(super) struct Reported {
-    /// Each with its lease.
-    instances: BTreeMap<String, (i64, Instance)>,
+    instances: BTreeMap<String, Stored>,
     by_lease: BTreeSet<(i64, String)>,
     reasons: BTreeMap<String, String>,
 }
 
-/// The key of an instance.
+/// What an instance is built from. It takes a fraction of the memory, because it shares the value with the cache.
+#[derive(Clone)]
 struct Stored {
-    place: Place,
     lease: i64,
-    record: Record,
+    value: Bytes,
+    is_late: bool,
+    maintenance: Option<Box<str>>,
+}
+
+impl Stored {
+    fn instance(&self, name: &str) -> Instance {
+        let place = Place::of_key(name.as_bytes(), "").expect("only valid names are kept");
+        let record = Value::decode(&self.value, &place.id).record;
+        Instance::new(place, record, self.maintenance.as_deref().map(str::to_owned), self.is_late)
+    }
 }
 
 impl Reported {
@@ -55,7 +65,7 @@ impl Reported {
             names.extend(attached.map(|(_, name)| name.clone()));
         }
         let mut touched: BTreeMap<_, _> =
-            names.into_iter().map(|name| (name.clone(), self.stored(&name))).collect();
+            names.into_iter().map(|name| (name.clone(), self.instances.get(&name).cloned())).collect();
 
         let CacheUpdate { written, deleted, is_complete, .. } = updates.instances;
         if is_complete {
@@ -63,9 +73,11 @@ impl Reported {
         }
         touched.extend(deleted.iter().filter_map(|key| Some((name_of(key, INSTANCES)?, None))));
         for kv in written {
-            let Some(place) = Place::of_key(&kv.key, INSTANCES) else { continue };
-            let record = Value::decode(&kv.value, &place.id).record;
-            touched.insert(place.to_string(), Some(Stored { place, lease: kv.lease, record }));
+            let Some(name) = name_of(&kv.key, INSTANCES) else { continue };
+            touched.insert(
+                name,
+                Some(Stored { lease: kv.lease, value: kv.value, is_late: false, maintenance: None }),
+            );
         }
 
         let mut changes: Vec<_> =
@@ -92,30 +104,25 @@ impl Reported {
         names
     }
 
-    fn stored(&self, name: &str) -> Option<Stored> {
-        let (lease, Instance { service, id, record, .. }) = self.instances.get(name)?.clone();
-        Some(Stored { place: Place { service, id }, lease, record })
-    }
-
     fn replace(
         &mut self,
         name: String,
         stored: Option<Stored>,
         is_late: impl Fn(i64) -> bool,
     ) -> Option<Change> {
-        let old = self.instances.remove(&name).map(|(lease, old)| {
-            self.by_lease.remove(&(lease, name.clone()));
-            old
+        let old = self.instances.remove(&name).map(|old| {
+            self.by_lease.remove(&(old.lease, name.clone()));
+            old.instance(&name)
         });
-        let Some(Stored { place, lease, record }) = stored else {
+        let Some(mut stored) = stored else {
             return old.map(|instance| Change { instance, is_removed: true });
         };
-        let new = Instance::new(place, record, self.reasons.get(&name).cloned(), is_late(lease));
-        let change =
-            (old.as_ref() != Some(&new)).then(|| Change { instance: new.clone(), is_removed: false });
-        self.by_lease.insert((lease, name.clone()));
-        self.instances.insert(name, (lease, new));
-        change
+        stored.is_late = is_late(stored.lease);
+        stored.maintenance = self.reasons.get(&name).map(|reason| reason.as_str().into());
+        let new = stored.instance(&name);
+        self.by_lease.insert((stored.lease, name.clone()));
+        self.instances.insert(name, stored);
+        (old.as_ref() != Some(&new)).then_some(Change { instance: new, is_removed: false })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs the checks of an instance again and again, and decides whether it is healthy.
 
-use std::{future::pending, time::Duration};
+use std::{future::pending, sync::LazyLock, time::Duration};
 
 use tokio::{
     sync::watch,
@@ -72,7 +72,7 @@ const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::ne
 pub(super) struct Checks {
     pub(super) verdicts: watch::Receiver<Vec<Verdict>>,
     is_stopping: watch::Receiver<bool>,
-    _tasks: JoinSet<()>,
+    _tasks: Option<JoinSet<()>>,
 }
 
 impl Checks {
@@ -84,6 +84,12 @@ impl Checks {
         reports: &[watch::Sender<Option<Outcome>>],
         is_stopping: watch::Receiver<bool>,
     ) -> Checks {
+        if checks.is_empty() {
+            // A channel takes more memory than most instances.
+            static NONE: LazyLock<watch::Receiver<Vec<Verdict>>> =
+                LazyLock::new(|| watch::channel(Vec::new()).1);
+            return Checks { verdicts: NONE.clone(), is_stopping, _tasks: None };
+        }
         let first = (0..checks.len()).map(|index| Verdict::of(earlier.get(index).and_then(Option::as_ref)));
         let (sender, verdicts) = watch::channel(first.collect());
         let mut tasks = JoinSet::new();
@@ -97,7 +103,7 @@ impl Checks {
             };
             tasks.spawn(checker.run(is_stopping.clone()));
         }
-        Checks { verdicts, is_stopping, _tasks: tasks }
+        Checks { verdicts, is_stopping, _tasks: Some(tasks) }
     }
 
     /// The verdict about the instance: the worst of all.

@@ -36,8 +36,8 @@ pub(super) struct Registrar {
     /// Limits the concurrent rounds of all instances.
     pub(super) rounds: Arc<Semaphore>,
     pub(super) place: Place,
-    /// Its health is that of `checks`.
-    pub(super) record: Record,
+    /// The encoded [`Value`], without the health. A process can have many instances, and this takes a fraction of the memory.
+    pub(super) value: Box<[u8]>,
     pub(super) ttl: Duration,
     pub(super) grace: Duration,
     pub(super) checks: Checks,
@@ -54,6 +54,8 @@ pub(crate) struct Start {
     pub(crate) is_restart: bool,
     /// The last result of each check.
     pub(crate) outcomes: Vec<Option<Outcome>>,
+    /// Registrations that never stop can share it.
+    pub(crate) is_stopping: watch::Sender<bool>,
 }
 
 /// What one round leaves to the next.
@@ -66,15 +68,16 @@ pub(super) struct Memory {
     attached: Option<LeaseId>,
     /// The revision of the last write that is known to have succeeded.
     written: i64,
-    /// Its lease is removed once it was resumed.
-    start: Start,
+    /// See [`Start`]. The lease is removed once it was resumed.
+    earlier: Option<LeaseId>,
+    is_restart: bool,
     /// What is listed until the checks have a result.
     assumed: Option<Verdict>,
 }
 
 impl Memory {
-    pub(super) fn new(start: Start) -> Memory {
-        Memory { start, ..Memory::default() }
+    pub(super) fn new(start: &Start) -> Memory {
+        Memory { earlier: start.lease, is_restart: start.is_restart, ..Memory::default() }
     }
 }
 
@@ -88,15 +91,15 @@ enum Next {
 
 impl Registrar {
     /// Returns the lease if the registration was detached.
-    pub(super) async fn run(mut self, stopped: oneshot::Receiver<()>) -> Option<LeaseId> {
+    pub(super) async fn run(mut self: Box<Self>, stopped: oneshot::Receiver<()>) -> Option<LeaseId> {
         let is_detached = tokio::select! {
             stop = stopped => stop.is_ok(),
             () = self.keep() => return None,
         };
         // A service that has ended is not checked any more.
         drop(self.checks);
-        let Memory { lease, attached, start, .. } = self.memory;
-        let id = lease.map(|lease| lease.id()).or(attached).or(start.lease)?;
+        let Memory { lease, attached, earlier, .. } = self.memory;
+        let id = lease.map(|lease| lease.id()).or(attached).or(earlier)?;
         if is_detached {
             return Some(id);
         }
@@ -181,7 +184,7 @@ impl Registrar {
 
     /// If the lease has ended, forgets it and returns why.
     async fn end_of_lease(&mut self, found: &KeyValue) -> Result<Option<End>, ClientError> {
-        if let Some(id) = self.memory.start.lease {
+        if let Some(id) = self.memory.earlier {
             return self.resume(id, found).await;
         }
         let end = match &self.memory.lease {
@@ -196,10 +199,10 @@ impl Registrar {
 
     async fn resume(&mut self, id: LeaseId, found: &KeyValue) -> Result<Option<End>, ClientError> {
         let resumed = Lease::resume(&self.client, &self.group, id).await?;
-        self.memory.start.lease = None;
+        self.memory.earlier = None;
         match resumed {
             Ok(lease) => (self.memory.lease, self.memory.attached) = (Some(lease), Some(id)),
-            Err(end) => return Ok((end == End::Deregistered && self.memory.start.is_restart).then_some(end)),
+            Err(end) => return Ok((end == End::Deregistered && self.memory.is_restart).then_some(end)),
         }
         if found.lease == id.0 {
             let Record { health, output, .. } = Value::decode(&found.value, &self.place.id).record;
@@ -234,7 +237,8 @@ impl Registrar {
     /// Lists the instance with this verdict.
     async fn write(&mut self, found: &KeyValue, verdict: Verdict) -> Result<Next, ClientError> {
         let (health, is_stand_in) = (verdict.phase.health(), self.memory.role == Role::StandIn);
-        let record = Record { health, output: verdict.output, ..self.record.clone() };
+        let record =
+            Record { health, output: verdict.output, ..Value::decode(&self.value, &self.place.id).record };
         let value = Value { record, is_stand_in }.encode();
         if self.memory.attached == Some(LeaseId(found.lease)) {
             // The answer to the last write may have been lost.

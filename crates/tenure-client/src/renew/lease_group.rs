@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time};
+use tokio::{sync::Semaphore, time};
 
 use super::keep_alive::{RENEWALS_PER_TTL, renew_after};
 use crate::{
@@ -31,8 +31,8 @@ pub struct LeaseGroup {
     by_ttl: Arc<Mutex<BTreeMap<Duration, Members>>>,
 }
 
-/// The sender is dropped when the lease is lost.
-type Members = BTreeMap<LeaseId, watch::Sender<()>>;
+/// The semaphore has no permits, and is closed when the lease is lost. A channel would take six times the memory.
+type Members = BTreeMap<LeaseId, Arc<Semaphore>>;
 
 /// A lease of a group. Dropping it stops the renewals but does not revoke the lease, which then expires.
 #[must_use = "dropping it stops the renewals"]
@@ -40,7 +40,7 @@ pub struct GroupLease {
     id: LeaseId,
     ttl: Duration,
     group: LeaseGroup,
-    kept: watch::Receiver<()>,
+    kept: Arc<Semaphore>,
 }
 
 impl Client {
@@ -54,13 +54,13 @@ impl LeaseGroup {
     /// Renews a lease that was just granted.
     pub fn keep(&self, granted: &Granted) -> GroupLease {
         let (id, ttl) = (granted.id(), Duration::from_millis(granted.lease.ttl_ms));
-        let (sender, kept) = watch::channel(());
+        let kept = Arc::new(Semaphore::new(0));
         let mut by_ttl = self.lock();
         let members = by_ttl.entry(ttl).or_insert_with(|| {
             tokio::spawn(self.clone().renew(ttl));
             Members::new()
         });
-        members.insert(id, sender);
+        members.insert(id, Arc::clone(&kept)).inspect(|replaced| replaced.close());
         GroupLease { id, ttl, group: self.clone(), kept }
     }
 
@@ -120,7 +120,7 @@ impl LeaseGroup {
 
     fn lose(&self, ttl: Duration, ids: &[LeaseId]) {
         if let Some(members) = self.lock().get_mut(&ttl) {
-            ids.iter().for_each(|id| drop(members.remove(id)));
+            ids.iter().filter_map(|id| members.remove(id)).for_each(|kept| kept.close());
         }
     }
 
@@ -136,8 +136,7 @@ impl GroupLease {
 
     /// Waits until the server no longer knows the lease, or until another cluster has taken the place of the one that granted it.
     pub async fn gone(&self) {
-        let mut kept = self.kept.clone();
-        while kept.changed().await.is_ok() {}
+        let _ = self.kept.acquire().await;
     }
 }
 

@@ -9,9 +9,10 @@ use tenure_server::{
     logging,
 };
 
-use crate::{agent::start, child::Signals, cli, exit::Failure, notify};
+use crate::{agent::start, child::Signals, cli, exit::Failure, memory, notify};
 
 pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
+    memory::want_small_pages();
     let mut signals = Signals::catch()?;
     let format = match args.log_format {
         cli::LogFormat::Text => LogFormat::Text,
@@ -34,6 +35,7 @@ pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
         tracing::info!(directory = %tokens.display(), "callers need tokens");
     }
     notify::ready();
+    tokio::spawn(memory::keep_returning());
     while signals.next_or_hangup().await == Signal::HUP {
         match agent.reload().await {
             Ok(()) => tracing::info!("reloaded the files"),

@@ -21,7 +21,7 @@ const REMOVED_MAX: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct Table {
-    pub(super) entries: HashMap<String, Entry>,
+    pub(super) entries: HashMap<String, Box<Entry>>,
     /// The ID of each check, with that of its instance.
     pub(super) checks: HashMap<String, String>,
     pub(super) removed: VecDeque<String>,
@@ -84,22 +84,24 @@ impl Table {
     }
 
     /// Returns the entry that it replaces.
-    pub(super) fn insert(&mut self, new: &Definition, saved: Saved, is_on_disk: bool) -> Option<Entry> {
+    pub(super) fn insert(&mut self, new: &Definition, saved: Saved, is_on_disk: bool) -> Option<Box<Entry>> {
         let old = self.take(&new.id);
         self.checks.extend(new.check_ids.iter().map(|check| (check.id.clone(), new.id.clone())));
         let (service, check_ids) = (new.instance.service.clone(), new.check_ids.clone());
-        self.entries
-            .insert(new.id.clone(), Entry { service, check_ids, registration: None, saved, is_on_disk });
+        self.entries.insert(
+            new.id.clone(),
+            Box::new(Entry { service, check_ids, registration: None, saved, is_on_disk }),
+        );
         old
     }
 
-    pub(super) fn remove(&mut self, id: &str) -> Option<Entry> {
+    pub(super) fn remove(&mut self, id: &str) -> Option<Box<Entry>> {
         self.removed.truncate(REMOVED_MAX - 1);
         self.removed.push_front(id.to_owned());
         self.take(id)
     }
 
-    fn take(&mut self, id: &str) -> Option<Entry> {
+    fn take(&mut self, id: &str) -> Option<Box<Entry>> {
         let entry = self.entries.remove(id)?;
         entry.check_ids.iter().for_each(|check| drop(self.checks.remove(&check.id)));
         Some(entry)
