@@ -3,6 +3,7 @@
 //! The arguments of these commands follow the rules of etcd's flags, which clap cannot parse. They are passed on to the server's
 //! own table of flags.
 
+mod demo;
 pub mod dev;
 
 use std::{
@@ -161,11 +162,12 @@ fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
         tracing::info!("stopped by a signal during the start");
         return Ok(());
     };
-    let agent = dev.and_then(|dev| runtime.block_on(dev.start_agent(server.client_urls())));
+    let clients =
+        dev.map(|dev| runtime.block_on(dev.start_clients(server.client_urls()))).unwrap_or_default();
     notify::ready();
     if let Some(dev) = dev {
         // A closed standard output must not stop the server.
-        let _ = print(&dev.welcome(config, server.client_urls(), agent.as_ref().map(|agent| &agent.0)));
+        let _ = print(&dev.welcome(config, server.client_urls(), &clients));
     }
     let halted = server.halted();
     let halted = runtime.block_on(async {
@@ -179,10 +181,7 @@ fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
         }
     });
     notify::stopping();
-    // Its tasks would keep connections to the server open, and complain about its end.
-    if let Some(agent) = agent {
-        runtime.block_on(agent.0.stop());
-    }
+    runtime.block_on(clients.stop());
     let (stopped, mut all_stopped) = oneshot::channel();
     std::thread::spawn(move || {
         server.stop();

@@ -1,8 +1,8 @@
-//! What `tenure dev` adds to a server: its own flags and defaults, an agent, and a welcome.
+//! What `tenure dev` adds to a server: its own flags and defaults, an agent, the demo, and a welcome.
 
 use std::{net::Ipv4Addr, path::PathBuf, process};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use tenure_agent::serve::{Agent, Listen, Settings};
 use tenure_client::{Client, Options};
@@ -11,6 +11,7 @@ use tenure_server::{
     config::{Asked, ListenUrl},
 };
 
+use super::demo::Demo;
 use crate::{agent, exit::Failure};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:2379";
@@ -39,19 +40,25 @@ The agent (see tenure agent --help) uses a free port if its own is taken. It doe
   --services PATH                              declares services in a file or a directory
   --no-agent                                   starts only the server
 
+To see Tenure at work:
+  --demo                                       runs a small shop: services, locks, a job, configuration, and clients that crash.
+                                               It does not overwrite your keys or configuration sets
+
 Examples:
   tenure dev
+  tenure dev --demo                            then open the console at http://127.0.0.1:8500/ui/
   tenure dev --data-dir ./dev.tenure           keeps the data for the next start
   TENURE_LOG_LEVEL=debug tenure dev
 ";
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
-pub const FLAGS: [(&str, &str, bool); 5] = [
+pub const FLAGS: [(&str, &str, bool); 6] = [
     ("port", "Listen on this port of 127.0.0.1", true),
     ("agent-port", "Port of the agent for HTTP", true),
     ("dns-port", "Port of the agent for DNS", true),
     ("services", "Declare services in this file or directory", true),
     ("no-agent", "Start only the server", false),
+    ("demo", "Run the clients of a small shop", false),
 ];
 
 #[derive(Debug, Default)]
@@ -62,10 +69,28 @@ pub struct Dev {
     dns_port: Option<u16>,
     service_files: Vec<PathBuf>,
     has_no_agent: bool,
+    has_demo: bool,
 }
 
-/// The agent with its state directory.
-pub struct DevAgent(pub Agent, #[expect(dead_code, reason = "dropping it deletes the directory")] TempDir);
+/// The clients that run in the process of `dev`.
+#[derive(Default)]
+pub struct Clients {
+    /// With its state directory.
+    agent: Option<(Agent, TempDir)>,
+    demo: Option<Demo>,
+}
+
+impl Clients {
+    /// Call this before the server stops. Otherwise, they would keep connections to it open, and complain about its end.
+    pub async fn stop(self) {
+        if let Some(demo) = self.demo {
+            demo.stop();
+        }
+        if let Some((agent, _dir)) = self.agent {
+            agent.stop().await;
+        }
+    }
+}
 
 impl Dev {
     /// Reads the configuration, with the defaults of `dev`. If no data directory is set, it creates a temporary one.
@@ -127,27 +152,33 @@ impl Dev {
                 "dns-port" => self.dns_port = Some(port(text())?),
                 "services" => self.service_files.push(text().into()),
                 "no-agent" => self.has_no_agent = switch()?,
+                "demo" => self.has_demo = switch()?,
                 _ => rest.push(arg),
             }
         }
         Ok(rest)
     }
 
-    /// The server is useful without an agent, so a failure is only logged.
-    pub async fn start_agent(&self, urls: &[ListenUrl]) -> Option<DevAgent> {
-        if self.has_no_agent {
-            return None;
+    /// The server is useful without its clients, so failures are only logged.
+    pub async fn start_clients(&self, urls: &[ListenUrl]) -> Clients {
+        let endpoints: Vec<_> = urls.iter().filter(|url| !url.is_tls()).map(ToString::to_string).collect();
+        let mut clients = Clients::default();
+        if !self.has_no_agent {
+            let started = self.start_agent(&endpoints).await;
+            clients.agent =
+                started.inspect_err(|error| tracing::warn!("the agent was not started: {error:#}")).ok();
         }
-        let started = self.try_agent(urls).await;
-        started.inspect_err(|error| tracing::warn!("the agent was not started: {error:#}")).ok()
+        if self.has_demo {
+            let started = Demo::start(&endpoints).await;
+            clients.demo =
+                started.inspect_err(|error| tracing::warn!("the demo was not started: {error:#}")).ok();
+        }
+        clients
     }
 
-    async fn try_agent(&self, urls: &[ListenUrl]) -> Result<DevAgent> {
-        let url = urls
-            .iter()
-            .find(|url| !url.is_tls())
-            .context("the server has only TLS; run `tenure agent --cacert FILE`")?;
-        let client = Client::new([url.to_string()], Options::default())?;
+    async fn start_agent(&self, endpoints: &[String]) -> Result<(Agent, TempDir)> {
+        ensure!(!endpoints.is_empty(), "the server has only TLS; run `tenure agent --cacert FILE`");
+        let client = Client::new(endpoints, Options::default())?;
         let dir = tempfile::Builder::new().prefix("tenure-dev-agent-").tempdir()?;
         let mut settings = Settings::new(dir.path());
         let loopback = |port| (Ipv4Addr::LOCALHOST, port).into();
@@ -157,10 +188,10 @@ impl Dev {
         settings.dns = self.dns_port.map(loopback).or(settings.dns);
         settings.service_files.clone_from(&self.service_files);
         settings.moves_ports = true;
-        Ok(DevAgent(agent::start(client, settings).await?, dir))
+        Ok((agent::start(client, settings).await?, dir))
     }
 
-    pub fn welcome(&self, config: &Config, urls: &[ListenUrl], agent: Option<&Agent>) -> String {
+    pub fn welcome(&self, config: &Config, urls: &[ListenUrl], clients: &Clients) -> String {
         let url = urls.first().map_or_else(String::new, ToString::to_string);
         let keeps = match self.temporary {
             Some(_) => "temporary; to keep it, use --data-dir DIR",
@@ -170,15 +201,21 @@ impl Dev {
             true => String::new(),
             false => format!("  export TENURE_ENDPOINTS={url} ETCDCTL_ENDPOINTS={url}\n"),
         };
-        let agent = agent.and_then(|agent| Some((agent.urls().first()?, agent.dns_address()?)));
+        let agent =
+            clients.agent.as_ref().and_then(|(agent, _)| Some((agent.urls().first()?, agent.dns_address()?)));
+        let console = agent.map_or_else(String::new, |(http, _)| format!("Console: {http}/ui/\n"));
+        let demo = match clients.demo {
+            Some(_) => "The demo runs a small shop. Some of its clients fail or crash on purpose.\n",
+            None => "",
+        };
         let agent = agent.map_or_else(String::new, |(http, dns)| {
             format!("The agent listens on {http}, with Consul's service API, and on {dns} for DNS.\n")
         });
         format!(
             "\
 Tenure {version} listens on {url}, with etcd's v3 API.
-Data is in {dir} ({keeps}).
-{agent}
+{console}Data is in {dir} ({keeps}).
+{agent}{demo}
 Try in another terminal:
 {endpoints}  tenure watch -p ''                         # shows all changes
   tenure put greeting hello --ttl 30s        # a key that is deleted after 30 seconds
@@ -270,7 +307,7 @@ mod tests {
         let (config, _dir) =
             dev(&["--auto-compaction-retention=0", "--listen-client-urls", "http://127.0.0.1:4"]);
         assert_eq!(config.auto_compaction, None);
-        let text = Dev::default().welcome(&config, &config.listen_client_urls, None);
+        let text = Dev::default().welcome(&config, &config.listen_client_urls, &Clients::default());
         assert!(text.contains("export TENURE_ENDPOINTS=http://127.0.0.1:4"), "{text}");
         assert!(text.contains("http://127.0.0.1:4/metrics"), "{text}");
     }
