@@ -13,5 +13,6 @@ pub mod members;
 pub mod services;
 pub mod sessions;
 pub mod status;
+pub mod summary;
 
 pub use error::ReportError;

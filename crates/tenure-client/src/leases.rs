@@ -35,8 +35,9 @@ use crate::{
 };
 
 pub use tenure_proto::leases::{
-    Claim, Connection, End, KeyValue, Lease, ListRequest, ListResponse, NewLease, Refusal, RevokeResponse,
-    State, WatchRequest, end::Cause,
+    Claim, Connection, End, KeyValue, Lease, ListQueuesRequest, ListQueuesResponse, ListRequest,
+    ListResponse, LiveCounts, NewLease, Queue, Refusal, RevokeResponse, State, Totals, WatchRequest,
+    end::Cause,
 };
 
 /// How many leases one request can grant, renew, revoke or list. The server refuses more, so split longer lists with `chunks`.
@@ -166,10 +167,27 @@ impl Client {
     }
 
     /// A page of the lease table. [`Client::lease_pages`] reads all pages.
+    ///
+    /// Older servers ignore `state` and `holder_prefix`, so this method checks them again. A page can then be empty, even if more follow.
     pub async fn list_leases(&self, request: ListRequest) -> Result<ListResponse, ClientError> {
+        let mut page = self
+            .unary(Repeat::Harmless, |channel| {
+                let request = request.clone();
+                async move { leases(channel).list(request).await }
+            })
+            .await?;
+        page.leases.retain(|lease| {
+            (request.state() == State::Unspecified || lease.state == request.state)
+                && lease.holder.starts_with(&request.holder_prefix)
+        });
+        Ok(page)
+    }
+
+    /// A page of the resources that have claims, such as locks. For older servers, the error [needs an upgrade](ClientError::needs_upgrade).
+    pub async fn list_queues(&self, request: ListQueuesRequest) -> Result<ListQueuesResponse, ClientError> {
         self.unary(Repeat::Harmless, |channel| {
             let request = request.clone();
-            async move { leases(channel).list(request).await }
+            async move { leases(channel).list_queues(request).await }
         })
         .await
     }

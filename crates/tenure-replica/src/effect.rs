@@ -1,10 +1,12 @@
 //! Everything that a replica asks its caller to do, as data. The caller must execute effects in order.
 
+mod lease_table;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use tenure_state::applied::{AuthSettings, Change, EndedLease, LeaseRow, Meta, Renewed, Reply, Role, User};
+use tenure_state::applied::{AuthSettings, Change, EndedLease, Meta, Renewed, Reply, Role, User};
 use tenure_state::command::{Alarm, PasswordHash};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
@@ -13,6 +15,7 @@ use tenure_state::refusal::Refusal;
 use tenure_state::{Denial, State};
 use thiserror::Error;
 
+pub use self::lease_table::{Claim, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
 use crate::entry::LogEntry;
 use crate::ids::{StreamId, Ticket};
 use crate::input::LeaseCursor;
@@ -152,6 +155,7 @@ pub enum Answer {
     /// All leases that exist, with their deadlines.
     Leases(Listed<LeaseId, Nanos>),
     LeaseTable(LeasePage),
+    Queues(QueuePage),
     LeaseChanges(LeaseChanges),
     HashKv(tenure_state::HashKv),
     Fingerprint(u64),
@@ -213,55 +217,6 @@ pub struct TimeToLive {
     pub remaining: Nanos,
     /// Empty unless requested.
     pub keys: Listed<Bytes, ()>,
-}
-
-/// A page of the lease table.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LeasePage {
-    /// The lease clock of this page.
-    pub clock: Nanos,
-    pub live: Vec<LeaseInfo>,
-    /// Newest first.
-    pub ended: Vec<Arc<EndedLease>>,
-    /// The leases of the page that the user may not see. All leases have only the keys and claims that the user may see.
-    pub hidden: BTreeSet<LeaseId>,
-    /// Where the next page continues, for [`crate::input::LeaseQuery::after`]. `None` on the last page.
-    pub next: Option<i64>,
-}
-
-/// A lease that exists.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaseInfo {
-    /// The [`LeasePage::next`] of a page that ends with this lease.
-    pub place: i64,
-    pub row: LeaseRow,
-    /// Until when its holder can rely on it. For a lease without a TTL, this is that of the lease above it.
-    pub usable_until: Nanos,
-    pub claims: Vec<Claim>,
-    /// See [`crate::input::LeaseQuery::is_brief`].
-    pub claims_omitted: bool,
-    pub key_count: usize,
-    /// Empty unless requested.
-    pub keys: Vec<Bytes>,
-}
-
-impl LeaseInfo {
-    /// Whether it was granted with a resource that it does not hold.
-    pub fn is_pending(&self) -> bool {
-        let resource = &self.row.terms.details().resource;
-        let holds = |claim: &Claim| claim.ahead == 0 && claim.resource == *resource;
-        !resource.is_empty() && !self.claims.iter().any(holds)
-    }
-}
-
-/// The place of a lease in the queue for a resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
-    pub resource: Bytes,
-    /// The fencing token: the revision that created the claim.
-    pub token: Revision,
-    /// How many others are ahead. 0: the lease holds the resource.
-    pub ahead: usize,
 }
 
 /// Leases whose state changed since a cursor, up to about a thousand. The caller reads the new values of those that exist.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
+use tenure_state::applied::EndedLease;
 use tenure_state::command::{Range, TokenHash, Txn, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
@@ -192,6 +193,8 @@ pub enum Read {
     Leases,
     /// A page of the lease table.
     LeaseTable(Box<LeaseQuery>),
+    /// A page of the queues that have claims.
+    Queues(Box<QueueQuery>),
     /// Waits until leases change their state. Any member answers from its own state.
     LeaseChanges {
         cursor: LeaseCursor,
@@ -265,6 +268,8 @@ pub struct LeaseQuery {
     /// The queue for this resource, in its order.
     pub resource: Bytes,
     pub holder: String,
+    pub holder_prefix: String,
+    pub state: Option<LeaseState>,
     /// Leases that have a key with this prefix.
     pub key_prefix: Bytes,
     /// The leases below this one.
@@ -275,6 +280,8 @@ pub struct LeaseQuery {
     pub ended: bool,
     /// Return the keys.
     pub keys: bool,
+    /// Return how many leases are in each state. Ignored with `ended`.
+    pub counts: bool,
     /// For responses that cannot be paged, or that repeat a lease often. The page is not limited in bytes. Instead, a lease with more than
     /// [`BRIEF_CLAIMS_MAX`] claims has only those on its own resource, on `resource`, and in `passed`.
     pub is_brief: bool,
@@ -283,7 +290,57 @@ pub struct LeaseQuery {
     /// Must not be 0.
     pub limit: usize,
     /// Continues a read. See [`crate::effect::LeasePage::next`].
-    pub after: Option<i64>,
+    pub after: Option<Place>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseState {
+    Active,
+    Pending,
+    Late,
+    Expired,
+    Revoked,
+}
+
+impl LeaseState {
+    pub fn of_ended(lease: &EndedLease) -> LeaseState {
+        if lease.cause.is_revoke() { LeaseState::Revoked } else { LeaseState::Expired }
+    }
+}
+
+/// Where a page of the lease table ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// What the leases are sorted by: the ID, the number of an ended lease, or the token of the claim in a queue.
+    pub rank: i64,
+    /// The last lease of the page, if more leases with its rank follow. Claims that were created together have the same token.
+    pub tied: Option<LeaseId>,
+}
+
+impl From<i64> for Place {
+    fn from(rank: i64) -> Place {
+        Place { rank, tied: None }
+    }
+}
+
+/// Which queues a page has.
+#[derive(Clone, Debug, Default)]
+pub struct QueueQuery {
+    /// Of the resource.
+    pub prefix: Bytes,
+    /// Only queues with several claims, the longest first. Otherwise, queues are sorted by resource.
+    pub contended: bool,
+    /// Must not be 0.
+    pub limit: usize,
+    pub from: Option<QueuePlace>,
+}
+
+/// Where a page of queues starts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuePlace {
+    /// Only set for contended queues.
+    pub claim_count: usize,
+    pub resource: Bytes,
 }
 
 #[derive(Clone, Debug)]

@@ -2,9 +2,11 @@
 //! so that no turn of the loop takes long.
 
 pub(crate) mod auth;
+mod census;
 mod ended;
 mod list;
 mod long;
+mod queues;
 mod range;
 mod search;
 mod table;
@@ -26,9 +28,11 @@ use crate::effect::{Answer, Failure, RangePage, TimeToLive};
 use crate::ids::Ticket;
 use crate::input::Read;
 use crate::listed::Listed;
+use crate::read::census::Census;
 use crate::read::ended::EndedRead;
 use crate::read::list::ListRead;
 use crate::read::long::LongRead;
+use crate::read::queues::QueuesRead;
 use crate::read::range::RangeRead;
 use crate::read::table::TableRead;
 use crate::read::txn::TxnRead;
@@ -37,6 +41,8 @@ use crate::read::txn::TxnRead;
 const PAGE: Room = Room { records: 1000, bytes: 1 << 20 };
 /// The number of records and index entries that one turn reads for all long reads together. An approximate limit.
 const TURN_LOOKS_MAX: usize = 8 * PAGE.records;
+/// The census is dropped if no read has needed it for this long.
+const CENSUS_IDLE_MAX: Nanos = Nanos::from_secs(600);
 
 /// The limits of a page.
 #[derive(Clone, Copy)]
@@ -60,6 +66,9 @@ pub(crate) struct Reads {
     ready: VecDeque<Ticket>,
     /// Cancelled in this turn. They may still wait for their confirmation.
     forgotten: BTreeSet<Ticket>,
+    census: Census,
+    /// When to drop the census. `None` while it is not used.
+    census_until: Option<Nanos>,
     /// Responses to other members.
     told: Vec<Told>,
     counts: ReadCounts,
@@ -143,6 +152,8 @@ impl Reads {
             long: BTreeMap::new(),
             ready: VecDeque::new(),
             forgotten: BTreeSet::new(),
+            census: Census::default(),
+            census_until: None,
             told: Vec::new(),
             counts: ReadCounts::default(),
             bugs: Bugs::default(),
@@ -299,11 +310,13 @@ impl Reads {
     /// These changes were applied.
     pub(crate) fn note(&mut self, changes: &[Change]) {
         self.long.values_mut().for_each(|long| long.note(changes));
+        self.census.note(changes);
     }
 
     /// A snapshot replaced the state.
     pub(crate) fn state_replaced(&mut self, state: &State) {
         self.long.values_mut().for_each(|long| long.state_replaced(state));
+        self.census = Census::default();
         self.restart();
     }
 
@@ -318,6 +331,9 @@ impl Reads {
     /// Answers the batches whose index is applied. `steps_applied` is the number of applied steps that can expire leases.
     pub(crate) fn answer(&mut self, state: &State, now: Nanos, steps_applied: u64, out: Out<'_>) {
         self.drop_forgotten();
+        if self.census_until.take_if(|until| *until < now && self.ready.is_empty()).is_some() {
+            self.census = Census::default();
+        }
         while let Some(entry) = self.ahead.first_entry().filter(|entry| entry.key().0 <= state.revision()) {
             let ((_, ticket), asked) = entry.remove_entry();
             self.serve(state, ticket, asked, now, state.clock(), out);
@@ -385,7 +401,14 @@ impl Reads {
                 self.start(ticket, LongRead::Ended(Box::new(EndedRead::new(*query, user, clock))));
             }
             Read::LeaseTable(query) => {
-                self.start(ticket, LongRead::Table(Box::new(TableRead::new(*query, user, state, clock))));
+                let read = TableRead::new(*query, user, state, clock);
+                if read.needs_census() {
+                    self.census_until = Some(now + CENSUS_IDLE_MAX);
+                }
+                self.start(ticket, LongRead::Table(Box::new(read)));
+            }
+            Read::Queues(query) => {
+                self.start(ticket, LongRead::Queues(Box::new(QueuesRead::new(*query, user, state))));
             }
             Read::HashKv { revision } => {
                 let hash = tenure_state::HashKv { at: revision, ..Default::default() };
@@ -448,7 +471,7 @@ impl Reads {
         while looks > 0 {
             let Some(ticket) = self.ready.pop_front() else { return };
             let Some(long) = self.long.get_mut(&ticket) else { continue };
-            let answer = match long.advance(state, &mut looks) {
+            let answer = match long.advance(state, &mut self.census, &mut looks) {
                 Ok(None) => {
                     self.ready.push_back(ticket);
                     continue;

@@ -8,11 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tenure_mailbox::Sender;
 use tenure_replica::effect::{
-    Answer, AuthAnswer, Failure, Header, LeaseChanges, LeasePage, Listed, RangePage, Status, TimeToLive,
-    TokenInfo, TxnPage, WatchOutput,
+    Answer, AuthAnswer, Failure, Header, LeaseChanges, LeasePage, Listed, QueuePage, RangePage, Status,
+    TimeToLive, TokenInfo, TxnPage, WatchOutput,
 };
 use tenure_replica::ids::{StreamId, Ticket};
-use tenure_replica::input::{AuthRead, Consistency, Input, LeaseCursor, LeaseQuery, Rank, Read, WatchInput};
+use tenure_replica::input::{
+    AuthRead, Consistency, Input, LeaseCursor, LeaseQuery, QueueQuery, Rank, Read, WatchInput,
+};
 use tenure_state::HashKv;
 use tenure_state::applied::{AuthSettings, DeleteReply, Granted, PutReply, Reply, Role, TxnReply, User};
 use tenure_state::command::{
@@ -267,6 +269,12 @@ impl Handle {
     ) -> Answered<LeasePage> {
         self.read(Read::LeaseTable(Box::new(query)), consistency, only!(Answer::LeaseTable(page) => page))
             .await
+    }
+
+    /// A page of the queues that have claims.
+    pub(crate) async fn queues(&self, query: QueueQuery) -> Answered<QueuePage> {
+        let response = only!(Answer::Queues(page) => page);
+        self.read(Read::Queues(Box::new(query)), Consistency::Linearizable, response).await
     }
 
     /// Waits until leases change their state.

@@ -32,6 +32,7 @@ mod l21_lifetime;
 mod l22_ended_leases;
 mod l23_lease_watch;
 mod l24_guarded_writes;
+mod l25_lease_states;
 mod l2_bounded_lateness;
 mod l3_vanish_at_once;
 mod l4_no_zombie;
@@ -163,6 +164,7 @@ pub fn check(history: &History) -> Report {
         l22_ended_leases::check,
         l23_lease_watch::check,
         l24_guarded_writes::check,
+        l25_lease_states::check,
         w1_ordered::check,
         w2_unique::check,
         w3_reliable::check,
@@ -359,7 +361,7 @@ impl<'a> Evidence<'a> {
 /// The requested leases that this page would have if they existed. Queries with IDs have no other condition.
 fn missing(query: &LeaseQuery, page: &LeasePage) -> impl Iterator<Item = LeaseId> {
     let on_page = |id: &LeaseId| {
-        query.after.is_none_or(|after| id.0 > after) && page.next.is_none_or(|next| id.0 <= next)
+        query.after.is_none_or(|after| id.0 > after.rank) && page.next.is_none_or(|next| id.0 <= next.rank)
     };
     let is_live = |id: &LeaseId| page.live.iter().any(|lease| lease.row.terms.id == *id);
     query.ids.iter().copied().filter(on_page).filter(move |id| !is_live(id))

@@ -43,6 +43,13 @@ pub fn queue_of(resource: &[u8]) -> KeyRange {
     KeyRange::Span { start: with(b'/'), end: with(b'/' + 1) }
 }
 
+/// Sorts leases like the names of their claims on one resource. Claims that were created together queue in this order.
+pub fn name_order(lease: LeaseId) -> impl Ord {
+    let digits = lease.0.unsigned_abs();
+    // A sign sorts before all digits. Names are compared from their first digit, and a shorter one comes first.
+    (lease.0 >= 0, digits << (digits.leading_zeros().min(63) / 4 * 4), digits)
+}
+
 /// The ID of a lease as etcd's clients write it into keys: in hex without padding.
 struct Name {
     bytes: [u8; NAME_LEN_MAX],
@@ -94,6 +101,18 @@ mod tests {
             assert_eq!(resource_of(&claim, LeaseId(id)), Some("locks/orders".into()));
             assert_eq!(resource_of(&claim, LeaseId(7)), None, "it belongs to another lease");
             assert!(queue_of(b"locks/orders").contains(&claim));
+        }
+    }
+
+    #[test]
+    fn leases_are_sorted_like_the_names_of_their_claims() {
+        let ids = [i64::MIN, -0x10, -9, -1, 0, 1, 9, 0xa, 0x10, 0x11, 0x90, 0x100, i64::MAX].map(LeaseId);
+        for (a, b) in ids.into_iter().flat_map(|a| ids.map(|b| (a, b))) {
+            assert_eq!(
+                name_order(a).cmp(&name_order(b)),
+                claim_key(b"r", a).cmp(&claim_key(b"r", b)),
+                "{a} {b}"
+            );
         }
     }
 

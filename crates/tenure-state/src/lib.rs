@@ -267,6 +267,20 @@ impl State {
         self.leases.group(group, last)
     }
 
+    /// The leases that have a holder, sorted by it and then by ID. Starts with this pair.
+    pub fn leases_by_holder(
+        &self,
+        holder: &str,
+        id: LeaseId,
+    ) -> impl Iterator<Item = (&str, LeaseId)> + use<'_> {
+        self.leases.by_holder(holder, id)
+    }
+
+    /// The resources that have claims.
+    pub fn resources(&self) -> &lease::Resources {
+        self.leases.resources()
+    }
+
     /// Like [`State::lease_keys_page`], but only the keys that are claims.
     pub fn lease_claims_page(&self, id: LeaseId, last: Option<&Bytes>, limit: usize) -> Vec<Bytes> {
         self.leases.claims_behind(id, last, limit)

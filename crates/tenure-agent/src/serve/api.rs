@@ -10,6 +10,7 @@ pub(super) mod locks;
 mod secrets;
 pub(super) mod services;
 pub(super) mod sessions;
+pub(super) mod summary;
 
 use std::time::Duration;
 

@@ -390,6 +390,15 @@ paths:
       x-needs: App
       responses: *object
 
+  /api/v1/summary:
+    get:
+      summary: The numbers for an overview of the cluster. Without a quorum, the request fails with 503.
+      description: >-
+        Has the revision, leader, sizes and alarms. `leases` counts the live leases by state. `totals` counts the leases that were
+        granted, expired and revoked since the member `member_id` started. Both are null with etcd. `leases` is also null if
+        authentication is enabled and the agent's user lacks the role `root`.
+      x-needs: Read
+      responses: *object
   /api/v1/leases:
     get:
       summary: The lease table, as in `tenure lease ls`. With etcd, only `ids` is supported.
@@ -397,7 +406,10 @@ paths:
       parameters:
         - {name: ended, in: query, schema: {type: boolean}, description: "List ended leases instead of live ones, most recent first."}
         - {name: ids, in: query, schema: {type: string}, description: Comma-separated lease IDs.}
+        - {name: state, in: query, schema: {type: string, enum: [active, pending, late, expired, revoked]},
+          description: "`expired` and `revoked` imply `ended`. The other states cannot be combined with it."}
         - {name: holder, in: query, schema: {type: string}}
+        - {name: holder_prefix, in: query, schema: {type: string}}
         - {name: resource, in: query, schema: {type: string}}
         - {name: key_prefix, in: query, schema: {type: string}}
         - {name: parent, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"},

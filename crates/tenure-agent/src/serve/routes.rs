@@ -94,6 +94,7 @@ routes! {
     PUT    "/api/v1/services/{service}/{id}/maintenance"  App           api::services::start_maintenance;
     DELETE "/api/v1/services/{service}/{id}/maintenance"  App           api::services::end_maintenance;
 
+    GET    "/api/v1/summary"                              Read          api::summary::read;
     GET    "/api/v1/leases"                               Read          api::leases::list;
     GET    "/api/v1/leases/{id}"                          Read          api::leases::read;
     DELETE "/api/v1/leases/{id}"                          Admin         api::leases::revoke;

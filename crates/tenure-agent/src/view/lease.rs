@@ -190,16 +190,23 @@ impl From<leases::Lease> for LeaseDetails {
     }
 }
 
-/// The name of a state, in tables, too.
+/// The states of leases, by the names that tables, flags and parameters use.
+pub const LEASE_STATES: [(&str, State); 5] = [
+    ("active", State::Active),
+    ("pending", State::Pending),
+    ("late", State::Late),
+    ("expired", State::Expired),
+    ("revoked", State::Revoked),
+];
+
+/// The name of the state of a lease.
 pub fn lease_state(lease: &leases::Lease) -> &'static str {
-    match lease.state() {
-        State::Unspecified => "unknown",
-        State::Pending => "pending",
-        State::Active => "active",
-        State::Late => "late",
-        State::Expired => "expired",
-        State::Revoked => "revoked",
-    }
+    LEASE_STATES.iter().find(|(_, state)| *state == lease.state()).map_or("unknown", |(name, _)| name)
+}
+
+/// The state with this name.
+pub fn lease_state_of(name: &str) -> Option<State> {
+    LEASE_STATES.iter().find(|(known, _)| *known == name).map(|(_, state)| *state)
 }
 
 fn cause(end: &leases::End) -> &'static str {

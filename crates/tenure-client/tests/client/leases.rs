@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_client::{
     ClientError, Hold, LeaseId, Loss,
-    leases::{Lease, NewLease, State, WatchRequest},
+    leases::{Lease, ListRequest, NewLease, State, WatchRequest},
 };
 use tenure_proto::leases::WatchResponse;
 use tokio::sync::oneshot;
@@ -166,4 +166,26 @@ async fn a_watch_of_leases_continues_at_its_position_and_says_what_may_be_missin
     }
     assert_eq!(told, [(5, false, false), (6, false, false), (9, true, true)]);
     assert_eq!(second.script().table.watches, [WatchRequest { after: 6, ..request }]);
+}
+
+#[tokio::test]
+async fn conditions_that_an_older_server_ignores_are_checked_again() {
+    let lease = |id: i64| {
+        let state = if id % 100 < 97 { State::Active } else { State::Late };
+        Lease { id, state: state.into(), holder: format!("web-{id}"), ..Lease::default() }
+    };
+    let member = with(Table { leases: (1..400).map(lease).collect(), ..Table::default() });
+    let (client, mut pages) = (client(&[&member]), Vec::new());
+    let mut request = ListRequest {
+        state: State::Late.into(),
+        holder_prefix: "web-2".into(),
+        limit: 2,
+        ..Default::default()
+    };
+    while pages.is_empty() || !request.page.is_empty() {
+        let page = client.first_leases(request.clone()).await.expect("a page");
+        pages.push(page.leases.iter().map(|lease| lease.id).collect::<Vec<_>>());
+        request.page = page.next_page;
+    }
+    assert_eq!(pages, [vec![297, 298], vec![299]]);
 }

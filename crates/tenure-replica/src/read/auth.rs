@@ -18,6 +18,7 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
         Read::TimeToLive { keys: false, .. }
         | Read::Leases
         | Read::LeaseTable(_)
+        | Read::Queues(_)
         | Read::LeaseChanges { .. } => state.may_connect(user),
         Read::HashKv { .. } | Read::Fingerprint => state.may_administer(user),
         Read::Auth(read) => match read {

@@ -11,7 +11,7 @@ use tenure_state::lease::DEPTH_MAX;
 use tenure_state::{Fact, Kept, Sketch, State};
 
 use crate::effect::LeasePage;
-use crate::input::LeaseQuery;
+use crate::input::{LeaseQuery, LeaseState, Place};
 
 /// This many leases can be skipped in the time that it takes to look at one.
 const SKIPS_PER_LOOK: usize = 8;
@@ -43,7 +43,7 @@ impl EndedRead {
             clock,
             parents: BTreeMap::new(),
             parents_before: (!query.parent.is_none()).then_some(u64::MAX),
-            before: query.after.map_or(u64::MAX, i64::cast_unsigned),
+            before: query.after.map_or(u64::MAX, |after| after.rank.cast_unsigned()),
             found: Vec::new(),
             hidden: BTreeSet::new(),
             query,
@@ -97,7 +97,7 @@ impl EndedRead {
                 continue;
             }
             if self.found.len() == self.query.limit {
-                let next = self.found.last().map(|last| last.number.cast_signed());
+                let next = self.found.last().map(|last| last.number.cast_signed().into());
                 return Some(self.page(state, next));
             }
             self.hidden.extend(is_hidden.then_some(*id));
@@ -106,20 +106,31 @@ impl EndedRead {
         Some(self.page(state, None))
     }
 
-    fn page(&mut self, state: &State, next: Option<i64>) -> LeasePage {
+    fn page(&mut self, state: &State, next: Option<Place>) -> LeasePage {
         let (ended, hidden) = (std::mem::take(&mut self.found), std::mem::take(&mut self.hidden));
-        LeasePage { clock: self.clock.max(state.clock()), live: Vec::new(), ended, hidden, next }
+        LeasePage {
+            clock: self.clock.max(state.clock()),
+            live: Vec::new(),
+            ended,
+            hidden,
+            next,
+            counts: None,
+        }
     }
 
     fn is_wanted(&self, state: &State, lease: &EndedLease, is_hidden: bool) -> bool {
-        let LeaseQuery { resource, holder, key_prefix, parent, with_claims, .. } = &self.query;
+        let LeaseQuery { resource, holder, holder_prefix, key_prefix, parent, with_claims, .. } = &self.query;
         let EndedLease { terms, keys, .. } = lease;
         let mut names = keys.iter().map(|key| &key.key);
         // A match would reveal the holder or the parent of a hidden lease.
-        let is_found_if_hidden =
-            holder.is_empty() && parent.is_none() && !(self.ids.is_empty() && keys.is_empty());
+        let is_found_if_hidden = holder.is_empty()
+            && holder_prefix.is_empty()
+            && parent.is_none()
+            && !(self.ids.is_empty() && keys.is_empty());
         (!is_hidden || is_found_if_hidden)
             && (holder.is_empty() || terms.details().holder == *holder)
+            && terms.details().holder.starts_with(holder_prefix)
+            && self.query.state.is_none_or(|state| state == LeaseState::of_ended(lease))
             && (parent.is_none() || self.is_below(state, terms.parent, *parent))
             && (resource.is_empty()
                 || (terms.details().resource == *resource
@@ -142,13 +153,15 @@ impl EndedRead {
 
 /// What is true for all leases that match.
 fn facts(query: &LeaseQuery) -> Sketch {
-    let LeaseQuery { resource, holder, key_prefix, parent, with_claims, .. } = query;
+    let LeaseQuery { resource, holder, key_prefix, parent, with_claims, state, .. } = query;
     let facts = [
         (!resource.is_empty()).then_some(Fact::Below(resource)),
         (!holder.is_empty()).then_some(Fact::Holder(holder)),
         key_prefix.iter().rposition(|byte| *byte == b'/').map(|end| Fact::Below(&key_prefix[..end])),
         (!parent.is_none()).then_some(Fact::HasParent),
         with_claims.then_some(Fact::HasClaim),
+        (*state == Some(LeaseState::Expired)).then_some(Fact::Expired),
+        (*state == Some(LeaseState::Revoked)).then_some(Fact::Revoked),
     ];
     let mut sketch = Sketch::default();
     facts.into_iter().flatten().for_each(|fact| sketch.add(fact));

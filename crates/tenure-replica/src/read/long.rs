@@ -6,8 +6,10 @@ use tenure_state::ids::{Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
 use super::PAGE;
+use super::census::Census;
 use super::ended::EndedRead;
 use super::list::ListRead;
+use super::queues::QueuesRead;
 use super::range::RangeRead;
 use super::table::TableRead;
 use super::txn::TxnRead;
@@ -23,12 +25,18 @@ pub(super) enum LongRead {
     List(ListRead),
     Table(Box<TableRead>),
     Ended(Box<EndedRead>),
+    Queues(Box<QueuesRead>),
     Fingerprint,
 }
 
 impl LongRead {
     /// Reads until there is an answer or `looks` is used up. Returns `None` in the second case, and continues in the next turn.
-    pub(super) fn advance(&mut self, state: &State, looks: &mut usize) -> Result<Option<Answer>, Refusal> {
+    pub(super) fn advance(
+        &mut self,
+        state: &State,
+        census: &mut Census,
+        looks: &mut usize,
+    ) -> Result<Option<Answer>, Refusal> {
         Ok(match self {
             LongRead::Range(read) => read.advance(state, PAGE, looks)?.map(Answer::Page),
             LongRead::Txn(read) => read.advance(state, PAGE, looks)?.map(Answer::Txn),
@@ -43,11 +51,12 @@ impl LongRead {
             }
             LongRead::Ended(read) => read.advance(state, looks).map(Answer::LeaseTable),
             // While an entry is partly applied, there is no fingerprint, and leases still exist whose keys may be gone.
-            LongRead::Table(_) | LongRead::Fingerprint if state.is_in_entry() => {
+            LongRead::Table(_) | LongRead::Queues(_) | LongRead::Fingerprint if state.is_in_entry() => {
                 *looks = looks.saturating_sub(PAGE.records);
                 None
             }
-            LongRead::Table(read) => read.advance(state, looks).map(Answer::LeaseTable),
+            LongRead::Table(read) => read.advance(state, census, looks).map(Answer::LeaseTable),
+            LongRead::Queues(read) => read.advance(state, looks).map(Answer::Queues),
             LongRead::Fingerprint => Some(Answer::Fingerprint(state.fingerprint())),
         })
     }
@@ -61,6 +70,7 @@ impl LongRead {
             | LongRead::List(_)
             | LongRead::Table(_)
             | LongRead::Ended(_)
+            | LongRead::Queues(_)
             | LongRead::Fingerprint => false,
         }
     }
@@ -74,6 +84,7 @@ impl LongRead {
             | LongRead::List(_)
             | LongRead::Table(_)
             | LongRead::Ended(_)
+            | LongRead::Queues(_)
             | LongRead::Fingerprint => return false,
         };
         at < compacted && now < since + PIN_MAX
@@ -96,6 +107,7 @@ impl LongRead {
             | LongRead::Txn(_)
             | LongRead::HashKv(_)
             | LongRead::Ended(_)
+            | LongRead::Queues(_)
             | LongRead::Fingerprint => {}
         }
     }

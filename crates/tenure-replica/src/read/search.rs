@@ -3,20 +3,22 @@
 //! Each condition has a source that yields all leases that can match. The sources take turns, and the first one to finish ends the search.
 //! So a page costs about as much as its cheapest source: a rare key prefix is found among the keys, a common one in the order of the IDs.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::claim::{queue_of, resource_of};
+use tenure_state::claim::{name_order, queue_of, resource_of};
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::lease::Group;
 use tenure_state::refusal::Refusal;
 
 use super::PAGE;
-use crate::input::LeaseQuery;
+use super::census::Census;
+use crate::input::{LeaseQuery, LeaseState, Place};
 
 /// How many leases a sorted source yields in its turn. Others yield more, because most of their leases are rejected without a lookup.
 const SORTED_STEP: usize = PAGE.records / 4;
@@ -28,8 +30,40 @@ pub(super) struct Search {
     ids: BTreeSet<LeaseId>,
     /// Empty once the search has ended.
     sources: VecDeque<Source>,
-    /// The leases of the page, up to one more than fits, by their places: their IDs, or the ages of their claims on the resource.
-    pub(super) found: BTreeSet<(i64, LeaseId)>,
+    /// The leases of the page, up to one more than fits.
+    pub(super) found: BTreeSet<Found>,
+}
+
+/// A lease in the order of the page.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Found {
+    /// Its ID, or the token of its claim on the resource.
+    rank: i64,
+    pub(super) id: LeaseId,
+}
+
+impl Found {
+    /// The end of a page that has this lease, but not the one that follows it.
+    pub(super) fn place(self, following: Option<&Found>) -> Place {
+        let is_tied = following.is_some_and(|following| following.rank == self.rank);
+        Place { rank: self.rank, tied: is_tied.then_some(self.id) }
+    }
+
+    fn is_after(self, Place { rank, tied }: Place) -> bool {
+        tied.map_or(self.rank > rank, |id| self > Found { rank, id })
+    }
+}
+
+impl Ord for Found {
+    fn cmp(&self, other: &Found) -> Ordering {
+        self.rank.cmp(&other.rank).then_with(|| name_order(self.id).cmp(&name_order(other.id)))
+    }
+}
+
+impl PartialOrd for Found {
+    fn partial_cmp(&self, other: &Found) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 enum Source {
@@ -37,6 +71,8 @@ enum Source {
     Sorted(Sorted, Option<LeaseId>),
     /// The leases of the keys with the prefix, from this key on.
     Prefix(Option<Bytes>),
+    /// The leases whose holder has the prefix, from this holder and lease on.
+    Holders(String, LeaseId),
     /// The queue for the resource, from this key on.
     Queue(Option<Bytes>),
     /// The tree below the parent: leases whose children are missing, each with its last child so far.
@@ -48,6 +84,8 @@ enum Sorted {
     Requested,
     OfHolder,
     Claiming,
+    Late,
+    Pending,
     All,
 }
 
@@ -59,20 +97,30 @@ impl Search {
     }
 
     pub(super) fn restart(&mut self) {
-        let LeaseQuery { resource, holder, key_prefix, parent, with_claims, after, .. } = &self.query;
-        let sorted = |sorted| Source::Sorted(sorted, after.map(LeaseId));
+        let LeaseQuery {
+            resource, holder, holder_prefix, key_prefix, parent, with_claims, state, after, ..
+        } = &self.query;
+        let sorted = |sorted| Source::Sorted(sorted, after.map(|after| LeaseId(after.rank)));
         self.found.clear();
         self.sources = if !resource.is_empty() {
             [Source::Queue(None)].into()
         } else if !self.ids.is_empty() {
             [sorted(Sorted::Requested)].into()
         } else {
+            let in_state = match state {
+                Some(LeaseState::Late) => Some(Sorted::Late),
+                Some(LeaseState::Pending) => Some(Sorted::Pending),
+                _ => None,
+            };
             let sources = [
+                in_state.map(sorted),
+                (!holder_prefix.is_empty())
+                    .then(|| Source::Holders(holder_prefix.clone(), LeaseId(i64::MIN))),
                 (!key_prefix.is_empty()).then_some(Source::Prefix(None)),
                 (!parent.is_none()).then(|| Source::Tree(vec![(*parent, None)])),
                 (!holder.is_empty()).then(|| sorted(Sorted::OfHolder)),
                 with_claims.then(|| sorted(Sorted::Claiming)),
-                (holder.is_empty() && !with_claims).then(|| sorted(Sorted::All)),
+                (holder.is_empty() && !with_claims && in_state.is_none()).then(|| sorted(Sorted::All)),
             ];
             sources.into_iter().flatten().collect()
         };
@@ -83,16 +131,23 @@ impl Search {
     }
 
     /// Looks at some leases of the next source. Keys are read at revision `at`.
-    pub(super) fn advance(&mut self, state: &State, at: Revision, looks: &mut usize) -> Result<(), Refusal> {
+    pub(super) fn advance(
+        &mut self,
+        state: &State,
+        census: &Census,
+        at: Revision,
+        looks: &mut usize,
+    ) -> Result<(), Refusal> {
         let Some(source) = self.sources.pop_front() else { return Ok(()) };
         let (rest, count) = match source {
-            Source::Sorted(sorted, last) => self.look_in_order(state, sorted, last),
-            Source::Tree(open) => self.look_below(state, open),
+            Source::Sorted(sorted, last) => self.look_in_order(state, census, sorted, last),
+            Source::Holders(holder, id) => self.look_at_holders(state, census, &holder, id),
+            Source::Tree(open) => self.look_below(state, census, open),
             Source::Prefix(next) => {
                 let range = KeyRange::prefix(self.query.key_prefix.clone());
                 let page = state.range_page(&range, next.as_ref(), at, PAGE.records)?;
                 for record in page.records.iter().filter(|record| !record.lease.is_none()) {
-                    self.consider(state, record.lease.0, record.lease);
+                    self.consider(state, census, record.lease.0, record.lease);
                 }
                 (page.next.map(|next| Source::Prefix(Some(next))), page.looks)
             }
@@ -105,7 +160,7 @@ impl Search {
                         && let Some(terms) = state.lease_terms(record.lease)
                         && state.sees_claim(self.user.as_deref(), terms, &resource)
                     {
-                        self.consider(state, record.create.0, record.lease);
+                        self.consider(state, census, record.create.0, record.lease);
                     }
                 }
                 (page.next.map(|next| Source::Queue(Some(next))), page.looks)
@@ -123,15 +178,17 @@ impl Search {
     fn look_in_order(
         &mut self,
         state: &State,
+        census: &Census,
         sorted: Sorted,
         last: Option<LeaseId>,
     ) -> (Option<Source>, usize) {
         let of = |group| state.lease_group(group, last).take(SORTED_STEP).collect();
+        let rest = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let among = |ids: &BTreeSet<LeaseId>| ids.range(rest).take(SORTED_STEP).copied().collect();
         let ids: Vec<LeaseId> = match sorted {
-            Sorted::Requested => {
-                let rest = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-                self.ids.range(rest).take(SORTED_STEP).copied().collect()
-            }
+            Sorted::Requested => among(&self.ids),
+            Sorted::Late => among(census.late()),
+            Sorted::Pending => among(census.pending()),
             Sorted::OfHolder => of(Group::Holder(&self.query.holder)),
             Sorted::Claiming => of(Group::Claiming),
             Sorted::All => of(Group::All),
@@ -140,15 +197,38 @@ impl Search {
             if !self.has_room_for(id.0, *id) {
                 return (None, ids.len());
             }
-            self.consider(state, id.0, *id);
+            self.consider(state, census, id.0, *id);
         }
         ((ids.len() == SORTED_STEP).then(|| Source::Sorted(sorted, ids.last().copied())), ids.len())
+    }
+
+    /// Returns the rest of the source, and how many leases it looked at.
+    fn look_at_holders(
+        &mut self,
+        state: &State,
+        census: &Census,
+        holder: &str,
+        first: LeaseId,
+    ) -> (Option<Source>, usize) {
+        let mut count = 0;
+        for (holder, id) in state.leases_by_holder(holder, first) {
+            if !holder.starts_with(&self.query.holder_prefix) {
+                break;
+            }
+            if count == PAGE.records {
+                return (Some(Source::Holders(holder.to_owned(), id)), count);
+            }
+            count += 1;
+            self.consider(state, census, id.0, id);
+        }
+        (None, count)
     }
 
     /// Returns the rest of the source, and how many leases it looked at.
     fn look_below(
         &mut self,
         state: &State,
+        census: &Census,
         mut open: Vec<(LeaseId, Option<LeaseId>)>,
     ) -> (Option<Source>, usize) {
         let mut count = 0;
@@ -161,24 +241,28 @@ impl Search {
                 open.push((parent, children.last().copied()));
             }
             for child in children {
-                self.consider(state, child.0, child);
+                self.consider(state, census, child.0, child);
                 open.extend(state.has_lease_children(child).then_some((child, None)));
             }
         }
         (Some(Source::Tree(open)), count)
     }
 
-    /// Whether a place is on this page, as far as the search knows.
-    fn has_room_for(&self, place: i64, id: LeaseId) -> bool {
+    /// Whether a lease with this rank is on this page, as far as the search knows.
+    fn has_room_for(&self, rank: i64, id: LeaseId) -> bool {
         let is_full = self.found.len() > self.query.limit;
-        self.query.after.is_none_or(|after| place > after)
-            && !(is_full && self.found.last().is_some_and(|last| *last < (place, id)))
+        let found = Found { rank, id };
+        self.query.after.is_none_or(|after| found.is_after(after))
+            && !(is_full && self.found.last().is_some_and(|last| *last < found))
     }
 
     /// Notes a lease for the page if it fulfils all conditions.
-    fn consider(&mut self, state: &State, place: i64, id: LeaseId) {
-        if self.has_room_for(place, id) && self.is_wanted(state, id) {
-            self.found.insert((place, id));
+    fn consider(&mut self, state: &State, census: &Census, rank: i64, id: LeaseId) {
+        if self.has_room_for(rank, id)
+            && self.query.state.is_none_or(|wanted| wanted == census.state_of(id))
+            && self.is_wanted(state, id)
+        {
+            self.found.insert(Found { rank, id });
             if self.found.len() > self.query.limit + 1 {
                 self.found.pop_last();
             }
@@ -186,17 +270,19 @@ impl Search {
     }
 
     fn is_wanted(&self, state: &State, id: LeaseId) -> bool {
-        let LeaseQuery { holder, key_prefix, parent, with_claims, .. } = &self.query;
+        let LeaseQuery { holder, holder_prefix, key_prefix, parent, with_claims, .. } = &self.query;
         let Some(terms) = state.lease_terms(id) else { return false };
         let user = self.user.as_deref();
         // A match would reveal the holder or the parent of a hidden lease.
         let is_found_if_hidden = || {
             holder.is_empty()
+                && holder_prefix.is_empty()
                 && parent.is_none()
                 && (!self.ids.is_empty() || state.sees_key_with(user, id, &[]))
         };
         (self.ids.is_empty() || self.ids.contains(&id))
             && (holder.is_empty() || terms.details().holder == *holder)
+            && terms.details().holder.starts_with(holder_prefix)
             && (parent.is_none() || state.is_lease_below(id, *parent))
             && (key_prefix.is_empty() || state.sees_key_with(user, id, key_prefix))
             && (!with_claims || state.lease_claim_count(id) > 0)

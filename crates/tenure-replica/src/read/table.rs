@@ -14,9 +14,10 @@ use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
 use super::PAGE;
+use super::census::Census;
 use super::search::Search;
 use crate::effect::{Claim, LeaseInfo, LeasePage};
-use crate::input::{BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX};
+use crate::input::{self, BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX};
 
 /// The least that a key or claim takes in a response, besides its name.
 const NAME_OVERHEAD_BYTES: usize = 2;
@@ -25,6 +26,7 @@ const NAME_OVERHEAD_BYTES: usize = 2;
 pub(super) struct TableRead {
     search: Search,
     clock: Nanos,
+    census: Wait,
     /// The revision at which queues are read.
     at: Revision,
     /// Where to continue with the last lease of the page: after this key. `None` if that lease is complete.
@@ -36,6 +38,14 @@ pub(super) struct TableRead {
     /// This many leases of the page have only the claims that the user may see.
     checked_count: usize,
     page: LeasePage,
+}
+
+/// Whether the read waits for the census.
+#[derive(Clone, Copy, PartialEq)]
+enum Wait {
+    Unasked,
+    Round(u64),
+    No,
 }
 
 /// The queue for a resource, as far as the page needs it.
@@ -59,9 +69,12 @@ struct Place {
 
 impl TableRead {
     pub(super) fn new(query: LeaseQuery, user: Option<Arc<str>>, state: &State, clock: Nanos) -> TableRead {
+        // Counts include hidden leases.
+        let counts = query.counts && state.sees_all(user.as_deref());
         let mut read = TableRead {
-            search: Search::new(query, user),
+            search: Search::new(LeaseQuery { counts, ..query }, user),
             clock,
+            census: Wait::No,
             at: Revision::ZERO,
             rest: None,
             bytes: 0,
@@ -73,9 +86,14 @@ impl TableRead {
         read
     }
 
+    pub(super) fn needs_census(&self) -> bool {
+        self.search.query.counts || self.search.query.state.is_some()
+    }
+
     /// Starts again with the current state.
     pub(super) fn restart(&mut self, state: &State) {
         self.at = state.revision();
+        self.census = if self.needs_census() { Wait::Unasked } else { Wait::No };
         self.search.restart();
         (self.rest, self.bytes, self.checked_count) = (None, 0, 0);
         self.queues.clear();
@@ -83,11 +101,18 @@ impl TableRead {
     }
 
     /// Looks at some leases and keys. Returns the page once it is complete.
-    pub(super) fn advance(&mut self, state: &State, looks: &mut usize) -> Option<LeasePage> {
+    pub(super) fn advance(
+        &mut self,
+        state: &State,
+        census: &mut Census,
+        looks: &mut usize,
+    ) -> Option<LeasePage> {
         while *looks > 0 {
             let mut read = Ok(());
-            if !self.search.is_done() {
-                read = self.search.advance(state, self.at, looks);
+            if self.census != Wait::No {
+                self.wait_for(census, state, looks);
+            } else if !self.search.is_done() {
+                read = self.search.advance(state, census, self.at, looks);
             } else if let Some(last) = self.rest.take() {
                 self.read_keys(state, last.as_ref(), looks);
             } else if let Some((place, id)) = self.next_lease() {
@@ -100,8 +125,13 @@ impl TableRead {
                 self.checked_count += 1;
             } else {
                 // Renewals that were applied meanwhile may be later than the request.
-                self.page.clock = self.clock.max(state.clock());
-                self.page.live.retain(|lease| !(self.search.query.with_claims && lease.claims.is_empty()));
+                let (clock, query) = (self.clock.max(state.clock()), &self.search.query);
+                self.page.clock = clock;
+                // Leases may have changed since they were found.
+                self.page.live.retain(|lease| {
+                    !(query.with_claims && lease.claims.is_empty())
+                        && query.state.is_none_or(|state| state == lease.state(clock))
+                });
                 return Some(std::mem::take(&mut self.page));
             }
             if read.is_err() {
@@ -112,22 +142,35 @@ impl TableRead {
         None
     }
 
+    /// Brings the census up to date. The page then has its lease clock, so that both agree on which leases are late.
+    fn wait_for(&mut self, census: &mut Census, state: &State, looks: &mut usize) {
+        match self.census {
+            Wait::Round(round) if census.has_finished(round) => {
+                (self.census, self.at) = (Wait::No, state.revision());
+                self.clock = self.clock.max(census.clock());
+                self.page.counts = self.search.query.counts.then(|| census.counts(state));
+            }
+            Wait::Round(_) => census.advance(state, looks),
+            Wait::Unasked | Wait::No => self.census = Wait::Round(census.ask(self.clock)),
+        }
+    }
+
     /// The next lease that was found, unless the page is full.
-    fn next_lease(&mut self) -> Option<(i64, LeaseId)> {
+    fn next_lease(&mut self) -> Option<(input::Place, LeaseId)> {
         let Search { query, found, .. } = &mut self.search;
         if found.len() > query.limit {
-            found.pop_last();
-            self.page.next = found.last().map(|(place, _)| *place);
+            let following = found.pop_last();
+            self.page.next = found.last().map(|last| last.place(following.as_ref()));
         }
         if self.bytes >= PAGE_BYTES_MAX && !query.is_brief && !found.is_empty() {
             found.clear();
             self.page.next = self.page.live.last().map(|lease| lease.place);
         }
-        found.pop_first()
+        found.pop_first().map(|first| (first.place(found.first()), first.id))
     }
 
     /// Adds a lease to the page.
-    fn describe(&mut self, state: &State, place: i64, id: LeaseId, looks: &mut usize) {
+    fn describe(&mut self, state: &State, place: input::Place, id: LeaseId, looks: &mut usize) {
         *looks = looks.saturating_sub(1);
         // It may have ended since it was found.
         let (Some(mut row), Some(timing)) = (state.lease(id), state.lease_timing(id)) else { return };

@@ -2,6 +2,7 @@
 
 mod lease_changes;
 mod lease_clock;
+mod lease_states;
 mod lease_table;
 mod leases;
 mod member;

@@ -110,6 +110,7 @@ mod tests {
             ("/tenure.v1.Leases/KeepAlive", Need::LaterLogin),
             ("/tenure.v1.Leases/Grant", Need::Login),
             ("/tenure.v1.Leases/List", Need::Login),
+            ("/tenure.v1.Leases/ListQueues", Need::Login),
             ("/etcdserverpb.Cluster/MemberList", Need::Rank(Rank::User)),
             ("/etcdserverpb.Cluster/MemberAdd", Need::Rank(Rank::Root)),
             ("/etcdserverpb.Maintenance/Alarm", Need::Rank(Rank::User)),

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 use tenure_proto::leases::result::Result as One;
 use tenure_proto::leases::{self as pb, leases_server};
-use tenure_replica::effect::{Failure, LeasePage};
+use tenure_replica::effect::{Failure, Header, LeasePage};
 use tenure_replica::input::{Consistency, LeaseQuery};
 use tenure_state::applied::Granted;
 use tenure_state::command::NewLease;
@@ -199,16 +199,38 @@ impl leases_server::Leases for Leases {
     async fn list(&self, request: Request<pb::ListRequest>) -> Result<Response<pb::ListResponse>, Status> {
         let work = pin!(async {
             let query = from_proto::list(request.into_inner())?;
+            let has_counts = query.counts;
             let answered = self.ctx.handle.lease_table(query, Consistency::Linearizable).await;
             let (header, page) = answered.map_err(errors::failure)?;
             let describer = Describer::new(&self.ctx, page.clock);
             let header = Some(self.ctx.header(header));
+            // They are no secret: the metrics have them.
+            let totals = match has_counts {
+                true => Some(to_proto::totals(&self.ctx.member_status().await?.1.counters)),
+                false => None,
+            };
             let bytes = bytes_of(&page);
             let held = self.ctx.response_memory.take(bytes).await?;
-            let make = move |page: LeasePage| pb::ListResponse { header, ..describer.list(&page) };
+            let make = move |page: LeasePage| pb::ListResponse { header, totals, ..describer.list(&page) };
             Weighed::new(page, bytes).respond(held, make).await
         });
         self.ctx.timed("Leases.List", 0, work).await
+    }
+
+    async fn list_queues(
+        &self,
+        request: Request<pb::ListQueuesRequest>,
+    ) -> Result<Response<pb::ListQueuesResponse>, Status> {
+        let work = pin!(async {
+            let query = from_proto::queues(request.into_inner())?;
+            let (header, page) = self.ctx.handle.queues(query).await.map_err(errors::failure)?;
+            let header = Some(self.ctx.header(Header { revision: page.at, ..header }));
+            let bytes = page.queues.iter().map(|queue| LEASE_BYTES + queue.resource.len()).sum();
+            let held = self.ctx.response_memory.take(bytes).await?;
+            let make = move |page| pb::ListQueuesResponse { header, ..to_proto::queues(page) };
+            Weighed::new(page, bytes).respond(held, make).await
+        });
+        self.ctx.timed("Leases.ListQueues", 0, work).await
     }
 
     async fn watch(

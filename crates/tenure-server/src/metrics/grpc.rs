@@ -33,7 +33,7 @@ impl Kind {
 }
 
 /// All methods, with their kinds. Calls of other methods are not counted, so that clients cannot add metrics with invented names.
-pub(crate) const METHODS: [(&str, Kind); 57] = {
+pub(crate) const METHODS: [(&str, Kind); 58] = {
     use Kind::{BidiStream, ServerStream, Unary};
     [
         ("/etcdserverpb.KV/Range", Unary),
@@ -90,6 +90,7 @@ pub(crate) const METHODS: [(&str, Kind); 57] = {
         ("/tenure.v1.Leases/KeepAlive", BidiStream),
         ("/tenure.v1.Leases/Revoke", Unary),
         ("/tenure.v1.Leases/List", Unary),
+        ("/tenure.v1.Leases/ListQueues", Unary),
         ("/tenure.v1.Leases/Watch", ServerStream),
         ("/grpc.health.v1.Health/Check", Unary),
         ("/grpc.health.v1.Health/Watch", ServerStream),

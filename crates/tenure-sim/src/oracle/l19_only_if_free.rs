@@ -91,8 +91,8 @@ mod tests {
     #[test]
     fn a_page_with_two_holders_is_found() {
         let mut example = Example::new();
-        let lease = |id, ahead| LeaseInfo {
-            place: id,
+        let lease = |id: i64, ahead| LeaseInfo {
+            place: id.into(),
             row: LeaseRow::root(LeaseTerms::new(LeaseId(id), Nanos(SEC)), Nanos(0)),
             usable_until: Nanos(SEC),
             claims: vec![Claim { resource: "r".into(), token: Revision(id), ahead }],

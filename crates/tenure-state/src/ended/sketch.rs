@@ -14,6 +14,8 @@ pub enum Fact<'a> {
     Holder(&'a str),
     HasParent,
     HasClaim,
+    Expired,
+    Revoked,
     /// It was granted with this resource, or one of its keys starts with it and a slash.
     Below(&'a [u8]),
 }
@@ -24,6 +26,7 @@ const DEPTH_MAX: usize = 4;
 impl Sketch {
     pub(super) fn of(lease: &EndedLease) -> Sketch {
         let (mut sketch, details) = (Sketch::default(), lease.terms.details());
+        sketch.add(if lease.cause.is_revoke() { Fact::Revoked } else { Fact::Expired });
         if !details.holder.is_empty() {
             sketch.add(Fact::Holder(&details.holder));
         }
@@ -49,6 +52,8 @@ impl Sketch {
             Fact::Holder(holder) => self.set(Mix::new(), holder.as_bytes()),
             Fact::HasParent => self.0 |= 1,
             Fact::HasClaim => self.0 |= 2,
+            Fact::Expired => self.0 |= 4,
+            Fact::Revoked => self.0 |= 8,
             Fact::Below(path) => {
                 let mut mix = Mix::new();
                 for directory in path.split(|byte| *byte == b'/').take(DEPTH_MAX) {
@@ -65,7 +70,7 @@ impl Sketch {
         mix.bytes(text);
         let hash = mix.finish();
         for shift in [0, 16, 32] {
-            self.0 |= 4 << ((hash >> shift) as u16 % 62);
+            self.0 |= 16 << ((hash >> shift) as u16 % 60);
         }
     }
 

@@ -2,23 +2,25 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use bytes::Bytes;
 
 use super::LeaseTable;
 use super::keys::Keys;
+use super::resources::Resources;
 use super::sorted::SortedIds;
-use crate::claim::is_claim;
-use crate::command::LeaseTerms;
-use crate::fingerprint::Mix;
+use crate::claim::resource_of;
+use crate::command::{LeaseDetails, LeaseTerms};
 use crate::ids::LeaseId;
 
 /// Leases that can be listed without a look at others.
 #[derive(Clone, Copy, Debug)]
 pub enum Group<'a> {
     All,
-    /// The leases of this holder. Rarely, also those of another one.
+    /// The leases of this holder.
     Holder(&'a str),
     /// The leases directly below this one.
     Children(LeaseId),
@@ -32,12 +34,42 @@ pub enum Group<'a> {
 #[derive(Default)]
 pub(super) struct Groups {
     all: SortedIds,
-    /// By the hash of the holder.
-    by_holder: BTreeSet<(u64, LeaseId)>,
+    by_holder: BTreeSet<(ByHolder, LeaseId)>,
     late_or_pending: BTreeSet<LeaseId>,
     /// The keys that are claims. Has only leases with claims.
     claims: BTreeMap<LeaseId, Keys>,
+    resources: Resources,
 }
+
+/// Details that are compared by their holder. They are shared with the lease, so the index needs no copy of the text.
+#[derive(Debug)]
+struct ByHolder(Arc<LeaseDetails>);
+
+impl ByHolder {
+    fn of(holder: &str) -> ByHolder {
+        ByHolder(Arc::new(LeaseDetails { holder: holder.into(), ..LeaseDetails::default() }))
+    }
+}
+
+impl Ord for ByHolder {
+    fn cmp(&self, other: &ByHolder) -> Ordering {
+        self.0.holder.cmp(&other.0.holder)
+    }
+}
+
+impl PartialOrd for ByHolder {
+    fn partial_cmp(&self, other: &ByHolder) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ByHolder {
+    fn eq(&self, other: &ByHolder) -> bool {
+        self.0.holder == other.0.holder
+    }
+}
+
+impl Eq for ByHolder {}
 
 impl Groups {
     pub fn insert(&mut self, terms: &LeaseTerms) {
@@ -54,34 +86,35 @@ impl Groups {
         if may_be_late_or_pending(terms) {
             self.late_or_pending.remove(&terms.id);
         }
-        self.claims.remove(&terms.id);
+        for key in self.claims.remove(&terms.id).iter().flat_map(Keys::iter) {
+            self.resources.remove(resource_of(key, terms.id).expect("it is a claim"));
+        }
     }
 
     pub fn attach(&mut self, key: &Bytes, lease: LeaseId) {
-        if is_claim(key, lease) {
-            self.claims.entry(lease).or_default().insert(key.clone());
+        let Some(resource) = resource_of(key, lease) else { return };
+        let claims = self.claims.entry(lease).or_default();
+        if !claims.contains(key) {
+            claims.insert(key.clone());
+            self.resources.add(resource);
         }
     }
 
     pub fn detach(&mut self, key: &Bytes, lease: LeaseId) {
         if let Some(claims) = self.claims.get_mut(&lease)
             && claims.remove(key)
-            && claims.len() == 0
         {
-            self.claims.remove(&lease);
+            if claims.len() == 0 {
+                self.claims.remove(&lease);
+            }
+            self.resources.remove(resource_of(key, lease).expect("it is a claim"));
         }
     }
 }
 
-fn holder_entry(terms: &LeaseTerms) -> Option<(u64, LeaseId)> {
-    let holder = &terms.details().holder;
-    (!holder.is_empty()).then(|| (hash(holder), terms.id))
-}
-
-fn hash(holder: &str) -> u64 {
-    let mut mix = Mix::new();
-    mix.bytes(holder.as_bytes());
-    mix.finish()
+fn holder_entry(terms: &LeaseTerms) -> Option<(ByHolder, LeaseId)> {
+    let details = terms.details.as_ref().filter(|details| !details.holder.is_empty())?;
+    Some((ByHolder(Arc::clone(details)), terms.id))
 }
 
 fn may_be_late_or_pending(terms: &LeaseTerms) -> bool {
@@ -91,13 +124,13 @@ fn may_be_late_or_pending(terms: &LeaseTerms) -> bool {
 impl LeaseTable {
     /// The leases of a group after `last` (`None`: from the start) in ascending order.
     pub fn group(&self, group: Group<'_>, last: Option<LeaseId>) -> impl Iterator<Item = LeaseId> + use<'_> {
-        let Groups { all, by_holder, late_or_pending, claims } = &self.groups;
+        let Groups { all, by_holder, late_or_pending, claims, .. } = &self.groups;
         let first = last.unwrap_or(LeaseId(i64::MIN));
         let ids: Box<dyn Iterator<Item = LeaseId>> = match group {
             Group::All => Box::new(all.from(first)),
             Group::Holder(holder) => {
-                let hash = hash(holder);
-                Box::new(by_holder.range((hash, first)..=(hash, LeaseId(i64::MAX))).map(|(_, id)| *id))
+                let range = (ByHolder::of(holder), first)..=(ByHolder::of(holder), LeaseId(i64::MAX));
+                Box::new(by_holder.range(range).map(|(_, id)| *id))
             }
             Group::Children(parent) => {
                 let children = self.children.get(&parent).into_iter();
@@ -107,6 +140,19 @@ impl LeaseTable {
             Group::LateOrPending => Box::new(late_or_pending.range(first..).copied()),
         };
         ids.skip_while(move |id| Some(*id) == last)
+    }
+
+    /// The leases that have a holder, sorted by it and then by ID. Starts with this pair.
+    pub(crate) fn by_holder(
+        &self,
+        holder: &str,
+        id: LeaseId,
+    ) -> impl Iterator<Item = (&str, LeaseId)> + use<'_> {
+        self.groups.by_holder.range((ByHolder::of(holder), id)..).map(|(by, id)| (&*by.0.holder, *id))
+    }
+
+    pub(crate) fn resources(&self) -> &Resources {
+        &self.groups.resources
     }
 
     /// The first `limit` claims of a lease after `last` (`None`: from the start) in ascending order.
@@ -135,6 +181,7 @@ impl LeaseTable {
         assert!(self.group(Group::All, None).eq(ids), "all IDs are in order");
         assert_eq!(self.groups.by_holder, new.by_holder, "leases are found by their holder");
         assert_eq!(self.groups.late_or_pending, new.late_or_pending, "leases are found by their details");
+        assert_eq!(self.groups.resources, new.resources, "the claims on each resource are counted");
         let claims =
             |groups: &Groups| groups.claims.iter().map(|(id, keys)| (*id, keys.to_vec())).collect::<Vec<_>>();
         assert_eq!(claims(&self.groups), claims(&new), "the claims among the keys are known");

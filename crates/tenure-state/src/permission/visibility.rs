@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::Need;
 use crate::State;
 use crate::applied::{EndedKey, EndedLease};
-use crate::claim::{claim_key, resource_of};
+use crate::claim::{claim_key, queue_of, resource_of};
 use crate::command::{Access, LeaseTerms};
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
@@ -30,7 +30,17 @@ impl State {
         self.has(user, Need::See(lease))
     }
 
-    /// The same for a lease that has ended. Only some of its keys may be known.
+    /// Whether no lease can be hidden from a user.
+    pub fn sees_all(&self, user: Option<&str>) -> bool {
+        self.has(user, Need::Root)
+    }
+
+    /// Whether a user may read all keys in the queue for a resource.
+    pub fn sees_queue(&self, user: Option<&str>, resource: &[u8]) -> bool {
+        self.check(user, || Vec::from([Need::Read(queue_of(resource))])).is_ok()
+    }
+
+    /// Like [`State::sees`], for a lease that has ended. Only some of its keys may be known.
     pub fn sees_ended(&self, user: Option<&str>, lease: &EndedLease) -> bool {
         if user == Some(&lease.terms.details().user) {
             return self.check(user, Vec::new).is_ok();

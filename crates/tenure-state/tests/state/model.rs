@@ -375,6 +375,15 @@ fn compare_leases(state: &State, model: &Model) {
     check_group(Group::LateOrPending, &|terms| {
         !terms.details().grace.is_zero() || !terms.details().resource.is_empty()
     });
+    let mut resources = std::collections::BTreeMap::<_, usize>::new();
+    for resource in model.leases.keys().flat_map(|id| claims(*id).filter_map(|key| resource_of(&key, *id))) {
+        *resources.entry(resource).or_default() += 1;
+    }
+    assert!(state.resources().by_name("".into()).eq(resources.keys()));
+    let mut contended: Vec<_> = resources.iter().map(|(resource, count)| (*count, resource)).collect();
+    contended.retain(|(count, _)| *count > 1);
+    contended.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
+    assert!(state.resources().contended(usize::MAX, "".into()).eq(contended));
     for (id, row) in &model.leases {
         let holder = &row.terms.details().holder;
         check_group(Group::Holder(holder), &|terms| !holder.is_empty() && terms.details().holder == *holder);

@@ -4,9 +4,10 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::{
     Args, Subcommand,
-    builder::{OsStringValueParser, StringValueParser, TypedValueParser},
+    builder::{OsStringValueParser, PossibleValuesParser, StringValueParser, TypedValueParser},
 };
-use tenure_client::LeaseId;
+use tenure_agent::view::{LEASE_STATES, lease_state_of};
+use tenure_client::{LeaseId, leases::State};
 
 use crate::duration;
 
@@ -15,6 +16,11 @@ const EMPTY: &str = "must not be empty";
 
 pub(super) fn resource() -> impl TypedValueParser<Value = OsString> {
     OsStringValueParser::new().try_map(|text| if text.is_empty() { Err(EMPTY) } else { Ok(text) })
+}
+
+fn state() -> impl TypedValueParser<Value = State> {
+    PossibleValuesParser::new(LEASE_STATES.map(|(name, _)| name))
+        .map(|name| lease_state_of(&name).expect("clap has checked it"))
 }
 
 pub(super) fn holder() -> impl TypedValueParser<Value = String> {
@@ -102,6 +108,7 @@ Examples:
   tenure lease ls
   tenure lease ls --on locks/nightly       # who holds it, and who is next?
   tenure lease ls --holder orders-api@node-3 --watch
+  tenure lease ls --state late             # whose TTL has run out?
   tenure lease ls --ended | head
   tenure lease ls -o name                  # only the IDs")]
 pub struct LeaseLs {
@@ -111,6 +118,9 @@ pub struct LeaseLs {
     /// Only leases of this holder
     #[arg(long, value_name = "TEXT", value_parser = holder())]
     pub holder: Option<String>,
+    /// Only leases in this state. `expired` and `revoked` imply --ended
+    #[arg(long, value_name = "STATE", value_parser = state(), conflicts_with = "ended")]
+    pub state: Option<State>,
     /// List leases that have ended. The last 100,000 are kept
     #[arg(long, conflicts_with = "watch")]
     pub ended: bool,

@@ -1,12 +1,15 @@
 //! The lease table, and why a lease ended.
 
-use tenure_client::{LeaseId, leases::ListRequest};
+use tenure_client::{
+    LeaseId,
+    leases::{ListRequest, State},
+};
 
 use super::{reason, secrets::Secrets};
 use crate::{
     reports::{self, explain},
     serve::{
-        call::{Call, Response, invalid_parameter, json},
+        call::{Call, Query, Response, invalid_parameter, json},
         context::Context,
         live::{self, One},
         pages::{Page, Paging},
@@ -18,13 +21,16 @@ use crate::{
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     let (query, paging, secrets) = (&call.query, Paging::of(&call.query)?, Secrets::of(&call));
     let ids = query.all("ids").flat_map(|ids| ids.split(',')).map(|id| id.parse().map(|LeaseId(id)| id));
+    let (state, ended) = state(query)?;
     let request = ListRequest {
         ids: ids.collect::<Result<_, _>>().map_err(|why| invalid_parameter("ids", why))?,
         resource: query.bytes("resource"),
         holder: query.text("holder").unwrap_or_default().to_owned(),
+        holder_prefix: query.text("holder_prefix").unwrap_or_default().to_owned(),
+        state: state.into(),
         key_prefix: query.bytes("key_prefix"),
         parent: query.parsed::<LeaseId>("parent")?.map_or(0, |parent| parent.0),
-        ended: query.switch("ended")?,
+        ended,
         ..ListRequest::default()
     };
     secrets.check(&request.key_prefix)?;
@@ -38,6 +44,18 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
         }
     })
     .await
+}
+
+/// The requested state, and whether the list has ended leases.
+fn state(query: &Query) -> Result<(State, bool)> {
+    let ended = query.switch("ended")?;
+    match query.text("state").map(view::lease_state_of) {
+        None => Ok((State::Unspecified, ended)),
+        Some(None) => Err(invalid_parameter("state", "use active, pending, late, expired or revoked")),
+        Some(Some(state @ (State::Expired | State::Revoked))) => Ok((state, true)),
+        Some(Some(_)) if ended => Err(invalid_parameter("state", "ended leases are expired or revoked")),
+        Some(Some(state)) => Ok((state, false)),
+    }
 }
 
 async fn page(agent: &Context, request: ListRequest, paging: Paging) -> Result<Page<view::Lease>> {

@@ -80,10 +80,14 @@ impl Leases for Member {
 
     async fn list(&self, request: Request<pb::ListRequest>) -> Result<Response<pb::ListResponse>, Status> {
         let header = self.header();
-        let ids = request.into_inner().ids;
+        // Like an older server, it ignores `state` and `holder_prefix`.
+        let pb::ListRequest { ids, limit, page, .. } = request.into_inner();
+        let first = page[..].try_into().map_or(i64::MIN, i64::from_be_bytes);
         let mut leases = self.script().table.leases.clone();
-        leases.retain(|lease| ids.contains(&lease.id));
-        Ok(Response::new(pb::ListResponse { header, leases, ..Default::default() }))
+        leases.retain(|lease| lease.id >= first && (ids.is_empty() || ids.contains(&lease.id)));
+        let rest = leases.split_off(if limit == 0 { leases.len() } else { leases.len().min(limit as usize) });
+        let next_page = rest.first().map(|next| next.id.to_be_bytes().to_vec().into()).unwrap_or_default();
+        Ok(Response::new(pb::ListResponse { header, leases, next_page, ..Default::default() }))
     }
 
     async fn watch(

@@ -11,15 +11,15 @@ use tenure_state::ids::{LeaseId, Nanos, Revision};
 use super::member::{Member, delete, lease, waiting};
 
 /// All leases that exist.
-fn all() -> LeaseQuery {
+pub fn all() -> LeaseQuery {
     LeaseQuery { limit: 10_000, ..LeaseQuery::default() }
 }
 
-fn live(page: &LeasePage) -> Vec<i64> {
+pub fn live(page: &LeasePage) -> Vec<i64> {
     page.live.iter().map(|lease| lease.row.terms.id.0).collect()
 }
 
-fn ended(page: &LeasePage) -> Vec<i64> {
+pub fn ended(page: &LeasePage) -> Vec<i64> {
     page.ended.iter().map(|lease| lease.terms.id.0).collect()
 }
 
@@ -32,7 +32,7 @@ fn places(page: &LeasePage, resource: &str) -> Vec<(i64, usize)> {
     claims.collect()
 }
 
-fn below(parent: i64, lease: NewLease) -> NewLease {
+pub fn below(parent: i64, lease: NewLease) -> NewLease {
     NewLease { terms: LeaseTerms { parent: LeaseId(parent), ..lease.terms }, ..lease }
 }
 
@@ -149,8 +149,30 @@ fn the_queue_for_a_resource_comes_in_its_order_and_counts_all_keys_below_it() {
     assert_eq!(places(&member.leases(queue), "locks/x"), [(7, 0), (8, 1), (5, 2), (6, 3)]);
 }
 
+#[test]
+fn claims_of_one_revision_are_on_successive_pages_in_the_order_of_their_names() {
+    let mut member = Member::start();
+    let puts = [0x9, 0x10, 0xa].map(|id| {
+        member.grant(id, Nanos::from_secs(60));
+        let (key, lease) = (format!("locks/x/{id:x}").into(), PutLease::Set(LeaseId(id)));
+        Op::Put(Put { key, value: Some(Bytes::new()), lease, prev: false })
+    });
+    member.write(Write::Txn(Txn { success: puts.into(), ..Txn::default() })).expect("the leases live");
+    member.grant_all(vec![waiting(1, "locks/x")]);
+    for limit in 1..=4 {
+        let (mut query, mut seen) = (LeaseQuery { resource: "locks/x".into(), limit, ..all() }, Vec::new());
+        loop {
+            let page = member.leases(query.clone());
+            seen.extend(places(&page, "locks/x"));
+            let Some(next) = page.next else { break };
+            query.after = Some(next);
+        }
+        assert_eq!(seen, [(0x10, 0), (0x9, 1), (0xa, 2), (1, 3)], "{limit} on a page");
+    }
+}
+
 /// Reads a page, and does something in each turn until it is complete. Returns the number of turns, too.
-fn read_while(
+pub fn read_while(
     member: &mut Member,
     query: LeaseQuery,
     mut work: impl FnMut(&mut Member),
@@ -319,7 +341,7 @@ fn other_leases_do_not_delay_a_list() {
         (LeaseQuery { key_prefix: "services/db/".into(), ..all() }, 40_001),
         (LeaseQuery { parent: LeaseId(40_000), ..all() }, 40_001),
     ];
-    let first = |query| (LeaseQuery { limit: 1, after: Some(20_000), ..query }, 20_001);
+    let first = |query| (LeaseQuery { limit: 1, after: Some(20_000.into()), ..query }, 20_001);
     let common = [all(), LeaseQuery { key_prefix: "sessions/".into(), ..all() }].map(first);
     for (query, id) in cases.iter().chain(&common) {
         let (page, turns) = read_while(&mut member, query.clone(), |_| {});
@@ -400,5 +422,5 @@ fn a_page_ends_when_its_names_fill_a_response() {
         member.grant_all(vec![NewLease { keys, ..lease(id, LeaseDetails::default()) }]);
     }
     let page = member.leases(LeaseQuery { keys: true, ..all() });
-    assert_eq!((live(&page), page.next), (vec![1, 2, 3, 4], Some(4)));
+    assert_eq!((live(&page), page.next), (vec![1, 2, 3, 4], Some(4.into())));
 }

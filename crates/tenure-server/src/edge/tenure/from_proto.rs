@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_proto::leases as pb;
-use tenure_replica::input::LeaseQuery;
+use tenure_replica::input::{LeaseQuery, LeaseState, Place, QueuePlace, QueueQuery};
 use tenure_state::claim::claim_key;
 use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease};
 use tenure_state::ids::{LeaseId, Nanos};
@@ -141,33 +141,95 @@ pub(super) fn revoke(request: pb::RevokeRequest) -> Result<(Vec<LeaseId>, String
 }
 
 pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
-    let pb::ListRequest { ids, resource, holder, key_prefix, ended, keys, limit, page, parent, with_claims } =
-        request;
-    let ids = lease_ids(ids)?;
-    let limit = if limit == 0 { BATCH_MAX } else { limit as usize };
-    if limit > BATCH_MAX {
-        return Err(invalid(format!("limit is {limit}; the maximum is {BATCH_MAX}")));
-    }
-    let after = match <[u8; 8]>::try_from(&page[..]) {
-        Ok(after) => Some(i64::from_be_bytes(after)),
-        Err(_) if page.is_empty() => None,
-        Err(_) => return Err(invalid("page must be the next_page of an earlier response".to_owned())),
-    };
-    let (parent, is_brief, passed) = (LeaseId(parent), false, BTreeSet::new());
-    Ok(LeaseQuery {
+    let pb::ListRequest {
         ids,
         resource,
         holder,
         key_prefix,
+        ended,
+        keys,
+        limit,
+        page,
         parent,
+        with_claims,
+        state,
+        holder_prefix,
+        counts,
+    } = request;
+    if counts && ended {
+        return Err(invalid("counts cannot be combined with ended".to_owned()));
+    }
+    Ok(LeaseQuery {
+        ids: lease_ids(ids)?,
+        resource,
+        holder,
+        holder_prefix,
+        state: lease_state(state, ended)?,
+        key_prefix,
+        parent: LeaseId(parent),
         with_claims,
         ended,
         keys,
-        is_brief,
-        passed,
-        limit,
-        after,
+        counts,
+        is_brief: false,
+        passed: BTreeSet::new(),
+        limit: page_limit(limit)?,
+        after: place(&page)?,
     })
+}
+
+pub(super) fn queues(request: pb::ListQueuesRequest) -> Result<QueueQuery, Status> {
+    let pb::ListQueuesRequest { prefix, contended, limit, page } = request;
+    let from = match page.split_first_chunk() {
+        _ if page.is_empty() => None,
+        _ if !contended => Some(QueuePlace { claim_count: 0, resource: page }),
+        Some((count, resource)) => Some(QueuePlace {
+            claim_count: !u32::from_be_bytes(*count) as usize,
+            resource: page.slice_ref(resource),
+        }),
+        None => return Err(invalid_page()),
+    };
+    Ok(QueueQuery { prefix, contended, limit: page_limit(limit)?, from })
+}
+
+fn lease_state(number: i32, ended: bool) -> Result<Option<LeaseState>, Status> {
+    let state = pb::State::try_from(number).map_err(|_| invalid(format!("state {number} is unknown")))?;
+    Ok(Some(match (state, ended) {
+        (pb::State::Unspecified, _) => return Ok(None),
+        (pb::State::Active, false) => LeaseState::Active,
+        (pb::State::Pending, false) => LeaseState::Pending,
+        (pb::State::Late, false) => LeaseState::Late,
+        (pb::State::Expired, true) => LeaseState::Expired,
+        (pb::State::Revoked, true) => LeaseState::Revoked,
+        (_, false) => return Err(invalid(format!("state {} needs ended", state.as_str_name()))),
+        (_, true) => {
+            return Err(invalid(format!("state {} cannot be combined with ended", state.as_str_name())));
+        }
+    }))
+}
+
+fn page_limit(limit: u32) -> Result<usize, Status> {
+    match limit as usize {
+        0 => Ok(BATCH_MAX),
+        limit if limit > BATCH_MAX => Err(invalid(format!("limit is {limit}; the maximum is {BATCH_MAX}"))),
+        limit => Ok(limit),
+    }
+}
+
+fn place(page: &[u8]) -> Result<Option<Place>, Status> {
+    match page.as_chunks() {
+        ([], []) => Ok(None),
+        ([rank], []) => Ok(Some(i64::from_be_bytes(*rank).into())),
+        ([rank, tied], []) => Ok(Some(Place {
+            rank: i64::from_be_bytes(*rank),
+            tied: Some(LeaseId(i64::from_be_bytes(*tied))),
+        })),
+        _ => Err(invalid_page()),
+    }
+}
+
+fn invalid_page() -> Status {
+    invalid("page must be the next_page of an earlier response".to_owned())
 }
 
 /// The IDs and the key prefix to watch, and the position to start after.

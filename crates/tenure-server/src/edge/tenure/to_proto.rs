@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prost::encoding::message;
 use tenure_proto::leases as pb;
-use tenure_replica::effect::{Claim, LeaseInfo, LeasePage};
-use tenure_replica::input::PAGE_BYTES_MAX;
+use tenure_replica::effect::{Claim, Counters, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
+use tenure_replica::input::{LeaseState, PAGE_BYTES_MAX, Place, QueuePlace};
 use tenure_state::applied::{EndCause, EndedKey, EndedLease};
 use tenure_state::claim::{claim_key, resource_of};
 use tenure_state::command::{LeaseTerms, NewLease};
@@ -22,7 +22,7 @@ use crate::edge::Context;
 use crate::edge::renewers::Renewers;
 
 /// More than all fields of a response take besides its leases.
-const ENVELOPE_BYTES: usize = 128;
+const ENVELOPE_BYTES: usize = 160;
 
 /// How many of these leases fit into one response. At least one, because a lease cannot be split.
 pub(super) fn fitting_count(leases: &[pb::Lease]) -> usize {
@@ -34,9 +34,48 @@ pub(super) fn fitting_count(leases: &[pb::Lease]) -> usize {
     exceeding.map_or(leases.len(), |count| count.max(1))
 }
 
-/// The next page continues here.
-pub(super) fn page(next: i64) -> Bytes {
-    Bytes::copy_from_slice(&next.to_be_bytes())
+/// The next page continues here. Older members accept only a rank, so the lease is left out if possible.
+pub(super) fn page(Place { rank, tied }: Place) -> Bytes {
+    [rank].into_iter().chain(tied.map(|id| id.0)).flat_map(i64::to_be_bytes).collect()
+}
+
+pub(super) fn totals(counters: &Counters) -> pb::Totals {
+    pb::Totals {
+        granted: counters.leases_granted,
+        expired: counters.leases_expired,
+        revoked: counters.leases_revoked,
+    }
+}
+
+/// The caller adds the header.
+pub(super) fn queues(page: QueuePage) -> pb::ListQueuesResponse {
+    let short = |count| u32::try_from(count).unwrap_or(u32::MAX);
+    let queue = |QueueInfo { resource, claim_count, key_count, token, lease, holder }| pb::Queue {
+        resource,
+        claim_count: short(claim_count),
+        key_count: short(key_count),
+        token: token.0,
+        lease: lease.0,
+        holder,
+    };
+    let next_page = match page.next {
+        None => Bytes::new(),
+        Some(QueuePlace { claim_count: 0, resource }) => resource,
+        Some(QueuePlace { claim_count, resource }) => {
+            [&(!short(claim_count)).to_be_bytes(), &resource[..]].concat().into()
+        }
+    };
+    pb::ListQueuesResponse { header: None, queues: page.queues.into_iter().map(queue).collect(), next_page }
+}
+
+fn state(state: LeaseState) -> pb::State {
+    match state {
+        LeaseState::Active => pb::State::Active,
+        LeaseState::Pending => pb::State::Pending,
+        LeaseState::Late => pb::State::Late,
+        LeaseState::Expired => pb::State::Expired,
+        LeaseState::Revoked => pb::State::Revoked,
+    }
 }
 
 /// A lease of which only the ID is known.
@@ -106,16 +145,22 @@ impl Describer {
         Describer { clock, unix_ms: unix_ms(), renewers: Arc::clone(&ctx.renewers), denied }
     }
 
-    /// As much of a page as fits into one response. The caller adds the header.
+    /// As much of a page as fits into one response. The caller adds the header and the totals.
     pub(super) fn list(&self, whole: &LeasePage) -> pb::ListResponse {
         let mut leases = self.leases(whole);
         let (count, mut next) = (fitting_count(&leases), whole.next);
         if count < leases.len() {
             leases.truncate(count);
-            let ended = whole.ended.iter().map(|lease| lease.number.cast_signed());
+            let ended = whole.ended.iter().map(|lease| lease.number.cast_signed().into());
             next = ended.chain(whole.live.iter().map(|lease| lease.place)).nth(count - 1);
         }
-        pb::ListResponse { header: None, leases, next_page: next.map_or_else(Bytes::new, page) }
+        let live_counts = whole.counts.map(|LiveCounts { active, pending, late }| pb::LiveCounts {
+            active: active as u64,
+            pending: pending as u64,
+            late: late as u64,
+        });
+        let next_page = next.map_or_else(Bytes::new, page);
+        pb::ListResponse { header: None, leases, next_page, live_counts, totals: None }
     }
 
     /// The leases of a page. Those that have ended come first.
@@ -129,13 +174,8 @@ impl Describer {
 
     fn live(&self, lease: &LeaseInfo) -> pb::Lease {
         let LeaseInfo { place: _, row, usable_until, claims, claims_omitted, key_count, keys } = lease;
-        // A lease without a grace period that is due is about to end, but not late.
-        let is_late = *usable_until <= self.clock && row.deadline > self.clock;
-        let state = match (is_late, lease.is_pending()) {
-            (true, _) => pb::State::Late,
-            (false, true) => pb::State::Pending,
-            (false, false) => pb::State::Active,
-        };
+        let state = state(lease.state(self.clock));
+        let is_late = state == pb::State::Late;
         let renewer = self.renewers.of(row.terms.id).filter(|renewer| renewer.closed_for().is_none());
         let claim = |Claim { resource, token, ahead }: &Claim| pb::Claim {
             resource: resource.clone(),
@@ -159,7 +199,7 @@ impl Describer {
     fn ended(&self, lease: &EndedLease) -> pb::Lease {
         let EndedLease { terms, granted_at, ended_at, revision, cause, led_since, key_count, keys, .. } =
             lease;
-        let state = if cause.is_revoke() { pb::State::Revoked } else { pb::State::Expired };
+        let state = state(LeaseState::of_ended(lease));
         let (cause, reason) = match cause {
             EndCause::NotRenewed => (pb::end::Cause::NotRenewed, ""),
             EndCause::LifetimeOver => (pb::end::Cause::LifetimeOver, ""),

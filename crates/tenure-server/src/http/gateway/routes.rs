@@ -65,12 +65,13 @@ const ETCD: [(&str, &str); 52] = [
 ];
 
 /// Paths below `/tenure/v1/`.
-const TENURE: [(&str, &str); 6] = [
+const TENURE: [(&str, &str); 7] = [
     ("leases/grant", "/tenure.v1.Leases/Grant"),
     ("leases/grantreserved", "/tenure.v1.Leases/GrantReserved"),
     ("leases/keepalive", "/tenure.v1.Leases/KeepAlive"),
     ("leases/revoke", "/tenure.v1.Leases/Revoke"),
     ("leases/list", "/tenure.v1.Leases/List"),
+    ("leases/listqueues", "/tenure.v1.Leases/ListQueues"),
     ("leases/watch", "/tenure.v1.Leases/Watch"),
 ];
 

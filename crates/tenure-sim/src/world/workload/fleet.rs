@@ -1,7 +1,7 @@
 //! Clients of `tenure.v1`. They grant leases in batches, renew and revoke them together, and read pages of the lease table.
 
 use tenure_replica::effect::Answer;
-use tenure_replica::input::{Consistency, LeaseQuery, Read};
+use tenure_replica::input::{Consistency, LeaseQuery, LeaseState, Read};
 use tenure_state::applied::{Renewed, Reply};
 use tenure_state::claim::claim_key;
 use tenure_state::command::{DeleteRange, LeaseDetails, LeaseTerms, NewLease, Put, PutLease, Renewal, Write};
@@ -14,6 +14,9 @@ use crate::history::Ask;
 
 /// All fleets compete for these. The queue for the first one contains the queue for the second one.
 const RESOURCES: [&str; 3] = ["r0", "r0/a", "r1"];
+
+/// A page of this size is read in one turn, so its counts must match its leases.
+const COUNTED_MAX: usize = 200;
 
 pub struct Fleet {
     /// The shortest and longest TTL.
@@ -158,6 +161,11 @@ impl Fleet {
         match cx.rng().below(5) {
             0 => query.ids = self.leases.iter().map(|lease| lease.id).collect(),
             1 => query.resource = cx.rng().pick(&RESOURCES).as_bytes().into(),
+            2 if !query.keys && limit <= 3 => {
+                query.holder_prefix = format!("c{}", cx.client);
+                query.state = Some([LeaseState::Active, LeaseState::Pending, LeaseState::Late][limit - 1]);
+            }
+            2 if !query.keys && limit <= 7 => (query.counts, query.limit) = (true, COUNTED_MAX),
             2 => query.holder = format!("c{}", cx.client),
             3 => query.parent = cx.rng().pick(&self.leases).id,
             _ => query.ended = true,

@@ -12,6 +12,7 @@ use tokio::time::{self, MissedTickBehavior};
 use super::{ls, rows};
 use crate::{
     cli,
+    exit::Failure,
     print::{self, Format, Out},
     view,
 };
@@ -23,6 +24,10 @@ const OTHER_LINES: usize = 3;
 
 pub async fn watch(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()> {
     let request = ListRequest { keys: out.format() != Format::Table, ..ls::request(args) };
+    if request.ended {
+        let text = "--watch shows only live leases; `tenure lease watch` reports those that end";
+        return Err(Failure::Usage(text.to_owned()).into());
+    }
     let mut ticks = time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // `None` before the first list. Until then, an unreachable cluster is an error.

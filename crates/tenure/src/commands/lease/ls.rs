@@ -2,7 +2,10 @@
 
 use anyhow::Result;
 use tenure_agent::reports::leases;
-use tenure_client::{Client, LeaseId, leases::ListRequest};
+use tenure_client::{
+    Client, LeaseId,
+    leases::{ListRequest, State},
+};
 
 use super::rows;
 use crate::{
@@ -15,7 +18,7 @@ use crate::{
 
 /// Prints page by page, because there may be a million leases.
 pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()> {
-    let needs_tenure = args.on.is_some() || args.holder.is_some() || args.ended;
+    let needs_tenure = args.on.is_some() || args.holder.is_some() || args.state.is_some() || args.ended;
     let is_document = matches!(out.format(), Format::Json | Format::Yaml);
     let request = ListRequest { keys: is_document, ..request(args) };
     let mut document = Vec::new();
@@ -59,11 +62,12 @@ pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()
 
 /// The first page.
 pub fn request(args: cli::LeaseLs) -> ListRequest {
-    let cli::LeaseLs { on, holder, ended, watch: _ } = args;
+    let cli::LeaseLs { on, holder, state, ended, watch: _ } = args;
     ListRequest {
         resource: on.map(bytes).unwrap_or_default().into(),
         holder: holder.unwrap_or_default(),
-        ended,
+        state: state.unwrap_or_default().into(),
+        ended: ended || matches!(state, Some(State::Expired | State::Revoked)),
         ..ListRequest::default()
     }
 }

@@ -52,6 +52,48 @@ fn leases_and_locks_are_listed_explained_and_taken_away() {
 }
 
 #[test]
+fn leases_are_counted_and_found_by_state_and_holder() {
+    let server = Server::start();
+    let (admin, agent) = (server.admin(), Agent::start(&server.admin(), &[]));
+    let grant =
+        |flags: &[&str]| admin.done(&[&["lease", "grant", "-o", "name"], flags].concat()).trim().to_owned();
+    let ids = [
+        ("active", grant(&["1h", "--on=a", "--holder=web-1"])),
+        ("pending", grant(&["1h", "--on=a", "--holder=web-2"])),
+        ("late", grant(&["100ms", "--grace=1h", "--holder=web-3"])),
+        ("expired", grant(&["100ms", "--holder=web-4"])),
+        ("revoked", grant(&["1h", "--holder=web-5"])),
+    ];
+    admin.done(&["lease", "revoke", &ids[4].1]);
+    let summary = wait_for("a lease has expired", || {
+        Some(agent.get("/api/v1/summary").json()).filter(|summary| summary["totals"]["expired"] == 1)
+    });
+    assert_eq!(summary["totals"], json!({"granted": 5, "expired": 1, "revoked": 1}));
+    assert_eq!(agent.get("/api/v1/summary").json()["leases"], json!({"active": 1, "pending": 1, "late": 1}));
+    assert_eq!((&summary["is_tenure"], &summary["alarms"]), (&json!(true), &json!([])));
+    assert_eq!(summary["leader"], summary["member_id"]);
+    for (state, id) in ids {
+        let rows = all_pages(&agent, &format!("/api/v1/leases?state={state}&holder_prefix=web-"));
+        assert_eq!(rows.iter().map(|row| &row["id"]).collect::<Vec<_>>(), [&json!(id)], "{state}");
+        assert_eq!(admin.done(&["lease", "ls", "--state", state, "-o", "name"]).trim(), id);
+    }
+    assert_eq!(all_pages(&agent, "/api/v1/leases?holder_prefix=web-2").len(), 1);
+    agent.get("/api/v1/leases?state=gone").fails(400, "parameter state: use active");
+    agent.get("/api/v1/leases?state=late&ended").fails(400, "ended leases are expired or revoked");
+    assert!(admin.fails(&["lease", "ls", "--state", "gone"]).1.contains("possible values"));
+    assert!(admin.fails(&["lease", "ls", "--state", "expired", "--watch"]).1.contains("only live leases"));
+}
+
+#[test]
+fn there_is_no_summary_without_a_quorum() {
+    let mut cluster = Cluster::start(2, &[]);
+    let agent = Agent::start(&cluster.admin(), &[]);
+    agent.get("/api/v1/summary").ok();
+    cluster.kill(1);
+    assert_eq!(agent.get("/api/v1/summary").status, 503);
+}
+
+#[test]
 fn keys_form_a_tree_and_keep_their_bytes_and_leases() {
     let server = Server::start();
     let agent = Agent::start(&server.admin(), &[]);

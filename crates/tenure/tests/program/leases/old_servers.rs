@@ -114,6 +114,7 @@ fn lease_commands_fall_back_to_etcds_api() {
         &["lease", "grant", "1h", "--on", "locks/a"][..],
         &["lease", "grant", "1h", "--holder", "me"],
         &["lease", "ls", "--ended"],
+        &["lease", "ls", "--state", "late"],
         &["lease", "ls", "--watch"],
         &["lease", "tree"],
         &["lease", "explain", "7"],

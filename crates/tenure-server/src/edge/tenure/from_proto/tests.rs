@@ -171,12 +171,25 @@ fn a_list_continues_only_where_an_earlier_one_ended() {
 
     let after = |page: Bytes| list(pb::ListRequest { page, ..pb::ListRequest::default() });
     assert_eq!(after(Bytes::new()).expect("it is valid").after, None);
-    for next in [i64::MIN, -1, 0, 5, i64::MAX] {
+    let tied = Place { rank: 7, tied: Some(LeaseId(-3)) };
+    for next in [i64::MIN, -1, 0, 5, i64::MAX].map(Place::from).into_iter().chain([tied]) {
         assert_eq!(after(super::super::to_proto::page(next)).expect("it is ours").after, Some(next));
     }
     for page in ["1", "1234567", "123456789"] {
         check(after(page.into()), "tenure: page must be the next_page of an earlier response");
     }
+}
+
+#[test]
+fn conditions_that_contradict_each_other_are_refused() {
+    let with = |state: i32, ended| list(pb::ListRequest { state, ended, ..pb::ListRequest::default() });
+    check(with(pb::State::Expired.into(), false), "tenure: state EXPIRED needs ended");
+    check(with(pb::State::Late.into(), true), "tenure: state LATE cannot be combined with ended");
+    check(with(77, false), "tenure: state 77 is unknown");
+    let counted = pb::ListRequest { counts: true, ended: true, ..pb::ListRequest::default() };
+    check(list(counted), "tenure: counts cannot be combined with ended");
+    let cut = pb::ListQueuesRequest { contended: true, page: "abc".into(), ..Default::default() };
+    check(queues(cut), "tenure: page must be the next_page of an earlier response");
 }
 
 #[test]
@@ -192,8 +205,12 @@ fn all_conditions_of_a_list_are_kept() {
         page: Bytes::new(),
         parent: 2,
         with_claims: true,
+        state: pb::State::Revoked.into(),
+        holder_prefix: "p".to_owned(),
+        counts: false,
     };
     let query = list(request).expect("it is valid");
+    assert_eq!((query.state, &*query.holder_prefix), (Some(LeaseState::Revoked), "p"));
     assert!(query.with_claims && !query.is_brief);
     assert_eq!(
         (query.ids, query.resource, query.holder),

@@ -52,7 +52,7 @@ async fn only_leases_that_got_less_than_they_should_are_listed_in_their_order() 
                 let row = LeaseRow::root(LeaseTerms::new(LeaseId(3), Nanos::from_secs(7)), Nanos::ZERO);
                 let (usable_until, claims, keys) = (row.deadline, Vec::new(), Vec::new());
                 let live = vec![LeaseInfo {
-                    place: 3,
+                    place: 3.into(),
                     row,
                     usable_until,
                     claims,

@@ -30,7 +30,7 @@ fn terms() -> LeaseTerms {
 fn live(usable_until: Nanos, ahead: usize) -> LeaseInfo {
     let (base, deadline) = (usable_until, usable_until + secs(30));
     LeaseInfo {
-        place: 0x2a,
+        place: 0x2a.into(),
         row: LeaseRow { terms: terms(), deadline, base, granted_at: secs(900), depth: 0 },
         usable_until,
         claims: vec![Claim { resource: "locks/a".into(), token: Revision(8), ahead }],

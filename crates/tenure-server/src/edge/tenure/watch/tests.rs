@@ -54,7 +54,7 @@ fn telling(changes: Vec<LeaseChanges>, after: u64) -> Fake {
             let info = |id: &LeaseId| {
                 let (claims, keys) = (Vec::new(), Vec::new());
                 LeaseInfo {
-                    place: id.0,
+                    place: id.0.into(),
                     claims_omitted: false,
                     row: row(*id),
                     usable_until: Nanos::from_secs(10),

@@ -115,6 +115,8 @@ async fn a_hidden_lease_is_found_by_its_id_and_by_readable_keys() {
             ListRequest { ids: vec![1], ..all.clone() },
             // These would confirm a guess.
             ListRequest { holder: "me".into(), ..all.clone() },
+            ListRequest { holder_prefix: "m".into(), ..all.clone() },
+            ListRequest { holder_prefix: "m".into(), ids: vec![1, 2], ..all.clone() },
             ListRequest { resource: "secret".into(), ..all.clone() },
             ListRequest { parent: 1, ..all },
         ] {
@@ -127,6 +129,27 @@ async fn a_hidden_lease_is_found_by_its_id_and_by_readable_keys() {
             assert!(!["secret", "\"me\"", "why", "root"].iter().any(|word| text.contains(word)), "{text}");
         }
         root.revoke(1).await;
+    }
+}
+
+#[tokio::test]
+async fn counts_and_queues_reveal_no_hidden_leases() {
+    let (served, root, _) = root_and_ann().await;
+    let bob = User::log_in(&served, "bob").await;
+    root.grant(NewLease { resource: "c".into(), ..lease(1) }, &["a"]).await;
+    root.grant(NewLease { resource: "a".into(), ..lease(2) }, &[]).await;
+    let counts = Some(v1::LiveCounts { active: 2, pending: 0, late: 0 });
+    for (user, counts, queues) in
+        [(root, counts, vec![("a", "me"), ("c", "me")]), (bob, None, vec![("c", "")])]
+    {
+        let request = ListRequest { counts: true, ..ListRequest::default() };
+        let page = user.leases().list(request).await.expect("a list").into_inner();
+        assert_eq!((page.live_counts, page.totals.map(|totals| totals.granted)), (counts, Some(2)));
+        let page =
+            user.leases().list_queues(v1::ListQueuesRequest::default()).await.expect("a list").into_inner();
+        let found =
+            page.queues.iter().map(|queue| (str::from_utf8(&queue.resource).expect("text"), &*queue.holder));
+        assert_eq!(found.collect::<Vec<_>>(), queues);
     }
 }
 

@@ -1,0 +1,18 @@
+//! The numbers for an overview of the cluster.
+
+use crate::{
+    reports::summary,
+    serve::{
+        call::{Call, Response},
+        live::{self, One},
+        problem::{Problem, Result},
+    },
+};
+
+pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
+    live::respond(&call, |agent| async move {
+        let summary = summary::read(&agent.client).await?;
+        summary.map(One).ok_or_else(|| Problem::unavailable("the cluster has no leader"))
+    })
+    .await
+}

@@ -1,0 +1,255 @@
+//! Counts of leases, filters by state and by a prefix of the holder, and lists of queues.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use tenure_replica::effect::{Answer, LiveCounts, QueueInfo};
+use tenure_replica::input::{Consistency, Input, LeaseQuery, LeaseState, QueueQuery, Read};
+use tenure_state::State;
+use tenure_state::claim::{claim_key, queue_of, resource_of};
+use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease, Write};
+use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::lease::Group;
+use tenure_state::record::Record;
+
+use super::lease_table::{all, ended, live, read_while};
+use super::member::{Member, delete, lease, waiting};
+
+const RESOURCES: [&str; 4] = ["", "a", "a/b", "c"];
+const HOLDERS: [&str; 4] = ["", "web", "web-1", "db"];
+const LIVE: [LeaseState; 3] = [LeaseState::Active, LeaseState::Pending, LeaseState::Late];
+
+#[derive(Clone, Debug)]
+enum Step {
+    Grant {
+        id: i64,
+        parent: i64,
+        ttl_s: u64,
+        grace_s: u64,
+        resource: usize,
+        holder: usize,
+    },
+    Renew(i64),
+    Revoke(i64),
+    /// Writes the key of a claim, on this lease or on none.
+    Put {
+        resource: usize,
+        id: i64,
+        is_attached: bool,
+    },
+    Delete {
+        resource: usize,
+        id: i64,
+    },
+    Wait {
+        ms: u64,
+    },
+    Check,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let id = || 1..9_i64;
+    let parent = prop_oneof![Just(0), id()];
+    prop_oneof![
+        6 => (id(), parent, 0..3_u64, 0..3_u64, 0..4_usize, 0..4_usize).prop_map(|(id, parent, ttl_s, grace, resource, holder)| {
+            let (ttl_s, grace_s) = (if parent == 0 { ttl_s + 1 } else { ttl_s }, if ttl_s == 0 { 0 } else { 4 * grace });
+            Step::Grant { id, parent, ttl_s, grace_s, resource, holder }
+        }),
+        3 => id().prop_map(Step::Renew),
+        1 => id().prop_map(Step::Revoke),
+        2 => (1..4_usize, id(), any::<bool>()).prop_map(|(resource, id, is_attached)| Step::Put { resource, id, is_attached }),
+        2 => (1..4_usize, id()).prop_map(|(resource, id)| Step::Delete { resource, id }),
+        2 => (0..2000_u64).prop_map(|ms| Step::Wait { ms }),
+        3 => Just(Step::Check),
+    ]
+}
+
+/// Many steps are refused, which changes nothing.
+fn take(member: &mut Member, step: Step) {
+    let key = |resource: usize, id: i64| format!("{}/{id:x}", RESOURCES[resource]);
+    match step {
+        Step::Grant { id, parent, ttl_s, grace_s, resource, holder } => {
+            let details = LeaseDetails {
+                holder: HOLDERS[holder].into(),
+                resource: RESOURCES[resource].into(),
+                grace: Nanos::from_secs(grace_s),
+                ..LeaseDetails::default()
+            };
+            let terms = LeaseTerms::new(LeaseId(id), Nanos::from_secs(ttl_s)).with(details);
+            drop(member.write(Write::GrantAll(vec![NewLease::new(LeaseTerms {
+                parent: LeaseId(parent),
+                ..terms
+            })])));
+        }
+        Step::Renew(id) => drop(member.renew(&[id])),
+        Step::Revoke(id) => member.revoke(&[id]),
+        Step::Put { resource, id, is_attached } => {
+            drop(member.put(&key(resource, id), if is_attached { id } else { 0 }))
+        }
+        Step::Delete { resource, id } => drop(member.write(delete(&key(resource, id)))),
+        Step::Wait { ms } => member.run(Nanos::from_millis(ms)),
+        Step::Check => {
+            check_leases(member);
+            check_queues(member);
+        }
+    }
+}
+
+/// All keys below a resource, the oldest first.
+fn queue(state: &State, resource: &[u8]) -> Vec<Record> {
+    let page = state.range_page(&queue_of(resource), None, state.revision(), 1000).expect("the present");
+    let mut keys: Vec<Record> = page.records.iter().map(|record| Record::clone(record)).collect();
+    keys.sort_by_key(|record| record.create);
+    keys
+}
+
+/// The naive model. It uses no index. `None` if the lease is due, and about to end.
+fn state_of(state: &State, id: LeaseId, clock: Nanos) -> Option<LeaseState> {
+    let (timing, resource) = (state.lease_timing(id)?, &state.lease_terms(id)?.details().resource);
+    let holds = |first: &Record| first.lease == id && first.key == claim_key(resource, id);
+    let is_pending = !resource.is_empty() && !queue(state, resource).first().is_some_and(holds);
+    (timing.deadline > clock).then_some(match (timing.usable_until() <= clock, is_pending) {
+        (true, _) => LeaseState::Late,
+        (false, true) => LeaseState::Pending,
+        (false, false) => LeaseState::Active,
+    })
+}
+
+fn check_leases(member: &mut Member) {
+    for (wanted, prefix) in
+        LIVE.into_iter().flat_map(|state| ["", "web", "web-", "x"].map(|prefix| (state, prefix)))
+    {
+        let query = LeaseQuery { state: Some(wanted), holder_prefix: prefix.into(), counts: true, ..all() };
+        let (page, _) = read_while(member, query, |_| {});
+        let state = member.replica.state();
+        let states: Option<Vec<_>> = state
+            .lease_group(Group::All, None)
+            .map(|id| Some((id, state_of(state, id, page.clock)?)))
+            .collect();
+        let Some(states) = states else { continue };
+        let has_prefix =
+            |id| state.lease_terms(id).is_some_and(|terms| terms.details().holder.starts_with(prefix));
+        let expected = states.iter().filter(|(id, state)| *state == wanted && has_prefix(*id));
+        assert_eq!(live(&page), expected.map(|(id, _)| id.0).collect::<Vec<_>>(), "{wanted:?} {prefix}");
+        let [active, pending, late] =
+            LIVE.map(|live| states.iter().filter(|(_, state)| *state == live).count());
+        assert_eq!(page.counts, Some(LiveCounts { active, pending, late }));
+    }
+    for (wanted, prefix) in
+        [(LeaseState::Expired, ""), (LeaseState::Revoked, ""), (LeaseState::Expired, "web")]
+    {
+        let query = LeaseQuery { ended: true, state: Some(wanted), holder_prefix: prefix.into(), ..all() };
+        let (page, _) = read_while(member, query, |_| {});
+        let expected = member.ended.iter().rev().filter(|lease| {
+            lease.cause.is_revoke() == (wanted == LeaseState::Revoked)
+                && lease.terms.details().holder.starts_with(prefix)
+        });
+        assert_eq!(
+            ended(&page),
+            expected.map(|lease| lease.terms.id.0).collect::<Vec<_>>(),
+            "{wanted:?} {prefix}"
+        );
+    }
+}
+
+/// Reads all pages. Each must take one turn.
+fn queues(member: &mut Member, mut query: QueueQuery, page_count_max: usize) -> Vec<QueueInfo> {
+    let mut queues = Vec::new();
+    for _ in 0..page_count_max {
+        let (ticket, read) = (member.ticket(), Read::Queues(Box::new(query.clone())));
+        member.turn(vec![Input::Read { ticket, read, consistency: Consistency::Serializable }]);
+        let Some(Ok(Answer::Queues(page))) = member.answer(ticket) else { panic!("no answer to {query:?}") };
+        assert!(page.queues.len() <= query.limit);
+        queues.extend(page.queues);
+        let Some(next) = page.next else { break };
+        query.from = Some(next);
+    }
+    queues
+}
+
+fn check_queues(member: &mut Member) {
+    for (prefix, contended, limit) in
+        [("", false, 1), ("a", false, 9), ("a/", false, 1), ("", true, 1), ("a", true, 2)]
+    {
+        let found = queues(member, QueueQuery { prefix: prefix.into(), contended, limit, from: None }, 9);
+        let state = member.replica.state();
+        let describe = |resource: &'static str| {
+            let keys = queue(state, resource.as_bytes());
+            let is_claim = |key: &&Record| resource_of(&key.key, key.lease).is_some_and(|of| of == resource);
+            let first = keys.iter().find(is_claim)?;
+            Some(QueueInfo {
+                resource: resource.into(),
+                claim_count: keys.iter().filter(is_claim).count(),
+                key_count: keys.len(),
+                token: first.create,
+                lease: first.lease,
+                holder: state.lease_terms(first.lease)?.details().holder.clone(),
+            })
+        };
+        let mut expected: Vec<_> =
+            RESOURCES.into_iter().filter(|name| name.starts_with(prefix)).filter_map(describe).collect();
+        if contended {
+            expected.retain(|queue| queue.claim_count > 1);
+            expected.sort_by_key(|queue| Reverse(queue.claim_count));
+        }
+        assert_eq!(found, expected, "{prefix:?} {contended}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn filters_counts_and_queues_agree_with_a_naive_model(steps in prop::collection::vec(step(), 1..80)) {
+        let mut member = Member::start();
+        steps.into_iter().chain([Step::Check]).for_each(|step| take(&mut member, step));
+    }
+}
+
+/// A turn looks at 8,000 leases or keys.
+#[test]
+fn only_the_first_count_reads_all_leases_that_can_be_late_or_pending() {
+    let mut member = Member::start();
+    let held = |id: i64, lock: i64| {
+        let (holder, resource) = (format!("web-{id}"), Bytes::from(format!("locks/{lock:05}")));
+        lease(id, LeaseDetails { holder, resource, grace: Nanos::from_secs(60), ..LeaseDetails::default() })
+    };
+    for ids in (1..=20_000).collect::<Vec<_>>().chunks(1000) {
+        member.grant_all(ids.iter().map(|id| held(*id, *id)).collect());
+    }
+    let counted = LeaseQuery { counts: true, limit: 1, ..all() };
+    let (page, turns) = read_while(&mut member, counted.clone(), |_| {});
+    assert_eq!((page.counts, turns > 10), (Some(LiveCounts { active: 20_000, pending: 0, late: 0 }), true));
+
+    member.grant_all(vec![held(30_000, 19_000)]);
+    let cases = [
+        (LeaseQuery { state: Some(LeaseState::Pending), ..counted.clone() }, vec![30_000]),
+        (LeaseQuery { state: Some(LeaseState::Late), ..counted.clone() }, vec![]),
+        (LeaseQuery { state: Some(LeaseState::Active), ..counted.clone() }, vec![1]),
+        (LeaseQuery { holder_prefix: "web-1999".into(), ..counted.clone() }, vec![1999]),
+        (LeaseQuery { holder_prefix: "web-".into(), ..counted }, vec![1]),
+    ];
+    for (query, expected) in cases {
+        let (page, turns) = read_while(&mut member, query.clone(), |_| {});
+        let counts = Some(LiveCounts { active: 20_000, pending: 1, late: 0 });
+        assert_eq!((live(&page), page.counts, turns), (expected, counts, 1), "{query:?}");
+    }
+    for (prefix, contended, count) in [("", false, 100), ("locks/19", false, 100), ("", true, 1)] {
+        let query = QueueQuery { prefix: prefix.into(), contended, limit: 100, from: None };
+        assert_eq!(queues(&mut member, query, 1).len(), count);
+    }
+}
+
+#[test]
+fn a_count_finishes_although_a_long_queue_changes_in_each_turn() {
+    let mut member = Member::start();
+    for ids in (1..=12_000).collect::<Vec<_>>().chunks(1000) {
+        member.grant_all(ids.iter().map(|id| waiting(*id, "locks/x")).collect());
+    }
+    let (mut holders, counted) = (1.., LeaseQuery { counts: true, ids: vec![LeaseId(-1)], ..all() });
+    read_while(&mut member, counted.clone(), |member| {
+        member.ask(Write::Revoke { id: LeaseId(holders.next().expect("there is no end")) });
+    });
+    member.run(Nanos::from_millis(50));
+    let pending = member.replica.state().lease_count() - 1;
+    assert_eq!(member.leases(counted).counts, Some(LiveCounts { active: 1, pending, late: 0 }));
+}
