@@ -39,7 +39,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, kv::records};
+use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, kv::records, mvccpb::KeyValue};
 
 pub use complete::{Complete, EXTENDS, Layer, Origins, Override};
 pub use error::ConfigError;
@@ -135,13 +135,33 @@ impl ConfigSet {
     }
 
     pub async fn list(client: &Client) -> Result<Vec<Listed>, ConfigError> {
-        let read = PREFIXES.iter().fold(Txn::new(), |txn, prefix| txn.then(Get::prefix(*prefix).keys_only()));
-        let response = client.txn(read).await?;
-        let names = |place: usize| -> Vec<String> {
-            let names = records(&response, place).iter().map(|kv| &kv.key[PREFIXES[place].len()..]);
-            names.map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+        ConfigSet::list_from(client, "", "", 0).await
+    }
+
+    /// Up to `limit` sets (0: all) whose names have this prefix, starting with the name `first`.
+    pub(crate) async fn list_from(
+        client: &Client,
+        prefix: &str,
+        first: &str,
+        limit: usize,
+    ) -> Result<Vec<Listed>, ConfigError> {
+        let names = |keys: &[KeyValue], place: usize| -> Vec<String> {
+            keys.iter()
+                .map(|kv| String::from_utf8_lossy(&kv.key[PREFIXES[place].len()..]).into_owned())
+                .collect()
         };
-        let (versions, overrides) = (names(1), names(2));
+        let keys = KeyRange::between(set_key(first.max(prefix)), KeyRange::prefix(set_key(prefix)).range_end);
+        let found = client.get(Get::new(keys).keys_only().limit(limit as i64)).await?;
+        let sets = names(&found.kvs, 0);
+        // Keys are not in the order of their sets: `a-b/` comes before `a/`.
+        let folders = sets.iter().map(|set| format!("{set}/"));
+        let (Some(low), Some(high)) = (folders.clone().min(), folders.max()) else { return Ok(Vec::new()) };
+        let read = PREFIXES[1..].iter().fold(Txn::new(), |txn, prefix| {
+            let end = KeyRange::prefix(format!("{prefix}{high}")).range_end;
+            txn.then(Get::new(KeyRange::between(format!("{prefix}{low}"), end)).keys_only())
+        });
+        let response = client.txn(read).await?;
+        let (versions, overrides) = (names(records(&response, 0), 1), names(records(&response, 1), 2));
         let (mut newest, mut counts) = (HashMap::<_, u64>::new(), HashMap::<_, usize>::new());
         for (set, version) in versions.iter().filter_map(|name| name.split_once('/')) {
             let newest = newest.entry(set).or_default();
@@ -150,7 +170,7 @@ impl ConfigSet {
         for (set, item) in overrides.iter().filter_map(|name| name.split_once('/')) {
             *counts.entry(set).or_default() += usize::from(!item.starts_with(NEW));
         }
-        let sets = names(0).into_iter().map(|set| Listed {
+        let sets = sets.into_iter().map(|set| Listed {
             version: newest.get(set.as_str()).copied().unwrap_or(0),
             overrides: counts.get(set.as_str()).copied().unwrap_or(0),
             set,

@@ -44,6 +44,7 @@ pub use notice::JobNotice;
 pub use removal::remove;
 pub use run::{Record, Run};
 pub use schedule::{Schedule, ScheduleError};
+pub(crate) use status::status_page;
 pub use status::{Gap, Status, status, statuses};
 
 pub(crate) use clock::local_ms;

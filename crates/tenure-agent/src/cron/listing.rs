@@ -1,7 +1,7 @@
 //! Lists jobs and their runs.
 
 use serde::Serialize;
-use tenure_client::{Client, Get, LeaseId, mvccpb::KeyValue};
+use tenure_client::{Client, Get, KeyRange, LeaseId, mvccpb::KeyValue};
 
 use super::{
     clock::local_ms,
@@ -54,8 +54,23 @@ pub async fn history(client: &Client, job: &str) -> Result<Vec<Listing>, CronErr
 }
 
 pub async fn entries(client: &Client) -> Result<Vec<(String, Entry)>, CronError> {
+    read_entries(client, Get::prefix(JOBS)).await
+}
+
+/// Up to `limit` jobs whose names have this prefix, starting with the name `first`.
+pub async fn entries_from(
+    client: &Client,
+    prefix: &str,
+    first: &str,
+    limit: usize,
+) -> Result<Vec<(String, Entry)>, CronError> {
+    let keys = KeyRange::between(job_key(first.max(prefix)), KeyRange::prefix(job_key(prefix)).range_end);
+    read_entries(client, Get::new(keys).limit(limit as i64)).await
+}
+
+async fn read_entries(client: &Client, get: Get) -> Result<Vec<(String, Entry)>, CronError> {
     let named = |kv: &KeyValue| Ok((String::from_utf8_lossy(&kv.key[JOBS.len()..]).into_owned(), parse(kv)?));
-    client.get(Get::prefix(JOBS)).await?.kvs.iter().map(named).collect()
+    client.get(get).await?.kvs.iter().map(named).collect()
 }
 
 impl Listed {

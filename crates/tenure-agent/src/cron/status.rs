@@ -12,7 +12,7 @@ use super::{
     entry::{Entry, Runner, Stored, ended_sessions, has_ended},
     error::CronError,
     keys::{job_key, parse, read, run_key, runs_prefix},
-    listing::{Listed, Listing, entries},
+    listing::{Listed, Listing, entries, entries_from},
 };
 
 /// Limits the work for one job. It covers the whole history of a job that runs every minute.
@@ -55,6 +55,21 @@ pub async fn statuses(client: &Client) -> Result<Vec<Status>, CronError> {
         jobs.push(Status::read(client, job, entry).await?);
     }
     Ok(jobs)
+}
+
+/// The status of up to `limit` jobs whose names have this prefix, starting with the name `first`. Also returns the next name.
+pub(crate) async fn status_page(
+    client: &Client,
+    prefix: &str,
+    first: &str,
+    limit: usize,
+) -> Result<(Vec<Status>, Option<String>), CronError> {
+    let (mut entries, mut jobs) =
+        (entries_from(client, prefix, first, limit + 1).await?.into_iter(), Vec::new());
+    for (job, entry) in entries.by_ref().take(limit) {
+        jobs.push(Status::read(client, job, entry).await?);
+    }
+    Ok((jobs, entries.next().map(|(job, _)| job)))
 }
 
 impl Status {

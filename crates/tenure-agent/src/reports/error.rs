@@ -21,6 +21,8 @@ pub enum ReportError {
     Released { lock: Bytes },
     #[error("{} has no holder with token {token}, so nothing was changed", shown(.lock))]
     HolderChanged { lock: Bytes, token: i64 },
+    #[error("the cluster did not return the history of the lock in time")]
+    SlowHistory,
     #[error("member {0:016x} is a learner; only a voter can lead")]
     Learner(u64),
     /// The leader may be one of the members that were not asked.

@@ -53,12 +53,26 @@ pub enum Entry {
 
 /// All jobs, sorted by name.
 pub async fn list(client: &Client) -> Result<Vec<Job>, CronError> {
-    let job = |status: Status| Job {
+    Ok(cron::statuses(client).await?.into_iter().map(job).collect())
+}
+
+/// Up to `limit` jobs whose names have this prefix, starting with the name `first`. Also returns the next name.
+pub async fn page(
+    client: &Client,
+    prefix: &str,
+    first: &str,
+    limit: usize,
+) -> Result<(Vec<Job>, Option<String>), CronError> {
+    let (statuses, next) = cron::status_page(client, prefix, first, limit).await?;
+    Ok((statuses.into_iter().map(job).collect(), next))
+}
+
+fn job(status: Status) -> Job {
+    Job {
         missed_count: status.missed.iter().map(|gap| gap.count).sum(),
         last_result: status.listed.last_run.as_ref().map(Outcome::of),
         status,
-    };
-    Ok(cron::statuses(client).await?.into_iter().map(job).collect())
+    }
 }
 
 /// The runs of a job in the last 7 days, the oldest first.

@@ -1,14 +1,16 @@
-//! Lists locks and their queues, and breaks locks.
+//! Lists locks, their queues and their earlier holders, and breaks locks.
 //!
 //! The lease table counts all keys below a name as one queue with one holder. The keys of the lock tell who really holds it.
 
+mod history;
+mod pages;
 mod take;
 
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use tenure_client::{
-    Client, ClientError, LeaseId, claim_key,
+    Client, ClientError, LeaseId, LockQueue, claim_key,
     leases::{Claim, Lease, ListRequest, State},
     mvccpb::KeyValue,
 };
@@ -17,6 +19,8 @@ use tonic::Code;
 use super::ReportError;
 use crate::view;
 
+pub use history::{Turn, history};
+pub use pages::{Place, QueuePage, page, queue_page};
 pub use take::{Broken, Reason, ReasonTooLong, Taken, Target, break_lock};
 
 /// The leases that hold a lock or wait for it.
@@ -92,16 +96,35 @@ async fn read_queue(client: &Client, name: &Bytes) -> Result<Queue, ClientError>
     let mut leases = client.lease_pages(request).collect().await?;
     let Some(places) = places else { return Ok(Queue { leases, unlisted_count: 0 }) };
     leases.retain_mut(|lease| {
-        let Some(claim) = lease.claims.iter_mut().find(|claim| claim.resource == name) else { return false };
+        let Some(claim) = lease.claims.iter().find(|claim| claim.resource == name) else { return false };
         let Some(&ahead) = places.get(&(lease.id, claim.token)) else { return false };
-        claim.ahead = ahead;
-        if ahead == 0 && lease.state() == State::Pending {
-            lease.set_state(State::Active);
-        }
+        set_place(lease, name, ahead);
         true
     });
     let unlisted_count = places.len().saturating_sub(leases.len());
     Ok(Queue { leases, unlisted_count })
+}
+
+/// Replaces the place that the lease table has counted.
+fn set_place(lease: &mut Lease, name: &Bytes, ahead: u32) {
+    lease.claims.iter_mut().filter(|claim| claim.resource == name).for_each(|claim| claim.ahead = ahead);
+    if ahead == 0 && lease.state() == State::Pending {
+        lease.set_state(State::Active);
+    }
+}
+
+/// The oldest keys of a queue at a revision, with all holders; see [`Client::lock_heads`].
+async fn head(client: &Client, name: &Bytes, len: usize, revision: i64) -> Result<LockQueue, ClientError> {
+    let head = client.lock_heads(std::slice::from_ref(name), len, revision).await?.pop();
+    head.ok_or_else(|| ClientError::Server {
+        code: Code::Internal,
+        message: "a transaction lacks a result".to_owned(),
+    })
+}
+
+/// Whether a read failed because its revision is compacted.
+fn is_compacted(error: &ClientError) -> bool {
+    error.code() == Some(Code::OutOfRange)
 }
 
 /// How many are ahead of each lease and token: 0 for all holders. `None` if the user may not read all keys of the lock.

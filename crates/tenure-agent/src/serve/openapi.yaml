@@ -436,13 +436,20 @@ paths:
       responses: *object
   /api/v1/locks:
     get:
-      summary: The locks that are held, as in `tenure lock ls`
+      summary: The locks that are held, as in `tenure lock ls`, sorted by name. With etcd, the request fails with 501.
+      description: >-
+        A lock is listed only if the agent's user may read all keys below its name. A request looks at no more than ten times `limit`
+        queues, so a page can be short even if more follow.
       x-needs: Read
-      parameters: *search
+      parameters:
+        - *prefix
+        - {name: contended, in: query, schema: {type: boolean}, description: "Only locks with waiters. Those with the most claims come first."}
+        - *limit
+        - *page
       responses: *list
   /api/v1/lock:
     get:
-      summary: The holders and the queue of a lock, as in `tenure lock who`
+      summary: The holders and the queue of a lock, as in `tenure lock who`. With etcd, a lease has only `id`, `ttl`, `left` and `claims`.
       x-needs: Read
       parameters: [&lock {name: name, in: query, required: true, schema: {type: string, minLength: 1}}, *limit, *page]
       responses: *list
@@ -451,6 +458,16 @@ paths:
       x-needs: Admin
       parameters: [*lock, {name: token, in: query, required: true, schema: {type: integer}, description: The fencing token of the holder.}]
       requestBody: *reason
+      responses: *list
+  /api/v1/lock/history:
+    get:
+      summary: The last 20 holders of a lock, newest first, including the current ones
+      description: >-
+        They come from the last 50,000 revisions, as far as these are not compacted. Each has `token`, `lease`, `holder`, `granted_at`,
+        `from_revision` and `until_revision`. If `from_is_exact` is false, `from_revision` is the token, which is a lower bound.
+        Revisions have no dates, so `from`, `until` and `end` are null unless the end of a lease caused the change.
+      x-needs: Read
+      parameters: [*lock]
       responses: *list
   /api/v1/jobs:
     get:

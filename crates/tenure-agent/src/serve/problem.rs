@@ -132,7 +132,7 @@ impl From<ReportError> for Problem {
             UnlistedHolder { .. } | Blocked { .. } | Released { .. } | HolderChanged { .. } | Learner(_) => {
                 Problem::conflict(error)
             }
-            NoLeader { .. } => Problem::unavailable(error),
+            NoLeader { .. } | SlowHistory => Problem::unavailable(error),
         }
     }
 }

@@ -102,6 +102,7 @@ routes! {
     GET    "/api/v1/locks"                                Read          api::locks::list;
     GET    "/api/v1/lock"                                 Read          api::locks::queue;
     DELETE "/api/v1/lock"                                 Admin         api::locks::take_away;
+    GET    "/api/v1/lock/history"                         Read          api::locks::history;
     GET    "/api/v1/jobs"                                 Read          api::jobs::list;
     GET    "/api/v1/jobs/{job}"                           Read          api::jobs::runs;
     GET    "/api/v1/keys"                                 Read          api::keys::list;

@@ -179,13 +179,19 @@ impl From<leases::Lease> for LeaseDetails {
             renewed_from: lease.renewed_from,
             reserved_for: lease.reserved_for,
             hidden: lease.hidden,
-            end: lease.end.map(|end| End {
-                cause: cause(&end),
-                revision: end.revision,
-                at: date(end.at_unix_ms),
-                reason: end.reason,
-                revoked_by: end.revoked_by,
-            }),
+            end: lease.end.map(End::from),
+        }
+    }
+}
+
+impl From<leases::End> for End {
+    fn from(end: leases::End) -> End {
+        End {
+            cause: cause(&end),
+            revision: end.revision,
+            at: date(end.at_unix_ms),
+            reason: end.reason,
+            revoked_by: end.revoked_by,
         }
     }
 }

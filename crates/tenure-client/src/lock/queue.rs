@@ -9,24 +9,31 @@
 //!
 //! Only claims are below `NAME/`, because etcd's clients wait for every key there.
 
-use std::str::FromStr;
+use std::{slice, str::FromStr};
 
 use bytes::Bytes;
 use tenure_proto::{
-    etcdserverpb::range_request::{SortOrder, SortTarget},
-    mvccpb::KeyValue,
+    etcdserverpb::{
+        RangeResponse,
+        range_request::{SortOrder, SortTarget},
+        response_op::Response,
+    },
+    mvccpb::{Event, KeyValue, event::EventType},
 };
 
 use crate::{
     channel::Client,
     error::ClientError,
-    kv::{Get, KeyRange},
+    kv::{Get, KeyRange, Txn},
     lease::LeaseId,
 };
 
 /// Values of claims that matter to other waiters.
 pub(crate) const SHARED: &[u8] = b"\0shared";
 pub(crate) const PERMITTED: &[u8] = b"\0permitted";
+
+/// How many reads share a transaction. Servers allow 128 by default.
+const READS_PER_TXN: usize = 50;
 
 /// With whom a claim can hold a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,11 +69,20 @@ impl Mode {
 /// does not use the name as a lock, and blocks the queue like an exclusive claim.
 #[derive(Debug, Clone)]
 pub struct LockQueue {
+    lock: Bytes,
     places: Vec<KeyValue>,
-    holder_count: usize,
+    /// Only read if the queue has several claims for a permit.
+    permits: usize,
+    is_complete: bool,
 }
 
 impl LockQueue {
+    fn new(lock: Bytes, oldest: RangeResponse) -> LockQueue {
+        let mut places = oldest.kvs;
+        places.retain(|key| is_in_queue(&lock, key));
+        LockQueue { lock, places, permits: 1, is_complete: !oldest.more }
+    }
+
     /// The holders and then the waiters, the oldest first.
     pub fn places(&self) -> &[KeyValue] {
         &self.places
@@ -74,11 +90,59 @@ impl LockQueue {
 
     /// More than one if the lock is shared or a semaphore.
     pub fn holders(&self) -> &[KeyValue] {
-        &self.places[..self.holder_count]
+        &self.places[..self.holder_count()]
     }
 
     pub fn waiters(&self) -> &[KeyValue] {
-        &self.places[self.holder_count..]
+        &self.places[self.holder_count()..]
+    }
+
+    /// `false` if later keys are missing; see [`Client::lock_heads`].
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Whether none of the missing keys can be a holder.
+    pub fn has_all_holders(&self) -> bool {
+        self.is_complete
+            || !self.waiters().is_empty()
+            || self.places.first().map(Mode::of) == Some(Mode::Exclusive)
+    }
+
+    /// Applies an event of the keys below the lock, or of the key with its permits. The permits are 1 until such an
+    /// event, unless the queue had several claims for a permit when it was read. An incomplete queue gets no new keys.
+    pub fn apply(&mut self, event: &Event) {
+        let Some(key) = &event.kv else { return };
+        let is_put = event.r#type() == EventType::Put;
+        if key.key == self.lock {
+            self.permits = permits(Some(key).filter(|_| is_put));
+            return;
+        }
+        let is_queued = is_put && is_in_queue(&self.lock, key);
+        match self.places.iter().position(|place| place.key == key.key) {
+            Some(at) if is_queued => self.places[at] = key.clone(),
+            Some(at) => drop(self.places.remove(at)),
+            None if is_queued && self.is_complete => {
+                let is_ahead =
+                    |place: &KeyValue| (place.create_revision, &place.key) < (key.create_revision, &key.key);
+                self.places.insert(self.places.partition_point(is_ahead), key.clone());
+            }
+            None => {}
+        }
+    }
+
+    fn holder_count(&self) -> usize {
+        let Some(mode) = self.places.first().map(Mode::of) else { return 0 };
+        let count_max = match mode {
+            Mode::Exclusive => 1,
+            Mode::Shared => usize::MAX,
+            Mode::Permits => self.permits,
+        };
+        self.places.iter().take(count_max).take_while(|claim| Mode::of(claim) == mode).count()
+    }
+
+    fn needs_permits(&self) -> bool {
+        self.places.iter().filter(|claim| Mode::of(claim) == Mode::Permits).nth(1).is_some()
     }
 }
 
@@ -86,21 +150,58 @@ impl Client {
     /// Who holds a lock now, and who waits for it.
     pub async fn lock_queue(&self, lock: impl Into<Bytes>) -> Result<LockQueue, ClientError> {
         let lock = lock.into();
-        let mut places = self.get(by_age(&lock, SortOrder::Ascend)).await?.kvs;
-        places.retain(|key| is_in_queue(&lock, key));
-        let mode = places.first().map(Mode::of);
-        let alike = places.iter().take_while(|claim| Some(Mode::of(claim)) == mode).count();
-        let holder_count = match mode {
-            Some(Mode::Shared) => alike,
-            Some(Mode::Permits) if alike > 1 => alike.min(self.permits_of(lock).await?),
-            _ => alike.min(1),
-        };
-        Ok(LockQueue { places, holder_count })
+        let mut queue = LockQueue::new(lock.clone(), self.get(by_age(&lock, SortOrder::Ascend)).await?);
+        if queue.needs_permits() {
+            queue.permits = self.permits_of(lock).await?;
+        }
+        Ok(queue)
+    }
+
+    /// The queues of several locks at a revision (0: now), with few requests. Of each queue, it fetches the `len` oldest keys, or all if
+    /// `len` is 0. If these may lack a holder, it fetches the whole queue.
+    pub async fn lock_heads(
+        &self,
+        locks: &[Bytes],
+        len: usize,
+        revision: i64,
+    ) -> Result<Vec<LockQueue>, ClientError> {
+        let oldest = |lock: &Bytes| by_age(lock, SortOrder::Ascend).revision(revision);
+        let limit = i64::try_from(len).unwrap_or(0);
+        let heads = self.get_each(locks.iter().map(|lock| oldest(lock).limit(limit)).collect()).await?;
+        let mut queues: Vec<_> =
+            locks.iter().zip(heads).map(|(lock, head)| LockQueue::new(lock.clone(), head)).collect();
+        self.read_permits(&mut queues, revision).await?;
+        for queue in queues.iter_mut().filter(|queue| !queue.has_all_holders()) {
+            *queue = LockQueue::new(queue.lock.clone(), self.get(oldest(&queue.lock)).await?);
+            self.read_permits(slice::from_mut(queue), revision).await?;
+        }
+        Ok(queues)
+    }
+
+    async fn read_permits(&self, queues: &mut [LockQueue], revision: i64) -> Result<(), ClientError> {
+        let semaphores: Vec<_> = queues.iter_mut().filter(|queue| queue.needs_permits()).collect();
+        let reads = semaphores.iter().map(|queue| Get::key(queue.lock.clone()).revision(revision)).collect();
+        for (queue, setting) in semaphores.into_iter().zip(self.get_each(reads).await?) {
+            queue.permits = permits(setting.kvs.first());
+        }
+        Ok(())
+    }
+
+    async fn get_each(&self, reads: Vec<Get>) -> Result<Vec<RangeResponse>, ClientError> {
+        let mut ranges = Vec::new();
+        for reads in reads.chunks(READS_PER_TXN) {
+            for answer in self.txn(reads.iter().cloned().fold(Txn::new(), Txn::then)).await?.responses {
+                if let Some(Response::ResponseRange(range)) = answer.response {
+                    ranges.push(range);
+                }
+            }
+        }
+        Ok(ranges)
     }
 
     /// How many sessions hold a lock now: more than one if it is shared or a semaphore.
     pub async fn holder_count(&self, lock: impl Into<Bytes>) -> Result<usize, ClientError> {
-        Ok(self.lock_queue(lock).await?.holder_count)
+        Ok(self.lock_queue(lock).await?.holder_count())
     }
 
     /// The key of the oldest holder of a lock. Unlike [`Client::lock_queue`], this does not usually fetch the waiters.

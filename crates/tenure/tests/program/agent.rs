@@ -6,6 +6,7 @@ mod config;
 mod dns;
 mod faults;
 mod limits;
+mod locks;
 mod operators;
 mod services;
 mod sessions;
@@ -39,4 +40,16 @@ fn wait_for_ids(agent: &Agent, query: &str, expected: &[&str]) {
         let found = ids(agent, query);
         (found == expected).then_some(()).ok_or(format!("{found:?}"))
     });
+}
+
+/// Reads a list with one row on each page.
+fn all_pages(agent: &Agent, path: &str) -> Vec<Value> {
+    let (mut rows, mut page) = (Vec::new(), String::new());
+    loop {
+        let reply = agent.get(&format!("{path}&limit=1&page={page}"));
+        let next = reply.header("Tenure-Next-Page").map(str::to_owned);
+        rows.extend(reply.json().as_array().expect("a list").clone());
+        let Some(next) = next else { return rows };
+        page = next;
+    }
 }

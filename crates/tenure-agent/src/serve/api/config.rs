@@ -29,8 +29,8 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     live::respond(&call, move |agent| {
         let (paging, prefix) = (paging.clone(), prefix.clone());
         async move {
-            let sets =
-                ConfigSet::list(&agent.client).await?.into_iter().filter(|set| set.set.starts_with(&prefix));
+            let first = String::from_utf8_lossy(&paging.start);
+            let sets = ConfigSet::list_from(&agent.client, &prefix, &first, paging.limit + 1).await?;
             Ok(paging.cut(sets, |set| set.set.clone().into()))
         }
     })

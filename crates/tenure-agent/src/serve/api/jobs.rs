@@ -5,7 +5,7 @@ use crate::{
     serve::{
         call::{Call, Response},
         live,
-        pages::Paging,
+        pages::{Page, Paging},
         problem::Result,
     },
 };
@@ -16,11 +16,9 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     live::respond(&call, move |agent| {
         let (paging, prefix) = (paging.clone(), prefix.clone());
         async move {
-            let jobs = jobs::list(&agent.client)
-                .await?
-                .into_iter()
-                .filter(|job| job.status.listed.job.starts_with(&prefix));
-            Ok(paging.cut(jobs, |job| job.status.listed.job.clone().into()))
+            let first = String::from_utf8_lossy(&paging.start);
+            let (jobs, next) = jobs::page(&agent.client, &prefix, &first, paging.limit).await?;
+            Ok(Page::new(jobs, next.unwrap_or_default().as_bytes()))
         }
     })
     .await

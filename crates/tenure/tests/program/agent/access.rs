@@ -167,6 +167,8 @@ fn the_read_token_sees_no_keys_of_web_sessions() {
         "keys?prefix=/sessions/",
         "leases?key_prefix=/sessions-by-user/a",
         "lock?name=/sessions",
+        "lock/history?name=/sessions",
+        "locks?prefix=/sessions/",
         "leases?resource=/sessions",
     ];
     for path in searches.into_iter().chain([&*format!("key?key=/sessions/{id}")]) {

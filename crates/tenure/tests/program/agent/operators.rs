@@ -4,19 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 
+use super::all_pages;
 use crate::harness::{Agent, Cluster, Endpoints, Server, wait_for};
-
-/// Reads a list with one row on each page.
-fn all_pages(agent: &Agent, path: &str) -> Vec<Value> {
-    let (mut rows, mut page) = (Vec::new(), String::new());
-    loop {
-        let reply = agent.get(&format!("{path}&limit=1&page={page}"));
-        let next = reply.header("Tenure-Next-Page").map(str::to_owned);
-        rows.extend(reply.json().as_array().expect("a list").clone());
-        let Some(next) = next else { return rows };
-        page = next;
-    }
-}
 
 #[test]
 fn leases_and_locks_are_listed_explained_and_taken_away() {
@@ -136,6 +125,30 @@ fn jobs_and_their_runs_are_listed() {
     wait_for("a run has ended", || agent.get("/api/v1/jobs/tick").text().contains(r#""exit_code":0"#));
     assert_eq!(agent.get("/api/v1/jobs").json()[0]["job"], "tick");
     agent.get("/api/v1/jobs/other").fails(404, "there is no job other");
+}
+
+#[test]
+fn jobs_and_sets_come_in_pages_and_by_prefix() {
+    let server = Server::start();
+    let (admin, agent) = (server.admin(), Agent::start(&server.admin(), &[]));
+    let names = ["a", "a-b", "ab", "b"];
+    let _runners = names.map(|job| admin.spawn(&["cron", "run", job, "--every", "0 0 1 1 *", "--", "true"]));
+    for (versions, set) in (1..).zip(names) {
+        (0..versions).for_each(|value| drop(admin.done(&["config", "set", set, "n", &value.to_string()])));
+    }
+    admin.done(&["config", "set", "a", "n", "7", "--for", "1h"]);
+    wait_for("all jobs exist", || all_pages(&agent, "/api/v1/jobs?").len() == names.len());
+    let column = |path: &str, name: &str| {
+        all_pages(&agent, path).iter().map(|row| row[name].clone()).collect::<Value>()
+    };
+    assert_eq!(column("/api/v1/jobs?prefix=a", "job"), json!(names[..3]));
+    assert_eq!(column("/api/v1/config?prefix=a", "version"), json!([1, 2, 3]));
+    assert_eq!(column("/api/v1/config?prefix=a", "overrides"), json!([1, 0, 0]));
+    assert_eq!(agent.get("/api/v1/config").json(), json!(all_pages(&agent, "/api/v1/config?")));
+    for route in ["jobs", "config"] {
+        // The page starts at `z`.
+        assert_eq!(agent.get(&format!("/api/v1/{route}?prefix=a&page=eg")).json(), json!([]));
+    }
 }
 
 #[test]
