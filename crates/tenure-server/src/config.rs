@@ -182,6 +182,31 @@ impl Asked {
     }
 }
 
+/// A setting that the user has made.
+#[derive(Debug)]
+pub struct Given {
+    /// The name of its flag, without dashes.
+    pub name: &'static str,
+    pub text: String,
+    /// Where it was set, for messages: `--name`, `ETCD_NAME` or `name in FILE`.
+    pub origin: String,
+}
+
+/// The settings in the arguments, the environment or the file, for passing them on to other servers. They are not validated.
+pub fn given(
+    args: impl IntoIterator<Item = String>,
+    env: impl IntoIterator<Item = (String, String)>,
+) -> Vec<Given> {
+    let parse::Parsed::Values(mut values) = parse::parse(args, env, &[], |_| Vec::new()) else {
+        return Vec::new();
+    };
+    let given = flags::FLAGS.iter().enumerate().filter_map(|(place, flag)| {
+        let parse::Value { text, origin } = values.take(place)?;
+        Some(Given { name: flag.name, text, origin })
+    });
+    given.collect()
+}
+
 /// All invalid settings, each with its name and what to do. The exit code is 2.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub struct ConfigError(Vec<String>);

@@ -56,6 +56,7 @@ use self::{
 pub use self::{
     signals::{Signals, die_if_interrupted, die_of, is_nohup, is_stop},
     supervise::supervise,
+    sys::die_with_parent,
 };
 use crate::print;
 

@@ -95,7 +95,10 @@ pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
     if !insecurities.is_empty() {
         tracing::warn!("not secure: {}", insecurities.join("; "));
     }
-    let outcome = serve(&config, dev.as_ref());
+    let outcome = match &dev {
+        Some(dev) if dev.is_cluster() => dev::run_cluster(dev, &config),
+        dev => serve(&config, dev.as_ref()),
+    };
     let Err(mut error) = outcome else { return Ok(()) };
     if verb == Verb::Dev
         && let Some(in_use) = error.downcast_mut::<PortInUse>()
@@ -130,7 +133,7 @@ fn code(error: &anyhow::Error) -> u8 {
         Some(open) if open.is_damage() => return exit::DAMAGED,
         _ => {}
     }
-    if error.is::<InvalidKeys>() {
+    if error.is::<InvalidKeys>() || matches!(error.downcast_ref(), Some(Failure::Usage(_))) {
         return exit::USAGE;
     }
     if error.chain().any(|cause| cause.is::<Halted>()) { exit::HALTED } else { exit::ERROR }
@@ -167,7 +170,7 @@ fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
     notify::ready();
     if let Some(dev) = dev {
         // A closed standard output must not stop the server.
-        let _ = print(&dev.welcome(config, server.client_urls(), &clients));
+        let _ = print(&dev.welcome(config, server.client_urls(), &clients, ""));
     }
     let halted = server.halted();
     let halted = runtime.block_on(async {

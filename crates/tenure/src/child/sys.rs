@@ -8,7 +8,10 @@ use std::{
     ptr,
 };
 
-use rustix::process::Signal;
+use rustix::{
+    io::Errno,
+    process::{Signal, getpid, getppid, set_parent_process_death_signal},
+};
 use tokio::process::Command;
 
 pub fn is_ignored(signal: Signal) -> bool {
@@ -24,6 +27,19 @@ pub fn ignore_in(command: &mut Command, signals: &'static [Signal]) {
                 libc::signal(signal.as_raw(), libc::SIG_IGN);
             }
             Ok(())
+        });
+    }
+}
+
+/// Makes the kernel kill a program when the thread that has started it ends.
+pub fn die_with_parent(command: &mut Command) {
+    let parent = getpid();
+    // SAFETY: these system calls may be made between fork and exec, and nothing is allocated.
+    unsafe {
+        command.pre_exec(move || {
+            set_parent_process_death_signal(Some(Signal::KILL))?;
+            // The parent may have ended before that call.
+            if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
         });
     }
 }

@@ -1,5 +1,11 @@
 //! What `tenure dev` adds to a server: its own flags and defaults, an agent, the demo, and a welcome.
 
+mod cluster;
+mod directory;
+mod member;
+mod ports;
+mod settings;
+
 use std::{net::Ipv4Addr, path::PathBuf, process};
 
 use anyhow::{Context, Result, ensure};
@@ -8,13 +14,18 @@ use tenure_agent::serve::{Agent, Listen, Settings};
 use tenure_client::{Client, Options};
 use tenure_server::{
     Config,
-    config::{Asked, ListenUrl},
+    config::{self, Asked, ListenUrl},
 };
 
+pub use self::cluster::run as run_cluster;
+use self::settings::Shared;
 use super::demo::Demo;
 use crate::{agent, exit::Failure};
 
+const DEFAULT_PORT: u16 = 2379;
 const DEFAULT_URL: &str = "http://127.0.0.1:2379";
+
+const MEMBER_COUNT_MAX: usize = 9;
 
 pub const HELP: &str = "\
 Start a server and an agent for development. They accept connections only from this machine. Their data is in a temporary
@@ -43,28 +54,37 @@ The agent (see tenure agent --help) uses a free port if its own is taken. It doe
 To see Tenure at work:
   --demo                                       runs a small shop: services, locks, a job, configuration, and clients that crash.
                                                It does not overwrite your keys or configuration sets
+  --members 3                                  starts a cluster of up to 9 processes, and prints how to kill and restart them.
+                                               They use the free ports from --port on, and log to the data directory.
+                                               Flags for the name, URLs and initial cluster of a member are refused
 
 Examples:
   tenure dev
   tenure dev --demo                            then open the console at http://127.0.0.1:8500/ui/
+  tenure dev --demo --members 3                the same with a cluster
   tenure dev --data-dir ./dev.tenure           keeps the data for the next start
   TENURE_LOG_LEVEL=debug tenure dev
 ";
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
-pub const FLAGS: [(&str, &str, bool); 6] = [
+pub const FLAGS: [(&str, &str, bool); 7] = [
     ("port", "Listen on this port of 127.0.0.1", true),
     ("agent-port", "Port of the agent for HTTP", true),
     ("dns-port", "Port of the agent for DNS", true),
     ("services", "Declare services in this file or directory", true),
     ("no-agent", "Start only the server", false),
     ("demo", "Run the clients of a small shop", false),
+    ("members", "Start a cluster with this number of members", true),
 ];
 
 #[derive(Debug, Default)]
 pub struct Dev {
     /// The server's data directory, unless one was set.
     temporary: Option<TempDir>,
+    /// More than 1 for a cluster of child processes.
+    member_count: usize,
+    shared: Shared,
+    port: Option<u16>,
     agent_port: Option<u16>,
     dns_port: Option<u16>,
     service_files: Vec<PathBuf>,
@@ -95,41 +115,57 @@ impl Clients {
 impl Dev {
     /// Reads the configuration, with the defaults of `dev`. If no data directory is set, it creates a temporary one.
     pub fn read(args: Vec<String>, env: impl IntoIterator<Item = (String, String)>) -> Result<(Asked, Dev)> {
-        let mut dev = Dev::default();
+        let mut dev = Dev { member_count: 1, ..Dev::default() };
         let args = dev.take_flags(args)?;
+        let env: Vec<_> = env.into_iter().collect();
+        if dev.is_cluster() {
+            dev.shared = Shared::new(config::given(args.clone(), env.clone()))?;
+        }
         let mut temporary = Ok(None);
         let asked = Config::read_or(args, env, &FLAGS.map(|(name, ..)| name), |is_set| {
             let mut defaults =
                 vec![("listen-client-urls", DEFAULT_URL), ("listen-peer-urls", ""), ("log-level", "warn")];
-            // --debug sets the log level, and with --auto-compaction-mode=revision, a retention of 5m would be invalid.
+            // --debug sets the log level.
             defaults.retain(|(name, _)| *name != "log-level" || !is_set("debug"));
-            if !is_set("auto-compaction-mode") {
-                defaults.push(("auto-compaction-retention", "5m"));
-            }
             let mut defaults: Vec<_> =
                 defaults.into_iter().map(|(name, text)| (name, text.to_owned())).collect();
+            let mut storage = Vec::new();
+            // With --auto-compaction-mode=revision, a retention of 5m would be invalid.
+            if !is_set("auto-compaction-mode") {
+                storage.push(("auto-compaction-retention", "5m".to_owned()));
+            }
             if !is_set("data-dir") {
                 match tempfile::Builder::new().prefix("tenure-dev-").tempdir() {
                     Ok(dir) => {
                         defaults.push(("data-dir", dir.path().display().to_string()));
                         // Temporary data needs no reserves for a full disk.
-                        defaults.push(("wal-segment-bytes", "8388608".to_owned()));
-                        defaults.push(("wal-spare-segments", "0".to_owned()));
-                        defaults.push(("ballast-bytes", "0".to_owned()));
+                        storage.push(("wal-segment-bytes", "8388608".to_owned()));
+                        storage.push(("wal-spare-segments", "0".to_owned()));
+                        storage.push(("ballast-bytes", "0".to_owned()));
                         temporary = Ok(Some(dir));
                     }
                     Err(error) => temporary = Err(error),
                 }
             }
-            defaults
+            dev.shared.add_defaults(storage.clone());
+            [defaults, storage].concat()
         });
         dev.temporary = temporary.context("cannot create a temporary data directory; set --data-dir")?;
-        Ok((asked.map_err(|error| Failure::Usage(error.to_string()))?, dev))
+        let asked = asked.map_err(|error| Failure::Usage(error.to_string()))?;
+        if let Asked::Serve(config, _) = &asked {
+            directory::peer_ports(&config.data_dir, dev.member_count)?;
+        }
+        Ok((asked, dev))
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        self.member_count > 1
     }
 
     /// Returns the flags for the server.
     fn take_flags(&mut self, args: Vec<String>) -> Result<Vec<String>> {
         let mut rest = Vec::with_capacity(args.len());
+        let mut port_flags = Vec::new();
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
             let flag = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')).unwrap_or_default();
@@ -147,7 +183,12 @@ impl Dev {
                 value.map_or(Some(true), tenure_text::switch).ok_or_else(invalid)
             };
             match name {
-                "port" => rest.push(format!("--listen-client-urls=http://127.0.0.1:{}", port(text())?)),
+                "port" => {
+                    let port = self.port.insert(port(text())?);
+                    port_flags.push(rest.len());
+                    rest.push(format!("--listen-client-urls=http://127.0.0.1:{port}"));
+                }
+                "members" => self.member_count = member_count(&text())?,
                 "agent-port" => self.agent_port = Some(port(text())?),
                 "dns-port" => self.dns_port = Some(port(text())?),
                 "services" => self.service_files.push(text().into()),
@@ -155,6 +196,10 @@ impl Dev {
                 "demo" => self.has_demo = switch()?,
                 _ => rest.push(arg),
             }
+        }
+        if self.is_cluster() {
+            // Each member gets its own URL.
+            port_flags.into_iter().rev().for_each(|place| drop(rest.remove(place)));
         }
         Ok(rest)
     }
@@ -191,15 +236,20 @@ impl Dev {
         Ok((agent::start(client, settings).await?, dir))
     }
 
-    pub fn welcome(&self, config: &Config, urls: &[ListenUrl], clients: &Clients) -> String {
+    /// `members` describes the members of a cluster. Then `urls` has one URL for each.
+    pub fn welcome(&self, config: &Config, urls: &[ListenUrl], clients: &Clients, members: &str) -> String {
         let url = urls.first().map_or_else(String::new, ToString::to_string);
+        let all = match self.is_cluster() {
+            true => urls.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            false => url.clone(),
+        };
         let keeps = match self.temporary {
             Some(_) => "temporary; to keep it, use --data-dir DIR",
             None => "kept after the server stops",
         };
-        let endpoints = match url == DEFAULT_URL {
+        let endpoints = match all == DEFAULT_URL {
             true => String::new(),
-            false => format!("  export TENURE_ENDPOINTS={url} ETCDCTL_ENDPOINTS={url}\n"),
+            false => format!("  export TENURE_ENDPOINTS={all} ETCDCTL_ENDPOINTS={all}\n"),
         };
         let agent =
             clients.agent.as_ref().and_then(|(agent, _)| Some((agent.urls().first()?, agent.dns_address()?)));
@@ -213,9 +263,9 @@ impl Dev {
         });
         format!(
             "\
-Tenure {version} listens on {url}, with etcd's v3 API.
+Tenure {version} listens on {all}, with etcd's v3 API.
 {console}Data is in {dir} ({keeps}).
-{agent}{demo}
+{agent}{demo}{members}
 Try in another terminal:
 {endpoints}  tenure watch -p ''                         # shows all changes
   tenure put greeting hello --ttl 30s        # a key that is deleted after 30 seconds
@@ -230,6 +280,13 @@ Health: {url}/health   Metrics: {url}/metrics   Ctrl-C stops it. (process {proce
             process = process::id(),
         )
     }
+}
+
+fn member_count(text: &str) -> Result<usize, Failure> {
+    let count = text.parse().ok().filter(|count| (1..=MEMBER_COUNT_MAX).contains(count));
+    count.ok_or_else(|| {
+        Failure::Usage(format!("--members {text}: use a number from 1 to {MEMBER_COUNT_MAX}, such as 3"))
+    })
 }
 
 #[cfg(test)]
@@ -307,7 +364,7 @@ mod tests {
         let (config, _dir) =
             dev(&["--auto-compaction-retention=0", "--listen-client-urls", "http://127.0.0.1:4"]);
         assert_eq!(config.auto_compaction, None);
-        let text = Dev::default().welcome(&config, &config.listen_client_urls, &Clients::default());
+        let text = Dev::default().welcome(&config, &config.listen_client_urls, &Clients::default(), "");
         assert!(text.contains("export TENURE_ENDPOINTS=http://127.0.0.1:4"), "{text}");
         assert!(text.contains("http://127.0.0.1:4/metrics"), "{text}");
     }

@@ -15,6 +15,7 @@ mod config;
 mod control_characters;
 mod costs;
 mod crash;
+mod dev;
 mod discovery;
 mod harness;
 mod leases;
