@@ -30,7 +30,7 @@ struct Member {
 
 impl Dev {
     fn start(flags: &[&str]) -> Dev {
-        let scratch = tempfile::tempdir().unwrap();
+        let scratch = tempfile::tempdir().expect("a directory");
         let process = Process::start(tenure(&DEV).args(SMALL).args(flags).env("TMPDIR", scratch.path()));
         process.stdout.wait_for("Ctrl-C stops it.");
         Dev { welcome: process.stdout.text(), process, scratch }
@@ -39,7 +39,7 @@ impl Dev {
     /// The text of the welcome between two others.
     fn between(&self, before: &str, after: &str) -> &str {
         let rest = self.welcome.split_once(before).unwrap_or_else(|| panic!("{}", self.welcome)).1;
-        rest.split_once(after).unwrap().0
+        rest.split_once(after).expect("the end of the text").0
     }
 
     fn members(&self) -> Vec<Member> {
@@ -47,7 +47,7 @@ impl Dev {
             let (start, rest) = line.split_once("kill -9 ")?;
             let ((name, endpoint), (id, restart)) = (start.trim().split_once(' ')?, rest.split_once(' ')?);
             let [name, endpoint, restart] = [name, endpoint, restart].map(|text| text.trim().to_owned());
-            Some(Member { name, endpoint, id: id.parse().unwrap(), restart })
+            Some(Member { name, endpoint, id: id.parse().expect("a process ID"), restart })
         };
         self.welcome.lines().filter_map(member).collect()
     }
@@ -71,7 +71,7 @@ impl Dev {
     fn stop(&mut self) {
         self.process.signal(Signal::TERM);
         assert_eq!(self.process.wait().code(), Some(0));
-        assert_eq!(fs::read_dir(&self.scratch).unwrap().count(), 0, "temporary data is deleted");
+        assert_eq!(fs::read_dir(&self.scratch).expect("it exists").count(), 0, "temporary data is deleted");
     }
 }
 
@@ -167,10 +167,11 @@ fn the_demo_does_not_overwrite_the_data_of_the_user() {
     dev.stop();
 
     let dev = Dev::start(&[&data_dir(dir.path()), "--no-agent", "--demo", "--log-level=info"]);
-    for name in ["/services/orders/orders-1", "job sync-inventory", "set shop-production"] {
+    for name in ["job sync-inventory", "set shop-production"] {
         dev.process.stderr.wait_for(&format!("{name} belongs to another program"));
     }
     dev.shows("get -p shop/stock/", "oolong");
+    dev.shows("get -p /maintenance/", "orders-3");
     for key in keys {
         assert_eq!(dev.run(&format!("get {key} --value-only")), "mine\n", "{key}");
     }

@@ -34,7 +34,7 @@ pub async fn run(Life { client, .. }: Life) -> Result<Crash> {
     }
     loop {
         // Customers come in waves.
-        let gap_s = if rand::random_ratio(1, 3) { 0.3..1.0 } else { 1.5..4.0 };
+        let gap_s = if rand::random_ratio(1, 3) { 0.4..1.2 } else { 2.0..6.0 };
         for _ in 0..rand::random_range(4..12) {
             let (product, ..) = PRODUCTS[rand::random_range(..PRODUCTS.len())];
             visit(&client, &warehouse, product).await?;

@@ -14,7 +14,7 @@ use tenure_client::{Client, Options};
 use tokio::{runtime, sync::watch, time::sleep};
 use tracing::subscriber::{NoSubscriber, with_default};
 
-const RESTART_PAUSE: Duration = Duration::from_secs(2);
+pub const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// Dropped sessions and registrations revoke their leases in the background. They get this time.
 const CLEANUP: Duration = Duration::from_millis(200);

@@ -1,6 +1,11 @@
 //! The services of the demo. Each instance listens on a port of its own, and is checked there.
 
-use std::{cell::Cell, future::pending, net::Ipv4Addr, time::Duration};
+use std::{
+    future::pending,
+    net::Ipv4Addr,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use anyhow::{Result, bail, ensure};
 use tenure_agent::services::{Check, Record, Registration, Service, Services, Status};
@@ -8,12 +13,13 @@ use tenure_client::{Client, Get};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
-    time::timeout,
+    task::JoinSet,
+    time::{sleep, timeout},
 };
 
 use super::{
     pause,
-    program::{Crash, Life, Programs},
+    program::{Crash, Life, Programs, RESTART_PAUSE},
 };
 
 /// This metadata distinguishes the instances of the demo from those of the user.
@@ -67,10 +73,28 @@ const fn instance(
 }
 
 pub fn start(programs: &mut Programs) -> Result<()> {
-    for instance in INSTANCES {
-        programs.start(instance.service, async move |life| instance.run(life).await)?;
+    programs.start("services", run_together)?;
+    for instance in INSTANCES.into_iter().filter(|instance| instance.fate == Fate::Crashing) {
+        programs.start(instance.service, async move |Life { client, is_first }| {
+            instance.run(&client, &Services::new(client.clone()), is_first).await
+        })?;
     }
     Ok(())
+}
+
+/// The instances that never crash share their requests, as they do behind an agent. That saves most of their CPU time.
+async fn run_together(Life { client, is_first }: Life) -> Result<Crash> {
+    let services = Services::new(client.clone());
+    let mut tasks = JoinSet::new();
+    for instance in INSTANCES.into_iter().filter(|instance| instance.fate != Fate::Crashing) {
+        let (client, services) = (client.clone(), services.clone());
+        tasks.spawn(async move {
+            while instance.run(&client, &services, is_first).await.is_err() {
+                sleep(RESTART_PAUSE).await;
+            }
+        });
+    }
+    pending().await
 }
 
 impl Instance {
@@ -78,19 +102,18 @@ impl Instance {
         format!("{}-{}", self.service, self.node)
     }
 
-    async fn run(&self, Life { client, is_first }: Life) -> Result<Crash> {
-        self.check_that_the_id_is_free(&client).await?;
+    async fn run(&self, client: &Client, services: &Services, is_first: bool) -> Result<Crash> {
+        self.check_that_the_id_is_free(client).await?;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let services = Services::new(client.clone());
         let registration = services.register(self.describe(listener.local_addr()?.port(), is_first)?)?;
-        let is_failing = Cell::new(self.fate == Fate::Flaky);
+        let is_failing = AtomicBool::new(self.fate == Fate::Flaky);
         let fate = async {
             registration.status().wait_for(|status| matches!(status, Status::Registered { .. })).await?;
             match self.fate {
                 Fate::Healthy => pending().await,
                 Fate::Flaky => loop {
-                    pause(if is_failing.get() { 15.0..25.0 } else { 30.0..60.0 }).await;
-                    is_failing.set(!is_failing.get());
+                    pause(if is_failing.load(Relaxed) { 15.0..25.0 } else { 30.0..60.0 }).await;
+                    is_failing.fetch_not(Relaxed);
                 },
                 Fate::Maintenance => {
                     let key = format!("/maintenance/{}/{}", self.service, self.id());
@@ -126,11 +149,11 @@ impl Instance {
         let (node, zone) =
             (format!("node-{}", self.node), format!("zone-{}", char::from(b'a' + self.node - 1)));
         let meta = [MARK, ("version", self.version), ("node", &node), ("zone", &zone)];
-        let every_s = if self.fate == Fate::Flaky { 3 } else { 10 };
+        let every_s = if self.fate == Fate::Flaky { 4 } else { 20 };
         let ttl_s = match self.fate {
             Fate::Crashing if is_first => 1,
-            Fate::Crashing => 5,
-            _ => 20,
+            Fate::Crashing => 10,
+            _ => 30,
         };
         Ok(Service {
             id: Some(self.id()),
@@ -152,11 +175,11 @@ async fn deregistered(registration: &Registration) -> Result<Crash> {
     bail!("it was deregistered")
 }
 
-async fn serve(listener: &TcpListener, is_failing: &Cell<bool>) -> Result<Crash> {
+async fn serve(listener: &TcpListener, is_failing: &AtomicBool) -> Result<Crash> {
     loop {
         let (stream, _) = listener.accept().await?;
         // A failed request concerns only its client.
-        let _ = timeout(REQUEST_TIME_MAX, answer(stream, is_failing.get())).await;
+        let _ = timeout(REQUEST_TIME_MAX, answer(stream, is_failing.load(Relaxed))).await;
     }
 }
 

@@ -26,7 +26,7 @@ const BATCH_COUNT: usize = 3;
 
 pub fn start(programs: &mut Programs) -> Result<()> {
     for name in ["billing@node-1", "billing@node-2", "billing@node-3", "billing@node-4"] {
-        programs.start(name, async move |life| take_turns(life, name, BILLING, "", 3.0..7.0).await)?;
+        programs.start(name, async move |life| take_turns(life, name, BILLING, "", 4.0..9.0).await)?;
     }
     for (name, node) in
         [("mailer@node-1", "node-1"), ("mailer@node-2", "node-2"), ("mailer@node-3", "node-3")]
@@ -54,7 +54,7 @@ async fn take_turns(
     value: &'static str,
     seconds: Range<f64>,
 ) -> Result<Crash> {
-    let session = life.client.session(holder).ttl(Duration::from_secs(15)).open().await?;
+    let session = life.client.session(holder).ttl(Duration::from_secs(30)).open().await?;
     loop {
         work(session.lock(lock).value(value), seconds.clone()).await?;
         pause(0.5..2.0).await;
@@ -66,13 +66,14 @@ async fn work(lock: LockRequest, seconds: Range<f64>) -> Result<()> {
 }
 
 async fn crash_with_the_lock(life: Life, holder: &str) -> Result<Crash> {
-    let session = life.client.session(holder).ttl(Duration::from_secs(3)).open().await?;
+    let ttl = Duration::from_secs(if life.is_first { 3 } else { 5 });
+    let session = life.client.session(holder).ttl(ttl).open().await?;
     if !life.is_first {
         work(session.lock(INDEX), 4.0..8.0).await?;
     }
     let _lock = session.lock(INDEX).acquire().await?;
     pause(if life.is_first { 1.2..1.4 } else { 3.0..6.0 }).await;
-    Ok(Crash { downtime: Duration::from_secs(15) })
+    Ok(Crash { downtime: Duration::from_secs(25) })
 }
 
 /// Each batch has a lease that needs no renewals, and ends with that of the importer.
