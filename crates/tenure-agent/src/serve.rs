@@ -17,6 +17,8 @@ mod access;
 mod api;
 mod call;
 mod catalog;
+mod changes;
+mod console;
 mod consul;
 mod context;
 mod dns;

@@ -266,6 +266,13 @@ impl Services {
         if deleted > 0 { Ok(()) } else { Err(ServiceError::NotInMaintenance { service, id }) }
     }
 
+    /// The lease of the process that has registered an instance.
+    pub async fn lease_of(&self, service: &str, id: &str) -> Result<LeaseId, ServiceError> {
+        let place = Place::new(service, id)?;
+        let found = self.client.get(Get::key(place.instance_key())).await?.kvs.pop();
+        found.map(|found| LeaseId(found.lease)).ok_or_else(|| not_found(place))
+    }
+
     /// Removes an instance and its maintenance. Its process keeps running, and does not register it again.
     pub async fn deregister(&self, service: &str, id: &str) -> Result<(), ServiceError> {
         let place = Place::new(service, id)?;

@@ -7,6 +7,7 @@ mod cert;
 mod cluster;
 mod compare;
 mod config;
+mod console;
 mod cron;
 mod lease;
 mod lock;
@@ -34,6 +35,7 @@ pub use config::{
     By, Config, ConfigDiff, ConfigExport, ConfigGet, ConfigHistory, ConfigImport, ConfigRm, ConfigRollback,
     ConfigSet, ConfigWatch, Which,
 };
+pub use console::Console;
 pub use cron::{Cron, CronLs, CronRun, Missed};
 pub use lease::{Grant, KeepAlive, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Revoke};
 
@@ -107,6 +109,7 @@ pub enum Command {
 
     // The client's commands.
     Agent(Box<Agent>),
+    Console(Console),
     Put(Put),
     Get(Get),
     #[command(alias = "delete")]

@@ -7,6 +7,7 @@ mod auth;
 mod cert;
 mod compare;
 mod config;
+mod console;
 mod convert;
 mod cron;
 mod defrag;
@@ -92,6 +93,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     runtime.block_on(async {
         match command {
             Command::Agent(args) => agent::agent(&client, *args).await,
+            Command::Console(args) => console::console(&client, &args, out).await,
             Command::Put(put) => kv::put(&client, put, out).await,
             Command::Get(get) => kv::get(&client, get, out).await,
             Command::Del(del) => kv::del(&client, del, out).await,

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
 use tenure_client::{
-    Delete, Get, LeaseId, Put, Txn,
+    Compare, Delete, Get, LeaseId, Put, Txn,
     kv::records,
     leases::{Lease, ListRequest, NewLease, State},
 };
@@ -95,6 +95,16 @@ impl ConfigSet {
             return Err(ConfigError::NoOverride { set: self.name.clone(), item: item.to_owned() });
         };
         self.end_if_unused(item, LeaseId(old.lease), "the override was ended").await
+    }
+
+    /// Ends an override only if it still has this lease. If another one has replaced it, the error is [`ConfigError::Changed`].
+    pub async fn end_override_with(&self, item: &str, lease: LeaseId) -> Result<(), ConfigError> {
+        let key = overrides_key(&self.name, item);
+        let txn = Txn::new().when(Compare::lease(key.clone()).equal(lease.0)).then(Delete::key(key));
+        if !self.client.txn(txn).await?.succeeded {
+            return Err(ConfigError::Changed(self.name.clone()));
+        }
+        self.end_if_unused(item, lease, "the override was ended").await
     }
 
     /// The expired overrides whose leases the cluster still remembers, the oldest first. etcd does not support this.

@@ -90,11 +90,18 @@ pub async fn runs(client: &Client, job: &str) -> Result<Vec<Run>, CronError> {
 pub fn timeline(runs: Vec<Run>, missed: &[Gap]) -> Vec<Entry> {
     let mut entries: Vec<_> =
         runs.into_iter().map(Entry::Run).chain(missed.iter().cloned().map(Entry::Missed)).collect();
-    entries.sort_by_key(|entry| match entry {
-        Entry::Run(run) => run.listing.record.scheduled,
-        Entry::Missed(gap) => gap.first,
-    });
+    entries.sort_by_key(Entry::time);
     entries
+}
+
+impl Entry {
+    /// When the run, or the first missed one, was scheduled.
+    pub fn time(&self) -> i64 {
+        match self {
+            Entry::Run(run) => run.listing.record.scheduled,
+            Entry::Missed(gap) => gap.first,
+        }
+    }
 }
 
 impl Outcome {

@@ -1,6 +1,7 @@
 //! Tenure's own routes. They use the JSON that the commands print.
 
 pub(super) mod agent;
+pub(super) mod changes;
 pub(super) mod cluster;
 pub(super) mod config;
 pub(super) mod jobs;
@@ -15,6 +16,7 @@ pub(super) mod summary;
 use std::time::Duration;
 
 use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use tenure_client::LeaseId;
 
 use super::{
     call::{Builder, Call, Response, invalid_parameter},
@@ -55,6 +57,11 @@ fn expected_revision(call: &Call) -> Result<Option<i64>> {
         (Some(tag), None) => (tag.trim_start_matches("W/").trim_matches('"').parse().map(Some))
             .map_err(|_| Problem::invalid("header If-Match: use the ETag of a response")),
     }
+}
+
+/// The lease that the caller has seen. A change is refused if it is no longer that of its target.
+fn expected_lease(call: &Call) -> Result<Option<LeaseId>> {
+    call.query.parsed("lease")
 }
 
 fn with_tag(response: Response, revision: i64) -> Response {

@@ -7,6 +7,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 use super::{
     catalog::Catalog,
+    changes::Changes,
     local::{Local, host_name},
     metrics::Metrics,
     problem::{Problem, Result},
@@ -34,6 +35,7 @@ pub(super) struct Context {
     pub(super) catalog: Arc<Catalog>,
     pub(super) local: Arc<Local>,
     pub(super) sets: Sets,
+    pub(super) changes: Changes,
     pub(super) sessions: WebSessions,
     /// It starts with the first check, because most agents never see one.
     pub(super) cached_sessions: OnceCell<CachedSessions>,
@@ -59,6 +61,7 @@ impl Context {
             local: Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?),
             services,
             sets: Sets::new(client.clone()),
+            changes: Changes::new(client.clone()),
             sessions: WebSessions::new(client.clone()),
             cached_sessions: OnceCell::new(),
             pulse: Arc::new(Pulse::new(client.clone())),

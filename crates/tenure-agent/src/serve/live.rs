@@ -5,11 +5,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use hyper::header::HeaderValue;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    call::{Call, Response, json},
+    call::{Builder, Call, Response, json},
     context::Context,
     events::{self, Event},
     pages::Page,
@@ -59,9 +60,13 @@ where
     D: Document,
     F: Future<Output = Result<D>> + Send + 'static,
 {
+    let began = Instant::now();
     let first = read(Arc::clone(&call.agent)).await?;
     if !events::is_wanted(call) {
-        return Ok(first.response());
+        // With this header, callers can space their reads in the same way.
+        let timing = format!("cluster;dur={:.1}", began.elapsed().as_secs_f64() * 1e3);
+        let timing = HeaderValue::try_from(timing).expect("it is visible ASCII");
+        return Ok(first.response().with("server-timing", timing));
     }
     let first = first.event();
     let changes =

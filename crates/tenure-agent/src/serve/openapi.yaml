@@ -45,6 +45,11 @@ paths:
       summary: This file
       x-needs: Nothing
       responses: {"200": {description: This file, content: {application/yaml: {}}}, default: {$ref: "#/components/responses/Error"}}
+  /api/v1/agent:
+    get:
+      summary: The role of the caller's token, or `null`. With a role, also the node name and the version of the agent.
+      x-needs: Nothing
+      responses: *object
 
   /v1/agent/self:
     get:
@@ -213,6 +218,7 @@ paths:
       parameters:
         - {name: own, in: query, schema: {type: boolean},
           description: "Return only the set's own published items, including `extends`. Use this to edit the set."}
+        - {name: consistent, in: query, schema: {type: boolean}, description: Read from the cluster instead of the agent's copy.}
         - {name: version, in: query, schema: {type: integer, minimum: 1}, description: Return this version from the history.}
       responses:
         "200":
@@ -250,7 +256,7 @@ paths:
     get:
       summary: The last 100 versions, oldest first
       x-needs: Find
-      parameters: &paging [*limit, *page]
+      parameters: [{name: newest_first, in: query, schema: {type: boolean}}, *limit, *page]
       responses: *list
   /api/v1/config/{app}/rollback:
     parameters: *app
@@ -267,7 +273,7 @@ paths:
     get:
       summary: The overrides of the set and of the sets that it extends, each with its author and remaining time
       x-needs: Find
-      parameters: *paging
+      parameters: &paging [*limit, *page]
       responses: *list
   /api/v1/config/{app}/overrides/{item}:
     parameters:
@@ -286,6 +292,9 @@ paths:
     delete:
       summary: End an override early
       x-needs: Admin
+      parameters:
+        - &ifLease {name: lease, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"},
+          description: The request fails unless the override or instance still has this lease.}
       responses: *object
 
   /api/v1/sessions:
@@ -364,7 +373,11 @@ paths:
     get:
       summary: All services with their instance counts by state, as in `tenure service ls`
       x-needs: Find
-      parameters: *search
+      parameters:
+        - {name: unhealthy, in: query, schema: {type: boolean}, description: Only services with critical or late instances.}
+        - *prefix
+        - *limit
+        - *page
       responses: *list
   /api/v1/services/{service}:
     get:
@@ -376,10 +389,10 @@ paths:
     delete:
       summary: Deregister an instance
       x-needs: App
-      parameters: [*service, *id]
+      parameters: [*service, *id, *ifLease]
       responses: *object
   /api/v1/services/{service}/{id}/maintenance:
-    parameters: [*service, *id]
+    parameters: [*service, *id, *ifLease]
     put:
       summary: Take an instance out of service
       x-needs: App
@@ -412,7 +425,7 @@ paths:
         - {name: holder_prefix, in: query, schema: {type: string}}
         - {name: resource, in: query, schema: {type: string}}
         - {name: key_prefix, in: query, schema: {type: string}}
-        - {name: parent, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"},
+        - {name: parent, in: query, schema: *leaseId,
           description: List the tree of leases under this lease.}
         - *limit
         - *page
@@ -422,6 +435,7 @@ paths:
     get:
       summary: A lease with its keys, even if it has ended
       x-needs: Read
+      parameters: [{name: limit, in: query, schema: {type: integer, minimum: 0}, description: Return at most this many keys.}]
       responses: *object
     delete:
       summary: Revoke a lease
@@ -481,6 +495,20 @@ paths:
       x-needs: Read
       parameters: [{name: job, in: path, required: true, schema: {type: string}}, *limit, *page]
       responses: *list
+  /api/v1/jobs/{job}/timeline:
+    get:
+      summary: The runs of a job and the times that it has missed, newest first
+      x-needs: Read
+      parameters: [{name: job, in: path, required: true, schema: {type: string}}, *limit, *page]
+      responses: *list
+  /api/v1/changes:
+    get:
+      summary: A `version` that stays the same only while the keys or leases do not change. Asking often costs the cluster little.
+      x-needs: Read
+      parameters:
+        - {name: prefix, in: query, schema: {type: string}, description: The prefix of the keys.}
+        - {name: leases, in: query, schema: {type: boolean}, description: Follow the states of leases instead of keys. Needs Tenure.}
+      responses: *object
   /api/v1/keys:
     get:
       summary: Keys without their values
@@ -523,7 +551,12 @@ paths:
         required: true
         content:
           application/json:
-            schema: {type: object, required: [member], properties: {member: {type: string, description: The member's ID or name.}}}
+            schema:
+              type: object
+              required: [member]
+              properties:
+                member: {type: string, description: The member's ID or name.}
+                from: {type: string, description: The request fails unless the member with this ID is the leader.}
       responses: *object
   /api/v1/cluster/backup:
     get:

@@ -21,7 +21,7 @@ use super::{
     access::{Door, Need, authorize, check_site},
     api,
     call::{Builder, Call, Query, Response, content, json},
-    consul,
+    console, consul,
     context::Context,
     problem::{Problem, Result},
 };
@@ -45,6 +45,12 @@ routes! {
     GET    "/livez"                                       Nothing       api::agent::livez;
     GET    "/metrics"                                     Read          api::agent::metrics;
     GET    "/api/v1/openapi.yaml"                         Nothing       api::agent::openapi;
+    GET    "/api/v1/agent"                                Nothing       api::agent::itself;
+
+    GET    "/"                                            Nothing       console::redirect;
+    GET    "/ui"                                          Nothing       console::redirect;
+    GET    "/ui/"                                         Nothing       console::file;
+    GET    "/ui/{*file}"                                  Nothing       console::file;
 
     GET    "/v1/agent/self"                               ServiceLists  consul::agent::itself;
     GET    "/v1/agent/services"                           ServiceLists  consul::agent::services;
@@ -105,6 +111,8 @@ routes! {
     GET    "/api/v1/lock/history"                         Read          api::locks::history;
     GET    "/api/v1/jobs"                                 Read          api::jobs::list;
     GET    "/api/v1/jobs/{job}"                           Read          api::jobs::runs;
+    GET    "/api/v1/jobs/{job}/timeline"                  Read          api::jobs::timeline;
+    GET    "/api/v1/changes"                              Read          api::changes::version;
     GET    "/api/v1/keys"                                 Read          api::keys::list;
     GET    "/api/v1/key"                                  Read          api::keys::read;
     PUT    "/api/v1/key"                                  Admin         api::keys::write;
@@ -232,7 +240,9 @@ mod tests {
         }
         let line =
             |route: &Route| format!("{} {} {:?}", route.method, route.path.replace('*', ""), route.need);
-        let mut routes: Vec<_> = ROUTES.iter().filter(|route| route.path != "/v1/kv/").map(line).collect();
+        let is_api =
+            |route: &&Route| !["/v1/kv/", "/"].contains(&route.path) && !route.path.starts_with("/ui");
+        let mut routes: Vec<_> = ROUTES.iter().filter(is_api).map(line).collect();
         documented.sort();
         routes.sort();
         assert_eq!(documented, routes);

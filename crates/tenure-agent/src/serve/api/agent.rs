@@ -14,6 +14,13 @@ pub(in crate::serve) async fn openapi(_: Call) -> Result<Response> {
     Ok(content("application/yaml", OPENAPI))
 }
 
+/// Tells the console what the caller's token allows.
+pub(in crate::serve) async fn itself(Call { agent, caller, .. }: Call) -> Result<Response> {
+    Ok(json(&caller.role.map_or(json!({"role": null}), |role| {
+        json!({"role": role.to_string(), "node": agent.local.node.name, "version": env!("CARGO_PKG_VERSION")})
+    })))
+}
+
 /// A restart does not help against an outage of the cluster, and loses the copies. So liveness probes use this.
 pub(in crate::serve) async fn livez(_: Call) -> Result<Response> {
     Ok(json(&json!({"healthy": true})))

@@ -23,8 +23,15 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
 pub(in crate::serve) async fn move_leader(mut call: Call) -> Result<Response> {
     let mut fields = call.fields().await?;
     let wanted: String = fields.required("member")?;
+    let from: String = fields.or_default("from")?;
     fields.finish()?;
     let client = &call.agent.client;
+    if !from.is_empty() {
+        let leader = format!("{:016x}", client.status().await?.leader);
+        if leader != from {
+            return Err(Problem::conflict(format!("field from: the leader is now {leader}, not {from:?}")));
+        }
+    }
     let list = client.member_list(false).await?;
     let to = list
         .members

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::stream;
 use serde_json::json;
 
-use super::{expected_revision, with_age, with_tag};
+use super::{expected_lease, expected_revision, with_age, with_tag};
 use crate::{
-    config::{Author, ConfigError, ConfigSet, files::FileFormat, items::Items},
+    config::{Author, ConfigError, ConfigSet, Latest, Version, files::FileFormat, items::Items},
     reports,
     serve::{
         call::{BODY_BYTES_MAX, Call, Response, json},
@@ -47,6 +47,10 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
         let (items, revision) = set.own_with_revision().await?;
         return Ok(with_tag(json(&items), revision));
     }
+    if call.query.switch("consistent")? {
+        let latest = Latest::from(&set.read().await?);
+        return Ok(with_tag(json(&*latest.items), latest.mod_revision));
+    }
     let followed = call.agent.sets.follow(set.name()).await?;
     let latest = followed.latest.borrow().clone();
     if events::is_wanted(&call) {
@@ -83,14 +87,17 @@ pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
     let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    let is_reversed = call.query.switch("newest_first")?;
     live::respond(&call, move |_| {
         let (set, paging) = (set.clone(), paging.clone());
         async move {
-            let versions = set.history().await?;
+            let mut versions = set.history().await?;
             if versions.is_empty() {
                 set.own().await?;
             }
-            Ok(paging.cut(versions, |version| version.version.to_be_bytes().into()))
+            let place = |version: &Version| if is_reversed { !version.version } else { version.version };
+            versions.sort_by_key(place);
+            Ok(paging.cut(versions, |version| place(version).to_be_bytes().into()))
         }
     })
     .await
@@ -130,7 +137,10 @@ pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn end_override(call: Call) -> Result<Response> {
     let (set, item) = (ConfigSet::new(&call.agent.client, &call.path[0])?, &call.path[1]);
-    set.end_override(item).await?;
+    match expected_lease(&call)? {
+        Some(lease) => set.end_override_with(item, lease).await?,
+        None => set.end_override(item).await?,
+    }
     call.agent.sets.echo(&set).await;
     Ok(json(&json!({"set": set.name(), "item": item})))
 }

@@ -1,6 +1,7 @@
 //! Scheduled jobs and their runs.
 
 use crate::{
+    cron,
     reports::jobs,
     serve::{
         call::{Call, Response},
@@ -32,6 +33,19 @@ pub(in crate::serve) async fn runs(call: Call) -> Result<Response> {
             Ok(paging.cut(jobs::runs(&agent.client, &job).await?, |run| {
                 run.listing.record.scheduled.to_be_bytes().into()
             }))
+        }
+    })
+    .await
+}
+
+pub(in crate::serve) async fn timeline(call: Call) -> Result<Response> {
+    let (paging, job) = (Paging::of(&call.query)?, call.path[0].clone());
+    live::respond(&call, move |agent| {
+        let (paging, job) = (paging.clone(), job.clone());
+        async move {
+            let runs = jobs::runs(&agent.client, &job).await?;
+            let entries = jobs::timeline(runs, &cron::status(&agent.client, &job).await?.missed);
+            Ok(paging.cut(entries.into_iter().rev(), |entry| (!entry.time()).to_be_bytes().into()))
         }
     })
     .await

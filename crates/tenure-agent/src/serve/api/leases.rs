@@ -84,9 +84,11 @@ async fn page(agent: &Context, request: ListRequest, paging: Paging) -> Result<P
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
     let (id, secrets) = (id(&call)?, Secrets::of(&call));
+    let limit = call.query.parsed("limit")?.unwrap_or(usize::MAX);
     live::respond(&call, move |agent| async move {
         let mut lease = reports::leases::with_keys(&agent.client, id).await?;
         secrets.hide_keys(&mut lease);
+        lease.keys.iter_mut().for_each(|keys| keys.truncate(limit));
         Ok(One(lease))
     })
     .await

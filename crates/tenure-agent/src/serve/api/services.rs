@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::stream;
 use serde::Serialize;
 
-use super::with_age;
+use super::{expected_lease, with_age};
 use crate::{
     reports,
     serve::{
@@ -22,9 +22,11 @@ use crate::{
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     let prefix = call.query.text("prefix").unwrap_or_default().to_owned();
+    let wants_all = !call.query.switch("unhealthy")?;
     respond(&call, None, move |list, paging| {
         let counts =
             reports::services::counts(list.instances().filter(|one| one.service.starts_with(&prefix)));
+        let counts = counts.into_iter().filter(|counts| wants_all || counts.critical + counts.late > 0);
         paging.cut(counts, |counts| counts.service.clone().into())
     })
     .await
@@ -75,6 +77,7 @@ async fn respond<T: Serialize>(
 }
 
 pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
+    check_lease(&call).await?;
     let (agent, service, id) = (&call.agent, &call.path[0], &call.path[1]);
     let own_id = split_id(id).0;
     match agent.local.own(own_id).filter(|own| (&own.service, &own.id) == (service, id)) {
@@ -86,13 +89,25 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn start_maintenance(mut call: Call) -> Result<Response> {
     let reason = super::reason(&mut call).await?;
+    check_lease(&call).await?;
     call.agent.services.start_maintenance(&call.path[0], &call.path[1], &reason).await?;
     done(&call, "in maintenance", |found| found.is_none_or(|one| one.maintenance.is_some())).await
 }
 
 pub(in crate::serve) async fn end_maintenance(call: Call) -> Result<Response> {
+    check_lease(&call).await?;
     call.agent.services.end_maintenance(&call.path[0], &call.path[1]).await?;
     done(&call, "in service", |found| found.is_none_or(|one| one.maintenance.is_none())).await
+}
+
+async fn check_lease(call: &Call) -> Result<()> {
+    let Some(expected) = expected_lease(call)? else { return Ok(()) };
+    if call.agent.services.lease_of(&call.path[0], &call.path[1]).await? != expected {
+        return Err(Problem::conflict(format!(
+            "the instance has registered again, and no longer has lease {expected}"
+        )));
+    }
+    Ok(())
 }
 
 async fn done(call: &Call, status: &'static str, is_done: fn(Option<&Instance>) -> bool) -> Result<Response> {

@@ -61,6 +61,9 @@ impl Table {
         let id = &new.id;
         match self.entries.get(id) {
             _ if self.is_closed => return Err(Problem::unavailable("the agent is stopping")),
+            None if count_max == 0 => {
+                return Err(Problem::forbidden("this agent takes no registrations; use `tenure agent`"));
+            }
             None if self.entries.len() >= count_max => {
                 return Err(Problem::too_many(format!(
                     "the agent has {count_max} instances; raise its --max-instances"

@@ -1,0 +1,63 @@
+// Requests to the agent, with its token.
+
+import { parse, stringify } from './json.js';
+
+const TOKEN = 'tenure.token';
+
+/** The agent answers sooner, even if the cluster does not. */
+const TIME_MAX_MS = 20_000;
+
+export class Refusal extends Error {
+  /** @param {number} status 0 if the agent has not answered. @param {string} message */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+
+  /** Whether the same request may succeed later. */
+  get isPassing() {
+    return [0, 429, 502, 503, 504].includes(this.status);
+  }
+}
+
+/** A tab keeps its own token. New tabs get the last one. @param {string | null} token */
+export function setToken(token) {
+  for (const storage of [sessionStorage, localStorage]) {
+    if (token) storage.setItem(TOKEN, token);
+    else storage.removeItem(TOKEN);
+  }
+}
+
+export const token = () => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(TOKEN);
+
+/**
+ * @typedef {object} Options
+ * @property {unknown} [json]
+ * @property {BodyInit} [body]
+ * @property {string | number | null} [revision] The change is refused unless the data still has this revision or ETag. 0: it must not exist.
+ * @property {boolean} [isLong] The response may take any time.
+ */
+
+/** @param {string} method @param {string} route The part after `/api/v1/`. @param {Options} [options] */
+export async function send(method, route, { json, body, revision, isLong } = {}) {
+  const headers = new Headers({ 'Tenure-Token': (token() ?? '').replace(/[^!-~]/g, '?') });
+  if (revision !== undefined && revision !== null) headers.set('If-Match', String(revision));
+  const signal = isLong ? null : AbortSignal.timeout(TIME_MAX_MS);
+  // The path is relative, so that a proxy can serve the agent below a prefix.
+  const request = fetch(`../api/v1/${route}`, { method, headers, signal, body: json === undefined ? body : stringify(json) });
+  const response = await request.catch(unanswered);
+  if (response.ok) return response;
+  const problem = await response.json().catch(() => ({}));
+  throw new Refusal(response.status, problem.error ?? `HTTP ${response.status}`);
+}
+
+/** @param {string} route @returns {Promise<{data: any, headers: Headers}>} */
+export async function get(route) {
+  const response = await send('GET', route);
+  return { data: parse(await response.text().catch(unanswered)), headers: response.headers };
+}
+
+/** @returns {never} */
+export function unanswered() {
+  throw new Refusal(0, 'no answer');
+}

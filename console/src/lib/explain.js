@@ -1,0 +1,88 @@
+// Why a lease ended, in the user's language. The agent sends the English sentences, and the facts from which the Chinese ones are built.
+
+import { lines, shown } from './bytes.js';
+import { duration, isChinese } from './i18n.js';
+
+/** @import { Explanation, Fact } from './model.js' */
+/** @typedef {Record<string, (fact: any) => string>} Phrases */
+
+/** @param {{id: string, holder?: string}} lease */
+const name = ({ id, holder }) => (holder ? `${shown(holder)} 的租约 ${id}` : `租约 ${id}`);
+
+/** @param {any} holder */
+const holder = ({ lease, key }) => (lease ? name(lease) : `键 ${shown(key)}`);
+
+/** @type {Phrases} */
+const CAUSES = {
+  revoked: ({ by, reason }) => `已被${by ? `用户 ${shown(by)} ` : '客户端'}撤销，${reason ? `原因是“${shown(reason)}”` : '未说明原因'}`,
+  revoked_hidden: () => '已被撤销',
+  lifetime_over: ({ lifetime_ms }) => `已过期，因为已达到 ${duration(lifetime_ms)} 的最长存活时间`,
+  parent_ended: ({ parent }) => `已随父租约${parent ? ` ${parent} ` : ''}一同结束`,
+  ended_above: ({ above, is_parent, cause }) => `已随${is_parent ? '父' : '上级'}租约一同结束：${name(above)} ${phrase(CAUSES, cause)}`,
+  revoked_above: ({ by }) => `已随上级租约一同结束，该租约被用户 ${shown(by)} 撤销`,
+  renewals_refused: ({ why }) => `已过期，因为续约被拒绝：${why}`,
+  never_renewed: ({ ttl_ms, grace_ms, leader_changed }) =>
+    `从未续约，已在 ${duration(ttl_ms)} 的 TTL ${grace_ms ? `和 ${duration(grace_ms)} 的宽限期` : ''}结束后过期${leader_changed ? '；其间发生过 Leader 切换' : ''}`,
+  not_renewed: () => '已过期，因为没有及时续约',
+  renewals_stopped: ({ connected, leader_changed }) =>
+    `已过期，因为客户端${connected === false ? '断开了连接，' : ''}${leader_changed ? '在 Leader 切换后' : ''}没有再续约${connected ? '（当时连接仍未断开）' : ''}`,
+};
+
+/** @type {Phrases} */
+const STANDINGS = {
+  alive: () => '仍然有效',
+  late: ({ late_ms }) => `没有及时续约，已逾期 ${duration(late_ms)}`,
+  lost_place: () => '仍然有效，但排队用的键已被删除，因此失去了队列中的位置',
+  waiting: ({ resources }) => `仍然有效，正在等待 ${resources.map(shown).join('、')}`,
+  claiming: ({ places }) => {
+    const place = (/** @type {any} */ { resource, ahead }) =>
+      ahead ? `在 ${shown(resource)} 的队列中排第 ${ahead + 1} 位` : `持有 ${shown(resource)}`;
+    return `仍然有效，${places.map(place).join('，')}`;
+  },
+};
+
+/** @type {Phrases} */
+const EVENTS = {
+  granted: ({ ttl_ms, grace_ms, lifetime_ms, parent }) =>
+    [
+      ttl_ms ? `授予租约，TTL 为 ${duration(ttl_ms)}` : '授予租约，没有 TTL',
+      grace_ms && `宽限期为 ${duration(grace_ms)}`,
+      lifetime_ms && `最长存活时间为 ${duration(lifetime_ms)}`,
+      parent && `父租约为 ${parent}`,
+    ]
+      .filter(Boolean)
+      .join('，'),
+  last_renewal: () => '最后一次续约',
+  new_leader: () => '新的 Leader 接管集群',
+  connection_closed: ({ address }) => `来自 ${address} 的客户端连接已关闭`,
+  connection_open: ({ address }) => `来自 ${address} 的客户端连接仍未断开`,
+  ended: ({ state, key_count }) => `${state === 'revoked' ? '租约被撤销' : '租约过期'}${key_count ? `，删除了 ${key_count} 个键` : ''}`,
+  became_free: ({ resource }) => `${shown(resource)} 变为空闲`,
+  passed: ({ resource, to }) => `${shown(resource)} 转交给 ${holder(to)}`,
+  still_held: ({ resource, by }) => `${shown(resource)} 仍由 ${holder(by)} 持有`,
+};
+
+/** @type {Phrases} */
+const UNKNOWN = {
+  hidden: () => '持有者等详细信息，因为你无权查看此租约',
+  silent_member: ({ member, why }) => `客户端是否连接过 ${member}，该成员没有响应（${why}）`,
+  forgotten_connection: () => '客户端当时是否在线，没有成员记得它的连接',
+  next_holder: ({ resource, why }) => `此后由谁持有 ${shown(resource)}（${why}）`,
+};
+
+/** @param {Phrases} phrases @param {Fact} fact */
+const phrase = (phrases, fact) => phrases[fact.kind](fact);
+
+/** @param {Explanation} explanation */
+export function sentence({ explanation, lease, cause, outlook }) {
+  if (isChinese() && cause) return `${name(lease)} ${phrase(CAUSES, cause)}。`;
+  if (!isChinese() || !outlook) return lines(explanation);
+  const end = outlook.ends_with ? `它将随父租约 ${outlook.ends_with} 一同结束` : `如不续约，将在 ${duration(outlook.expires_in_ms)} 后过期`;
+  return `${name(lease)} ${phrase(STANDINGS, outlook)}；${end}。`;
+}
+
+/** @param {Explanation['timeline'][number]} moment */
+export const event = (moment) => (isChinese() ? phrase(EVENTS, moment) : lines(moment.event));
+
+/** @param {Explanation} explanation */
+export const unknown = ({ unknown, unknown_details }) => (isChinese() ? unknown_details.map((fact) => phrase(UNKNOWN, fact)) : unknown);

@@ -1,0 +1,54 @@
+// The JSON of the agent's routes, as far as the console uses it. Fields that only Tenure has are optional, because they are missing on etcd.
+
+/** @import { Text } from './bytes.js' */
+/** @import { Json, JsonObject } from './json.js' */
+
+/** @typedef {{cause: string, reason?: string, revoked_by?: string, at: string}} End */
+/** @typedef {{resource: Text, token: number, ahead?: number}} Claim */
+/**
+ * @typedef {{id: string, ttl: number, left: number, keys?: Text[], state?: string, ttl_ms?: number, left_ms?: number, late_ms?: number,
+ *   grace_ms?: number, lifetime_ms?: number, holder?: string, parent?: string, claims?: Claim[], key_count?: number, granted_at?: string,
+ *   renewed_from?: string, reserved_for?: string, end?: End}} Lease
+ */
+/** @typedef {{kind: string, [parameter: string]: any}} Fact A cause, an event or a state, with its parameters. */
+/**
+ * @typedef {{explanation: string, cause?: Fact, outlook?: Fact, timeline: (Fact & {at: string, event: string})[], unknown: string[],
+ *   unknown_details: Fact[], lease: Lease}} Explanation
+ */
+/** @typedef {{name: Text, lease: string, holder?: string, token: number, holders: number, waiting: number}} Lock */
+/** @typedef {{token: number, lease: string, holder?: string, until_revision: ?number, from: ?string, until: ?string, end: ?End}} Held */
+/** @typedef {{service: string, healthy: number, critical: number, late: number, maintenance: number}} Service */
+/**
+ * @typedef {{service: string, id: string, state: string, address: string, port?: number, tags: string[], meta: Record<string, string>,
+ *   output: string, maintenance?: string}} Instance
+ */
+/** @typedef {{set: string, version: number, overrides: number}} ConfigSet */
+/** @typedef {{version: number, published_at_unix_ms: number, author: string, note: string, items: ?JsonObject}} Version */
+/** @typedef {{set: string, item: string, value: Json, lease: string, by: ?string, ttl_ms: ?number, remaining_ms: ?number}} Override */
+/** @typedef {{kind: string, code?: number}} Outcome */
+/**
+ * @typedef {{job: string, every: string, zone: string, next: ?number, runners: ?{host: string}[], missed_count: number,
+ *   last_run: ?{scheduled: number, host: string}, last_result: ?Outcome}} Job
+ */
+/**
+ * @typedef {{kind: 'run', scheduled: number, host: string, result: Outcome, took_ms: ?number}
+ *   | {kind: 'missed', first: number, last: number, count: number}} JobEntry
+ */
+/** @typedef {{id: string, user: string, data: JsonObject, idle_ms: number, left_ms: number, created_at: string, lease: string}} Session */
+/** @typedef {{key: Text, value?: Text, create_revision: number, mod_revision: number, version: number, lease?: string}} Key */
+/** @typedef {{prefix: Text, count: number}} Folder */
+/** @typedef {{used_percent: number, remedy: string}} QuotaWarning */
+/**
+ * @typedef {{version: string, leader: string, is_leader: boolean, raft_index: number, raft_applied_index: number, db_size: number,
+ *   db_size_in_use: number, db_size_quota: number, errors: string[], header: {revision: number, raft_term: number}}} MemberStatus
+ */
+/** @typedef {{id: string, name: string, is_learner: boolean, endpoint?: string, status?: MemberStatus, error?: string}} Member */
+/** @typedef {{cluster_id: string, leader: string, voters: number, voters_reached: number, members: Member[]}} Cluster */
+/**
+ * @typedef {{member_id: string, revision: number, is_tenure: boolean, version: string, db_size_in_use: number, db_size_quota: ?number,
+ *   quota_warning: ?QuotaWarning, alarms: string[], leases: ?{active: number, pending: number, late: number},
+ *   totals: ?{granted: number, expired: number, revoked: number}}} Summary
+ */
+/** @typedef {{role: ?string, node?: string, version?: string}} Agent */
+
+export {};

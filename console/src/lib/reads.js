@@ -1,0 +1,31 @@
+// The reads that several views share, and the watches that keep reads up to date.
+
+import { read } from './live.js';
+import { url } from './url.js';
+
+/** @import { Text } from './bytes.js' */
+/** @import { Live } from './live.js' */
+/** @import { Agent, Summary } from './model.js' */
+
+/** How many rows a page of a list has. */
+export const ROWS = 50;
+
+/** For data that depends on the states of leases. */
+export const LEASES = { watch: 'changes?leases' };
+
+/** For data that depends on the keys with this prefix. @param {Text} prefix */
+export const keys = (prefix) => ({ watch: url('changes', { prefix }) });
+
+/** For data that the agent has in memory. */
+export const COPY = { every: 100, isCheap: true };
+
+/** @returns {Live<Agent>} */
+export const agent = () => read('agent');
+
+/** @returns {Live<Summary>} */
+export const summary = () => read('summary', { every: 1000, isCheap: true });
+
+export const isEtcd = () => summary().data?.is_tenure === false;
+
+/** Whether the token allows an action. The agent checks it again. @param {string} [role] One that is enough, besides `admin`. */
+export const may = (role) => ['admin', role].includes(agent().data?.role ?? '');

@@ -1,0 +1,99 @@
+// The members of the cluster.
+
+import { send, unanswered } from '../lib/api.js';
+import { shown } from '../lib/bytes.js';
+import { h } from '../lib/dom.js';
+import { count, size, t } from '../lib/i18n.js';
+import { read } from '../lib/live.js';
+import { may, summary } from '../lib/reads.js';
+import { ask, confirm } from '../ui/dialog.js';
+import { badge, button, data, facts, none, panel } from '../ui/parts.js';
+import { loaded, table } from '../ui/table.js';
+
+/** @import { Live } from '../lib/live.js' */
+/** @import { Cluster, Member } from '../lib/model.js' */
+
+/** A member that hangs makes the read slow, but not expensive. @param {number} every @returns {Live<Cluster>} */
+export const members = (every) => read(`cluster?${every}`, { every, isCheap: true });
+
+/** @param {Member} member */
+export const memberName = ({ id, name }) => name || id;
+
+/** @returns {import('../ui/parts.js').Page} */
+export function cluster() {
+  const live = members(150);
+  return {
+    title: t('Cluster'),
+    actions: may() && button(t('Download a backup'), backup),
+    command: 'tenure status',
+    body: live.data ? details(live.data) : panel(null, loaded(live, () => null)),
+  };
+}
+
+/** @param {Cluster} cluster */
+function details({ cluster_id, leader, voters, voters_reached, members }) {
+  const leading = members.find((member) => member.id === leader);
+  const newest = Math.max(...members.map((member) => member.status?.raft_index ?? 0));
+  const status = leading?.status ?? members.find((member) => member.status)?.status;
+  const quota = status && status.db_size_quota > 0 ? status.db_size_quota : null;
+  const warning = summary().data?.quota_warning;
+  const action = (/** @type {Member} */ member) =>
+    leading && member !== leading && member.status && !member.is_learner
+      ? button(t('Make leader'), () => moveLeader(leading, member), { of: shown(memberName(member)) })
+      : null;
+  const problems = (/** @type {Member} */ { status, error }) => [...(status?.errors ?? []), ...(status || !error ? [] : [error])].join('; ');
+  return [
+    panel(
+      null,
+      facts([
+        [t('Leader'), leading ? data(memberName(leading)) : badge('bad', t('no leader'))],
+        [t('Voters that answer'), badge(voters_reached === voters ? 'good' : voters_reached > voters / 2 ? 'warn' : 'bad', `${voters_reached} / ${voters}`)],
+        [t('Revision'), status?.header.revision],
+        [t('Term'), status?.header.raft_term],
+        [t('Store'), status && `${size(status.db_size_in_use)}${quota ? ` / ${size(quota)}` : ''}`],
+        [t('Cluster ID'), h('span.mono', {}, cluster_id)],
+      ]),
+      warning && h('p.note', {}, t('The store is {percent} % full.', { percent: warning.used_percent }), ' ', warning.remedy),
+    ),
+    panel(
+      t('Members'),
+      table(members, (member) => member.id, [
+        [t('Member'), (member) => [h('strong', {}, data(memberName(member))), h('div.mono.muted', {}, data(member.endpoint))]],
+        [t('Role'), role, 'tight'],
+        [t('Lag'), ({ status }) => (status ? count(Math.max(0, newest - status.raft_applied_index)) : none()), 'number.tight'],
+        [t('Size'), ({ status }) => (status ? size(status.db_size) : none()), 'wide.number.tight'],
+        [t('API version'), ({ status }) => status?.version ?? none(), 'wide.tight'],
+        [t('Alarms and errors'), (member) => (problems(member) ? h('span.failure', {}, problems(member)) : none()), 'wide'],
+        may() && [t('Actions'), action, 'actions'],
+      ]),
+    ),
+  ];
+}
+
+/** @param {Member} member */
+function role({ status, is_learner }) {
+  if (!status) return badge('bad', t('unreachable'));
+  if (status.is_leader) return badge('good', t('leader'));
+  return badge('plain', is_learner ? t('learner') : t('follower'));
+}
+
+/** @param {Member} from @param {Member} to */
+function moveLeader(from, to) {
+  const title = t('Make {name} the leader?', { name: shown(memberName(to)) });
+  const words = { title, text: t('Writes pause for a moment. Leases keep their remaining time.'), verb: t('Make leader'), done: t('The leadership has moved.') };
+  confirm(words, () => send('PUT', 'cluster/leader', { json: { member: to.id, from: from.id } }));
+}
+
+function backup() {
+  ask(t('Download a backup'), {
+    body: h('p', {}, t('It contains all keys, leases and users. For a large store, use `tenure snapshot save`.')),
+    verb: t('Download'),
+    run: async () => {
+      const content = await (await send('GET', 'cluster/backup', { isLong: true })).blob().catch(unanswered);
+      const href = URL.createObjectURL(content);
+      h('a', { href, download: `tenure-${new Date().toISOString().slice(0, 19).replaceAll(':', '')}.backup` }).click();
+      setTimeout(() => URL.revokeObjectURL(href), 60_000);
+      return t('The backup has {size}.', { size: size(content.size) });
+    },
+  });
+}

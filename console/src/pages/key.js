@@ -1,0 +1,122 @@
+// One key: its value as text, JSON or bytes, its earlier versions, and its editor.
+
+import { get, send } from '../lib/api.js';
+import { editable, hex, lines, quoted, shown, toBytes } from '../lib/bytes.js';
+import { h } from '../lib/dom.js';
+import { size, t } from '../lib/i18n.js';
+import { parse, stringify } from '../lib/json.js';
+import { read } from '../lib/live.js';
+import { keys, may } from '../lib/reads.js';
+import { href, url } from '../lib/url.js';
+import { ask, confirm, editor } from '../ui/dialog.js';
+import { badge, button, empty, facts, leaseLink, panel, tabs } from '../ui/parts.js';
+import { loaded } from '../ui/table.js';
+import { folders } from './keys.js';
+
+/** @import { Text } from '../lib/bytes.js' */
+/** @import { Key } from '../lib/model.js' */
+/** @import { View } from '../lib/url.js' */
+
+/** Browsers become slow with more. */
+const SHOWN_BYTES_MAX = 128 * 1024;
+
+/** @param {View} view @returns {import('../ui/parts.js').Page} */
+export function key(view) {
+  const [key, revision] = [view.bytes('key'), view.text('revision')];
+  /** @type {import('../lib/live.js').Live<Key>} */
+  const live = read(url('key', { key, revision }), revision ? { every: Infinity } : keys(key));
+  const found = live.data;
+  const missing = live.error?.status === 404 && empty(t('This key does not exist.'), `tenure put ${quoted(key)} hello`);
+  const current = revision && h('a', { href: view.with({ revision: null }) }, t('Current version'));
+  return {
+    title: shown(key),
+    above: [t('Keys'), href('keys')],
+    status: revision && [badge('warn', t('earlier version')), current],
+    actions: found && !revision && may() && [button(t('Delete'), () => remove(found), { kind: 'danger' }), button(t('Edit'), () => edit(found), { kind: 'primary' })],
+    command: `tenure get ${quoted(key)}${revision && ` --rev ${quoted(revision)}`}`,
+    body: found ? details(found, view) : panel(null, missing || loaded(live, () => null)),
+  };
+}
+
+/** @param {Key} found @param {View} view */
+function details({ key, value = '', version, mod_revision, create_revision, lease }, view) {
+  const forms = formsOf(value);
+  const chosen = forms.find(([name]) => name === view.text('as')) ?? forms[0];
+  const earlier = version > 1 && h('a', { href: view.with({ revision: mod_revision - 1 }) }, t('Previous version'));
+  /** @type {[string, string][]} */
+  const choices = forms.map(([name, label], place) => [place === 0 && !view.text('as') ? '' : name, label]);
+  return [
+    panel(
+      null,
+      h('div.toolbar', {}, folders(key)),
+      facts([
+        [t('Size'), size(toBytes(value).length)],
+        [t('Version'), [version, earlier && [' · ', earlier]]],
+        [t('Changed at revision'), mod_revision],
+        [t('Created at revision'), create_revision],
+        [t('Lease'), leaseLink(lease)],
+      ]),
+    ),
+    panel(
+      null,
+      h('div.toolbar', {}, tabs(view, 'as', choices, t('Format'))),
+      value === '' ? empty(t('The value is empty.')) : h('pre.value', {}, chosen[2]()),
+      toBytes(value).length > SHOWN_BYTES_MAX && h('p.pager', {}, t('Only the beginning is shown.')),
+    ),
+  ];
+}
+
+/** The ways to show a value, the best first. @param {Text} value @returns {[string, string, () => string][]} */
+function formsOf(value) {
+  /** @type {[string, string, () => string][]} */
+  const forms = [['binary', t('Binary'), () => dump(toBytes(value).slice(0, SHOWN_BYTES_MAX))]];
+  if (typeof value !== 'string') return forms;
+  forms.unshift(['text', t('Text'), () => lines(value.slice(0, SHOWN_BYTES_MAX))]);
+  try {
+    const pretty = /^\s*[[{]/.test(value) && value.length <= SHOWN_BYTES_MAX && stringify(parse(value), 2);
+    if (pretty) forms.unshift(['json', 'JSON', () => lines(pretty)]);
+  } catch {
+    // It only begins like JSON.
+  }
+  return forms;
+}
+
+/** @param {Uint8Array} bytes */
+function dump(bytes) {
+  const width = window.innerWidth < 720 ? 8 : 16;
+  const line = (/** @type {unknown} */ _, /** @type {number} */ number) => {
+    const part = [...bytes.subarray(number * width, (number + 1) * width)];
+    const text = part.map((byte) => (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : '·')).join('');
+    return `${(number * width).toString(16).padStart(5, '0')}  ${part.map(hex).join(' ').padEnd(3 * width)} ${text}`;
+  };
+  return Array.from({ length: Math.ceil(bytes.length / width) }, line).join('\n');
+}
+
+/** @param {Key} found */
+function edit({ key, value = '', mod_revision }) {
+  const { text, isEscaped, read } = editable(value);
+  const label = isEscaped ? t('Value. Write \\xNN for a byte, \\r for CR and \\\\ for a backslash.') : t('Value');
+  /** @param {number} revision @param {Text} [newest] The value that saving would replace. @returns {import('../ui/dialog.js').Step} */
+  const step = (revision, newest) => ({
+    body: [
+      editor('value', label, text),
+      newest !== undefined && h('div', {}, h('p', {}, t('Saving replaces this newer value:')), h('pre.value', {}, editable(newest).text.slice(0, 4096))),
+    ],
+    verb: t('Save'),
+    ifChanged: [t('Compare with the newest version'), () => get(url('key', { key })).then(({ data }) => step(data.mod_revision, data.value))],
+    run: async (field) => {
+      const body = read(field('value'));
+      if (!body) throw new Error(t('A backslash must begin \\xNN, \\n, \\r, \\t or \\\\.'));
+      await send('PUT', url('key', { key }), { body, revision });
+      return t('The key was saved.');
+    },
+  });
+  ask(t('Edit {name}', { name: shown(key) }), step(mod_revision), { isWide: true });
+}
+
+/** @param {Key} found */
+function remove({ key, mod_revision }) {
+  const title = t('Delete {name}?', { name: shown(key) });
+  const words = { title, text: t('Programs that watch this key see the deletion at once.'), verb: t('Delete'), done: t('The key was deleted.') };
+  confirm(words, () => send('DELETE', url('key', { key }), { revision: mod_revision }));
+}

@@ -1,0 +1,54 @@
+// The keys as a tree, one folder at a time.
+
+import { fromBytes, quoted, shown, toBytes } from '../lib/bytes.js';
+import { h } from '../lib/dom.js';
+import { count, t } from '../lib/i18n.js';
+import { read } from '../lib/live.js';
+import { ROWS, keys } from '../lib/reads.js';
+import { href, url } from '../lib/url.js';
+import { empty, filter, leaseLink, link, panel } from '../ui/parts.js';
+import { list, table } from '../ui/table.js';
+
+/** @import { Text } from '../lib/bytes.js' */
+/** @import { Folder, Key } from '../lib/model.js' */
+
+const SLASH = 0x2f;
+
+/** Links to the folders above a key or a prefix. @param {Text} key */
+export function folders(key) {
+  const bytes = toBytes(key);
+  const ends = [...bytes.keys()].filter((place) => bytes[place] === SLASH).map((place) => place + 1);
+  const links = ends.map((end, place) => link('keys', { prefix: fromBytes(bytes.slice(0, end)) }, fromBytes(bytes.slice(ends[place - 1] ?? 0, end))));
+  return h('nav.folders', { 'aria-label': t('Folders') }, h('a', { href: href('keys') }, t('All keys')), links);
+}
+
+/** @param {(Key | Folder)[]} rows @param {number} [start] How many bytes of each name to leave out. */
+export function keyTable(rows, start = 0) {
+  const rest = (/** @type {Text} */ name) => fromBytes(toBytes(name).slice(start)) || name;
+  const name = (/** @type {Key | Folder} */ row) =>
+    'key' in row ? link('key', { key: row.key }, rest(row.key)) : h('strong.folder', {}, link('keys', { prefix: row.prefix }, rest(row.prefix)));
+  return table(rows, (row) => ('key' in row ? shown(row.key) : [shown(row.prefix)]), [
+    [t('Key'), name, 'mono'],
+    [t('Keys'), (row) => 'count' in row && count(row.count), 'number.tight'],
+    rows.some((row) => 'lease' in row) && [t('Lease'), (row) => 'lease' in row && leaseLink(row.lease), 'wide.tight'],
+    [t('Version'), (row) => 'key' in row && row.version, 'wide.number.tight'],
+    [t('Revision'), (row) => 'key' in row && row.mod_revision, 'number.tight'],
+  ]);
+}
+
+/** @param {import('../lib/url.js').View} view @returns {import('../ui/parts.js').Page} */
+export function tree(view) {
+  const prefix = view.bytes('prefix');
+  /** @type {import('../lib/live.js').Live<(Key | Folder)[]>} */
+  const live = read(url('keys', { prefix, separator: '/', limit: ROWS, page: view.text('page') }), keys(prefix));
+  const ifEmpty = empty(prefix ? t('No key has this prefix.') : t('There are no keys.'), `tenure put ${prefix ? quoted(prefix) : ''}greeting hello`);
+  return {
+    title: t('Keys'),
+    command: `tenure get --prefix ${quoted(prefix)} --keys-only`,
+    body: panel(
+      null,
+      h('div.toolbar', {}, folders(prefix), filter(view, 'prefix', t('Key begins with…'))),
+      list(live, view, ifEmpty, (rows) => keyTable(rows, toBytes(prefix).lastIndexOf(SLASH) + 1)),
+    ),
+  };
+}

@@ -1,0 +1,103 @@
+// The locks that are held, and one lock with its queue and its recent holders.
+
+import { send } from '../lib/api.js';
+import { quoted, shown } from '../lib/bytes.js';
+import { h } from '../lib/dom.js';
+import { count, duration, t } from '../lib/i18n.js';
+import { read } from '../lib/live.js';
+import { ROWS, keys, may } from '../lib/reads.js';
+import { href, url } from '../lib/url.js';
+import { confirm } from '../ui/dialog.js';
+import { cause, leaseBars } from '../ui/leases.js';
+import { badge, button, data, empty, filter, leaseLink, link, none, panel, time } from '../ui/parts.js';
+import { list, table } from '../ui/table.js';
+
+/** @import { Text } from '../lib/bytes.js' */
+/** @import { Live } from '../lib/live.js' */
+/** @import { Held, Lease, Lock } from '../lib/model.js' */
+/** @import { View } from '../lib/url.js' */
+/** @import { Page } from '../ui/parts.js' */
+
+/** @param {Text} name @param {string} holder @param {number} token The agent refuses if another holder has the lock by then. */
+function breakLock(name, holder, token) {
+  const title = t('Break {name}?', { name: shown(name) });
+  const text = t('{holder} (token {token}) loses the lock, and the next in the queue gets it.', { holder: shown(holder), token });
+  const words = { title, text, verb: t('Break'), done: t('The lock was broken.'), hasReason: true };
+  confirm(words, (reason) => send('DELETE', url('lock', { name, token }), { json: { reason } }));
+}
+
+/** @param {Lock[]} rows */
+export function lockTable(rows) {
+  const action = (/** @type {Lock} */ { name, holder, lease, token }) =>
+    button(t('Break'), () => breakLock(name, holder ?? lease, token), { of: shown(name) });
+  return table(rows, (lock) => lock.name, [
+    [t('Lock'), ({ name }) => link('lock', { name }, name)],
+    [t('Holder'), (lock) => [data(lock.holder), lock.holders > 1 && h('span.muted', {}, ` +${lock.holders - 1}`)]],
+    [t('Lease'), (lock) => leaseLink(lock.lease), 'wide'],
+    [t('Token'), (lock) => lock.token, 'wide.number.tight'],
+    [t('Waiting'), (lock) => (lock.waiting ? badge('info', count(lock.waiting)) : none()), 'number.tight'],
+    may() && [t('Actions'), action, 'wide.actions'],
+  ]);
+}
+
+/** @param {View} view @returns {Page} */
+export function locks(view) {
+  const prefix = view.bytes('prefix');
+  /** @type {Live<Lock[]>} */
+  const live = read(url('locks', { prefix, limit: ROWS, page: view.text('page') }), keys(prefix));
+  const ifEmpty = prefix ? empty(t('No lock matches.')) : empty(t('No lock is held.'), 'tenure lock run locks/demo -- sleep 60');
+  return {
+    title: t('Locks'),
+    command: 'tenure lock ls',
+    body: panel(null, h('div.toolbar', {}, filter(view, 'prefix', t('Name begins with…'))), list(live, view, ifEmpty, lockTable)),
+  };
+}
+
+/** @param {View} view @returns {Page} */
+export function lock(view) {
+  const name = view.bytes('name');
+  /** @type {Live<Lease[]>} */
+  const queue = read(url('lock', { name, limit: ROWS, page: view.text('page') }), keys(name));
+  /** @type {Live<Held[]>} */
+  const history = read(url('lock/history', { name }), { ...keys(name), every: 60_000 });
+  const free = empty(t('Nobody holds this lock.'), `tenure lock run ${quoted(name)} -- sleep 60`);
+  return {
+    title: shown(name),
+    above: [t('Locks'), href('locks')],
+    command: `tenure lock who ${quoted(name)}`,
+    body: [
+      panel(t('Holder and queue'), list(queue, view, free, (rows) => queueTable(name, rows, queue.at))),
+      panel(t('Recent holders'), list(history, null, empty(t('The history has no earlier holder.')), holders)),
+    ],
+  };
+}
+
+/** @param {Text} name @param {Lease[]} leases @param {number} at */
+function queueTable(name, leases, at) {
+  const claim = (/** @type {Lease} */ lease) => lease.claims?.find((one) => shown(one.resource) === shown(name)) ?? { token: 0, ahead: 0 };
+  const action = (/** @type {Lease} */ lease) =>
+    !claim(lease).ahead && button(t('Break'), () => breakLock(name, lease.holder ?? lease.id, claim(lease).token), { kind: 'danger' });
+  return table(leases, (lease) => [lease.id, claim(lease).token], [
+    [t('Place'), (lease) => (claim(lease).ahead ? (claim(lease).ahead ?? 0) + 1 : badge('good', t('holds'))), 'tight'],
+    [t('Holder'), (lease) => data(lease.holder)],
+    [t('Lease'), (lease) => leaseLink(lease.id), 'wide'],
+    [t('Time left'), leaseBars(leases, at), 'wide.timer'],
+    [t('Token'), (lease) => claim(lease).token, 'number.tight'],
+    may() && [t('Actions'), action, 'actions'],
+  ]);
+}
+
+/** The cluster knows the time only if a lease has begun or ended with the lock. @param {Held[]} all */
+function holders(all) {
+  const entry = (/** @type {Held} */ { token, lease, holder, from, until, until_revision, end }) => {
+    const outcome = end ? cause(end) : until_revision === null ? t('holds it now') : t('released');
+    const took = from && until && ` · ${duration(Math.max(0, Date.parse(until) - Date.parse(from)))}`;
+    return h(
+      end?.cause === 'not_renewed' ? 'li.marked' : 'li',
+      { 'data-key': `${token} ${lease}` },
+      h('span.muted', {}, t('token {token}', { token })),
+      h('span', {}, link('lease', { id: lease }, holder || lease), h('span.muted', {}, ' · ', outcome, until && [' · ', time(until)], took)),
+    );
+  };
+  return h('ol.timeline', {}, all.map(entry));
+}

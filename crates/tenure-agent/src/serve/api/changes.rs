@@ -1,0 +1,17 @@
+//! Whether it is worth reading keys or leases again.
+
+use serde_json::json;
+
+use super::secrets::Secrets;
+use crate::serve::{
+    call::{Call, Response, json},
+    changes::Topic,
+    problem::Result,
+};
+
+pub(in crate::serve) async fn version(call: Call) -> Result<Response> {
+    let prefix = call.query.bytes("prefix");
+    Secrets::of(&call).check(&prefix)?;
+    let topic = if call.query.switch("leases")? { Topic::Leases } else { Topic::Prefix(prefix) };
+    Ok(json(&json!({"version": call.agent.changes.version(topic).await?.to_string()})))
+}

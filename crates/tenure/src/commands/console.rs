@@ -1,0 +1,45 @@
+//! `console`: runs an agent that exists only to serve the web console.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use anyhow::Result;
+use serde_json::json;
+use tenure_agent::serve::{Listen, Role, Settings};
+use tenure_client::Client;
+
+use crate::{
+    agent::start,
+    child::Signals,
+    cli,
+    print::{Format, Out},
+};
+
+/// Not an agent's port, so that no application mistakes the console for its agent.
+const PORT: u16 = 8580;
+
+pub async fn console(client: &Client, args: &cli::Console, out: &mut Out) -> Result<()> {
+    // A wrong endpoint or password is better reported here than in the browser.
+    client.member_list(false).await?;
+    let mut signals = Signals::catch()?;
+    let dir = tempfile::Builder::new().prefix("tenure-console-").tempdir()?;
+    let mut settings = Settings::new(dir.path());
+    let address = args.listen.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)));
+    settings.listen = vec![Listen::Tcp { address, uses_tls: None }];
+    settings.moves_ports = args.listen.is_none();
+    (settings.dns, settings.instance_count_max) = (None, 0);
+    settings.requires_tokens = args.read_only || client.has_credentials();
+    let agent = start(client.clone(), settings).await?;
+
+    let mut url = format!("{}/ui/", agent.urls()[0]);
+    if agent.needs_tokens() {
+        url = format!("{url}#token={}", agent.token(if args.read_only { Role::Read } else { Role::Admin }));
+    }
+    match out.format() {
+        Format::Json | Format::Yaml => out.document(&json!({"url": url}))?,
+        Format::Table => out.line(&format!("Console: {url}"))?,
+        Format::Name => out.line(&url)?,
+    }
+    signals.next().await;
+    agent.stop().await;
+    Ok(())
+}
