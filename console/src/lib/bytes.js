@@ -33,7 +33,7 @@ const escapeBytes = (bytes) => Array.from(bytes, (byte) => `\\x${hex(byte)}`).jo
 /** @param {string} character */
 const escapeOne = (character) => ESCAPES[character] ?? escapeBytes(toBytes(character));
 
-/** One line, in which different bytes look different. `unescape` reverses it. @param {Text} text */
+/** One line, in which different bytes look different. `unescape` reverses it. @param {Text} text @returns {string} */
 export function shown(text) {
   if (typeof text === 'string') return text.replaceAll('\\', '\\\\').replace(HIDDEN, escapeOne);
   return Array.from(toBytes(text), (byte) => (byte < 0x80 ? shown(String.fromCharCode(byte)) : escapeBytes([byte]))).join('');

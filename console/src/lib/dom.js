@@ -40,7 +40,7 @@ export function patch(parent, children) {
   const keys = new Set(wanted.map(keyOf));
   /** @type {Map<string, ChildNode>} */
   const keyed = new Map();
-  for (const node of [...parent.childNodes]) {
+  for (const node of Array.from(parent.childNodes)) {
     const key = keyOf(node);
     if (key !== null && !keys.has(key)) node.remove();
     else if (key !== null) keyed.set(key, node);

@@ -39,6 +39,7 @@ pub async fn console(client: &Client, args: &cli::Console, out: &mut Out) -> Res
         Format::Table => out.line(&format!("Console: {url}"))?,
         Format::Name => out.line(&url)?,
     }
+    out.flush()?;
     signals.next().await;
     agent.stop().await;
     Ok(())
