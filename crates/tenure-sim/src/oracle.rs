@@ -248,7 +248,9 @@ impl<'a> Evidence<'a> {
                     Ask::Read(Read::LeaseTable(query), Consistency::Linearizable),
                     Some((_, Answer::LeaseTable(page))),
                 ) => {
-                    for lease in &page.live {
+                    // A list can have the leases of other clients. If their ID is granted again, it is unknown which life it shows.
+                    let is_reused = |id| history.leases.contains_key(&LeaseLife { id, nth: 2 });
+                    for lease in page.live.iter().filter(|lease| !is_reused(lease.row.terms.id)) {
                         say(lease.row.terms.id, 0, Said::Left(lease.usable_until.saturating_sub(page.clock)));
                     }
                     missing(query, page).for_each(|id| say(id, 0, Said::Gone));

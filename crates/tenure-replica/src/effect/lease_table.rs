@@ -23,6 +23,8 @@ pub struct LeasePage {
     pub next: Option<Place>,
     /// Only if they were requested, and no lease can be hidden from the user.
     pub counts: Option<LiveCounts>,
+    /// No entry was applied while the live leases were read, so they agree with `counts`.
+    pub is_atomic: bool,
 }
 
 /// A lease that exists.

@@ -108,14 +108,7 @@ impl EndedRead {
 
     fn page(&mut self, state: &State, next: Option<Place>) -> LeasePage {
         let (ended, hidden) = (std::mem::take(&mut self.found), std::mem::take(&mut self.hidden));
-        LeasePage {
-            clock: self.clock.max(state.clock()),
-            live: Vec::new(),
-            ended,
-            hidden,
-            next,
-            counts: None,
-        }
+        LeasePage { clock: self.clock.max(state.clock()), ended, hidden, next, ..LeasePage::default() }
     }
 
     fn is_wanted(&self, state: &State, lease: &EndedLease, is_hidden: bool) -> bool {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
+use tenure_state::applied::LeaseRow;
 use tenure_state::claim::{claim_key, queue_of, resource_of};
 use tenure_state::command::{LeaseDetails, LeaseTerms};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
@@ -27,6 +28,8 @@ pub(super) struct TableRead {
     search: Search,
     clock: Nanos,
     census: Wait,
+    /// The applied index at the start.
+    applied: u64,
     /// The revision at which queues are read.
     at: Revision,
     /// Where to continue with the last lease of the page: after this key. `None` if that lease is complete.
@@ -75,6 +78,7 @@ impl TableRead {
             search: Search::new(LeaseQuery { counts, ..query }, user),
             clock,
             census: Wait::No,
+            applied: 0,
             at: Revision::ZERO,
             rest: None,
             bytes: 0,
@@ -92,7 +96,7 @@ impl TableRead {
 
     /// Starts again with the current state.
     pub(super) fn restart(&mut self, state: &State) {
-        self.at = state.revision();
+        (self.at, self.applied) = (state.revision(), state.applied());
         self.census = if self.needs_census() { Wait::Unasked } else { Wait::No };
         self.search.restart();
         (self.rest, self.bytes, self.checked_count) = (None, 0, 0);
@@ -127,9 +131,15 @@ impl TableRead {
                 // Renewals that were applied meanwhile may be later than the request.
                 let (clock, query) = (self.clock.max(state.clock()), &self.search.query);
                 self.page.clock = clock;
-                // Leases may have changed since they were found.
+                let is_atomic = self.applied == state.applied();
+                self.page.is_atomic = is_atomic;
+                // Leases may have changed since they were found. The response has the current revision, so it must not show ended ones.
+                let lives = |row: &LeaseRow| {
+                    state.lease(row.terms.id).is_some_and(|now| now.granted_at == row.granted_at)
+                };
                 self.page.live.retain(|lease| {
-                    !(query.with_claims && lease.claims.is_empty())
+                    (is_atomic || lives(&lease.row))
+                        && !(query.with_claims && lease.claims.is_empty())
                         && query.state.is_none_or(|state| state == lease.state(clock))
                 });
                 return Some(std::mem::take(&mut self.page));

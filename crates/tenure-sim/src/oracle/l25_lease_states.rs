@@ -22,7 +22,9 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
             broken(report, PROMISE, format!("{query:?} does not match {page:?}"));
         }
         // Queries with counts have no conditions. The state of a lease that is due is not defined.
-        let is_whole = page.next.is_none() && page.live.iter().all(|lease| lease.row.deadline > page.clock);
+        let is_whole = page.is_atomic
+            && page.next.is_none()
+            && page.live.iter().all(|lease| lease.row.deadline > page.clock);
         if is_whole && page.counts.is_some_and(|counts| counts != count(page)) {
             broken(report, PROMISE, format!("the counts are not {:?}: {page:?}", count(page)));
         }
@@ -60,7 +62,7 @@ mod tests {
             key_count: 0,
             keys: Vec::new(),
         };
-        let page = LeasePage { live: vec![lease], counts, ..LeasePage::default() };
+        let page = LeasePage { live: vec![lease], counts, is_atomic: true, ..LeasePage::default() };
         let ask = Ask::Read(Read::LeaseTable(Box::new(query)), Consistency::Serializable);
         let mut example = Example::new();
         example.op(ask, SEC, 2 * SEC, Some(Ok(Answer::LeaseTable(page))));

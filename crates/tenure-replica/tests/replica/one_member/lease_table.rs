@@ -256,6 +256,24 @@ fn a_page_never_shows_two_holders_of_a_resource() {
 }
 
 #[test]
+fn a_page_has_no_lease_that_ended_while_it_was_read() {
+    let mut member = Member::start();
+    for ids in (1..=12_000).collect::<Vec<_>>().chunks(1000) {
+        member.grant_all(ids.iter().map(|id| waiting(*id, "locks/x")).collect());
+    }
+    // The lease is described in the first turn. Its place in the queue takes more.
+    let ticket = member.ticket();
+    let read = Read::LeaseTable(Box::new(LeaseQuery { ids: vec![LeaseId(1), LeaseId(2)], ..all() }));
+    member.ask(Write::Revoke { id: LeaseId(1) });
+    member.turn(vec![Input::Read { ticket, read, consistency: Consistency::Serializable }]);
+    assert!(member.replica.state().lease(LeaseId(1)).is_some());
+    member.sync();
+    member.run(Nanos::from_millis(50));
+    let Some(Ok(Answer::LeaseTable(page))) = member.answer(ticket) else { panic!("reads are answered") };
+    assert_eq!((live(&page), page.is_atomic), (vec![2], false));
+}
+
+#[test]
 fn no_lease_is_shown_while_its_keys_are_being_deleted() {
     let mut member = Member::start();
     let keys = |from: usize| (from..from + 5000).map(|n| (format!("k{n:05}").into(), Bytes::new())).collect();

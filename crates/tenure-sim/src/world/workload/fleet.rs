@@ -15,7 +15,7 @@ use crate::history::Ask;
 /// All fleets compete for these. The queue for the first one contains the queue for the second one.
 const RESOURCES: [&str; 3] = ["r0", "r0/a", "r1"];
 
-/// A page of this size is read in one turn, so its counts must match its leases.
+/// A page of this size often has all leases, so that its counts can be checked.
 const COUNTED_MAX: usize = 200;
 
 pub struct Fleet {
