@@ -84,8 +84,7 @@ addEventListener('keydown', (event) => {
   /** @type {HTMLInputElement | null} */ (document.querySelector('[name=q]'))?.select();
 });
 listeners.push(schedule);
-// Countdowns stop while the data is out of date, because the leases may have been renewed.
-setInterval(() => document.hidden || document.querySelector('main.stale') || tick(), 100);
+setInterval(() => document.hidden || tick(), 100);
 // Ages grow even if no read ends.
 setInterval(schedule, 1000);
 applySettings();

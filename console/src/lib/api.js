@@ -57,6 +57,11 @@ export async function get(route) {
   return { data: parse(await response.text().catch(unanswered)), headers: response.headers };
 }
 
+/** For an action that has a conflict only if its target has changed. @param {Refusal} refusal @returns {never} */
+export function conflictAsChange(refusal) {
+  throw refusal.status === 409 ? new Refusal(412, refusal.message) : refusal;
+}
+
 /** @returns {never} */
 export function unanswered() {
   throw new Refusal(0, 'no answer');

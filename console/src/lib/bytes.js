@@ -92,3 +92,6 @@ export function quoted(text) {
   const escaped = shown(text);
   return escaped === text ? `'${escaped.replaceAll("'", "'\\''")}'` : `$'${escaped.replaceAll("'", "\\'")}'`;
 }
+
+/** The first operand of a command, after its options. It must not look like an option. @param {Text} text */
+export const operand = (text) => (shown(text).startsWith('-') ? `-- ${quoted(text)}` : quoted(text));

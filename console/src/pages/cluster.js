@@ -1,6 +1,6 @@
 // The members of the cluster.
 
-import { send, unanswered } from '../lib/api.js';
+import { conflictAsChange, send, unanswered } from '../lib/api.js';
 import { shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, size, t } from '../lib/i18n.js';
@@ -81,7 +81,7 @@ function role({ status, is_learner }) {
 function moveLeader(from, to) {
   const title = t('Make {name} the leader?', { name: shown(memberName(to)) });
   const words = { title, text: t('Writes pause for a moment. Leases keep their remaining time.'), verb: t('Make leader'), done: t('The leadership has moved.') };
-  confirm(words, () => send('PUT', 'cluster/leader', { json: { member: to.id, from: from.id } }));
+  confirm(words, () => send('PUT', 'cluster/leader', { json: { member: to.id, from: from.id } }).catch(conflictAsChange));
 }
 
 function backup() {

@@ -16,6 +16,7 @@ import { changes, edit, endOverride, override, rollBack } from './config-actions
 /** @import { Live } from '../lib/live.js' */
 /** @import { ConfigSet, Override, Version } from '../lib/model.js' */
 /** @import { View } from '../lib/url.js' */
+/** @import { Seen } from './config-actions.js' */
 /** @import { Page } from '../ui/parts.js' */
 
 /** The prefix of sets, versions and overrides. */
@@ -59,14 +60,16 @@ export function set(view) {
   const history = read(url(`${route}/history`, { newest_first: true, limit: VERSIONS + 1, page: view.text('page') }), { ...CONFIG, every: 60_000 });
   const isMissing = own.error?.status === 404;
   const seen = { name, items: own.data ?? {}, tag: own.headers.get('ETag') ?? '0', ...(isMissing && { tag: '0' }) };
+  // An action names the revision that it applies to.
+  const mayAct = may() && (own.data !== undefined || isMissing);
   const parent = own.data?.extends;
   return {
     title: shown(name),
     above: [t('Configuration'), href('config')],
     status: typeof parent === 'string' && h('span.muted', {}, t('extends'), ' ', link('set', { name: parent }, parent)),
-    actions: may() && [
+    actions: mayAct && [
       all.data && button(t('Override'), () => override(seen, '', undefined)),
-      (own.data || isMissing) && button(t('Edit'), () => edit(seen), { kind: 'primary' }),
+      button(t('Edit'), () => edit(seen), { kind: 'primary' }),
     ],
     command: `tenure config get ${quoted(name)}`,
     body: [
@@ -74,15 +77,15 @@ export function set(view) {
         t('Items'),
         isMissing
           ? empty(t('This set does not exist.'), `tenure config set ${quoted(name)} workers 4`)
-          : loaded(all, (items) => itemTable(view, seen, items, overrides)),
+          : loaded(all, (items) => itemTable(view, seen, items, overrides, mayAct)),
       ),
-      Boolean(history.data?.length) && panel(t('History'), list(history, view, null, (rows) => versions(seen, rows, view, history))),
+      Boolean(history.data?.length) && panel(t('History'), list(history, view, null, (rows) => versions(seen, rows, view, history, mayAct))),
     ],
   };
 }
 
-/** @param {View} view @param {import('./config-actions.js').Seen} seen @param {JsonObject} items @param {Live<Override[]>} overrides */
-function itemTable(view, seen, items, overrides) {
+/** @param {View} view @param {Seen} seen @param {JsonObject} items @param {Live<Override[]>} overrides @param {boolean} mayAct */
+function itemTable(view, seen, items, overrides, mayAct) {
   const [own, all] = [new Map(leaves(seen.items)), leaves(items)];
   const rows = all.filter(([item]) => item.startsWith(view.text('item')));
   /** The set's own override takes precedence over an inherited one. @param {string} item */
@@ -113,14 +116,14 @@ function itemTable(view, seen, items, overrides) {
           [t('Item'), ([item]) => data(item)],
           [t('Value'), value],
           [t('Source'), origin, 'wide'],
-          may() && [t('Actions'), action, 'actions'],
+          mayAct && [t('Actions'), action, 'actions'],
         ]),
     rows.length > 2 * ROWS && h('p.pager', {}, t('There are more.')),
   ];
 }
 
-/** @param {import('./config-actions.js').Seen} seen @param {Version[]} rows Newest first. @param {View} view @param {Live<Version[]>} live */
-function versions(seen, rows, view, live) {
+/** @param {Seen} seen @param {Version[]} rows Newest first. @param {View} view @param {Live<Version[]>} live @param {boolean} mayAct */
+function versions(seen, rows, view, live, mayAct) {
   const entry = (/** @type {Version} */ version, /** @type {number} */ place) => {
     const before = rows[place + 1]?.items ?? (version.version === 1 || rows[place + 1] ? {} : null);
     const isCurrent = place === 0 && !view.text('page') && seen.tag !== '0';
@@ -135,7 +138,7 @@ function versions(seen, rows, view, live) {
         h('strong', {}, t('Version {number}', { number: version.version })),
         isCurrent && badge('good', t('current')),
         h('span.muted.grow', {}, time(version.published_at_unix_ms), ' · ', data(version.author), version.note && [' · ', data(version.note)]),
-        may() && items && !isCurrent && button(t('Roll back'), () => rollBack(seen, version.version, items), { of: t('Version {number}', { number: version.version }) }),
+        mayAct && items && !isCurrent && button(t('Roll back'), () => rollBack(seen, version.version, items), { of: t('Version {number}', { number: version.version }) }),
       ),
       !items && h('p.muted', {}, t('The set was deleted.')),
       items && (before ? changes(diff(before, items)) : h('p.muted', {}, hasOlder ? t('The version before it is on the next page.') : t('Older versions are not kept.'))),

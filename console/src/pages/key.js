@@ -1,7 +1,7 @@
 // One key: its value as text, JSON or bytes, its earlier versions, and its editor.
 
 import { get, send } from '../lib/api.js';
-import { editable, hex, lines, quoted, shown, toBytes } from '../lib/bytes.js';
+import { editable, hex, lines, operand, quoted, shown, toBytes } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { size, t } from '../lib/i18n.js';
 import { parse, stringify } from '../lib/json.js';
@@ -26,14 +26,14 @@ export function key(view) {
   /** @type {import('../lib/live.js').Live<Key>} */
   const live = read(url('key', { key, revision }), revision ? { every: Infinity } : keys(key));
   const found = live.data;
-  const missing = live.error?.status === 404 && empty(t('This key does not exist.'), `tenure put ${quoted(key)} hello`);
+  const missing = live.error?.status === 404 && empty(t('This key does not exist.'), `tenure put ${operand(key)} hello`);
   const current = revision && h('a', { href: view.with({ revision: null }) }, t('Current version'));
   return {
     title: shown(key),
     above: [t('Keys'), href('keys')],
     status: revision && [badge('warn', t('earlier version')), current],
     actions: found && !revision && may() && [button(t('Delete'), () => remove(found), { kind: 'danger' }), button(t('Edit'), () => edit(found), { kind: 'primary' })],
-    command: `tenure get ${quoted(key)}${revision && ` --rev ${quoted(revision)}`}`,
+    command: `tenure get ${revision && `--rev ${quoted(revision)} `}${operand(key)}`,
     body: found ? details(found, view) : panel(null, missing || loaded(live, () => null)),
   };
 }

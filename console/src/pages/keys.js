@@ -1,6 +1,6 @@
 // The keys as a tree, one folder at a time.
 
-import { fromBytes, quoted, shown, toBytes } from '../lib/bytes.js';
+import { fromBytes, operand, shown, toBytes } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
@@ -41,10 +41,10 @@ export function tree(view) {
   const prefix = view.bytes('prefix');
   /** @type {import('../lib/live.js').Live<(Key | Folder)[]>} */
   const live = read(url('keys', { prefix, separator: '/', limit: ROWS, page: view.text('page') }), keys(prefix));
-  const ifEmpty = empty(prefix ? t('No key has this prefix.') : t('There are no keys.'), `tenure put ${prefix ? quoted(prefix) : ''}greeting hello`);
+  const ifEmpty = empty(prefix ? t('No key has this prefix.') : t('There are no keys.'), `tenure put ${prefix ? operand(prefix) : ''}greeting hello`);
   return {
     title: t('Keys'),
-    command: `tenure get --prefix ${quoted(prefix)} --keys-only`,
+    command: `tenure get --keys-only --prefix ${operand(prefix)}`,
     body: panel(
       null,
       h('div.toolbar', {}, folders(prefix), filter(view, 'prefix', t('Key begins with…'))),

@@ -1,6 +1,6 @@
 // One lease: what happened to it, its keys and its tree.
 
-import { quoted } from '../lib/bytes.js';
+import { quoted, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { event, sentence, unknown } from '../lib/explain.js';
 import { count, duration, t } from '../lib/i18n.js';
@@ -22,7 +22,7 @@ export function lease(view) {
   const live = read(url(path`leases/${id}`, { limit: ROWS }), { ...LEASES, every: 500 });
   const found = live.data;
   return {
-    title: t('Lease {id}', { id }),
+    title: t('Lease {id}', { id: shown(id) }),
     above: [t('Leases'), href('leases')],
     status: found?.state && stateBadge(found.state),
     actions: found && !found.end && may() && button(t('Revoke'), () => revoke(found), { kind: 'danger' }),

@@ -1,6 +1,6 @@
 // The lease table.
 
-import { quoted } from '../lib/bytes.js';
+import { operand, quoted } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
@@ -43,7 +43,8 @@ export function leases(view) {
   const flags = state === 'ended' ? ' --ended' : state && ` --state ${quoted(state)}`;
   return {
     title: t('Leases'),
-    command: `tenure lease ls${flags}${holder && ` --holder ${quoted(holder)}`}`,
+    // Its option --holder takes no prefix.
+    command: `tenure lease ls${flags}${holder && ` | grep -F ${operand(holder)}`}`,
     body: panel(
       null,
       isEtcd()

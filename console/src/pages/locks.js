@@ -1,7 +1,7 @@
 // The locks that are held, and one lock with its queue and its recent holders.
 
-import { send } from '../lib/api.js';
-import { quoted, shown } from '../lib/bytes.js';
+import { conflictAsChange, send } from '../lib/api.js';
+import { operand, quoted, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, duration, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
@@ -23,7 +23,7 @@ function breakLock(name, holder, token) {
   const title = t('Break {name}?', { name: shown(name) });
   const text = t('{holder} (token {token}) loses the lock, and the next in the queue gets it.', { holder: shown(holder), token });
   const words = { title, text, verb: t('Break'), done: t('The lock was broken.'), hasReason: true };
-  confirm(words, (reason) => send('DELETE', url('lock', { name, token }), { json: { reason } }));
+  confirm(words, (reason) => send('DELETE', url('lock', { name, token }), { json: { reason } }).catch(conflictAsChange));
 }
 
 /** @param {Lock[]} rows */
@@ -64,7 +64,7 @@ export function lock(view) {
   return {
     title: shown(name),
     above: [t('Locks'), href('locks')],
-    command: `tenure lock who ${quoted(name)}`,
+    command: `tenure lock who ${operand(name)}`,
     body: [
       panel(t('Holder and queue'), list(queue, view, free, (rows) => queueTable(name, rows, queue.at))),
       panel(t('Recent holders'), list(history, null, empty(t('The history has no earlier holder.')), holders)),

@@ -1,6 +1,6 @@
 // Everything whose name begins with a text.
 
-import { quoted, shown } from '../lib/bytes.js';
+import { operand, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
@@ -46,7 +46,7 @@ export function search(view) {
   const nothing = isDone ? t('Nothing begins with this text. Search matches the beginnings of holders, names and keys, and whole lease IDs.') : t('Loading…');
   return {
     title: t('Search: {text}', { text: shown(prefix) }),
-    command: `tenure get --prefix ${quoted(prefix)} --keys-only`,
+    command: `tenure get --keys-only --prefix ${operand(prefix)}`,
     body: [sections, !reads.some((live) => live.data?.length) && panel(null, empty(nothing))],
   };
 }

@@ -1,6 +1,6 @@
 // The services, and the instances of one.
 
-import { get, send } from '../lib/api.js';
+import { conflictAsChange, get, send } from '../lib/api.js';
 import { lines, quoted, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
@@ -89,7 +89,9 @@ function actions(instance) {
   const act = (words, method, below) => () => {
     // The agent refuses if another process has taken the place of this one since the dialog opened.
     const seen = get(url('key', { key: keyOf(instance) })).then(({ data }) => data.lease, () => null);
-    confirm(words, async (reason) => send(method, url(route + below, { lease: await seen }), { json: reason ? { reason } : undefined }));
+    confirm(words, async (reason) =>
+      send(method, url(route + below, { lease: await seen }), { json: reason ? { reason } : undefined }).catch(conflictAsChange),
+    );
   };
   const start = {
     title: t('Start the maintenance of {name}?', { name }),

@@ -1,7 +1,7 @@
 // The web sessions of a user.
 
 import { send } from '../lib/api.js';
-import { quoted, shown } from '../lib/bytes.js';
+import { operand, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { duration, t } from '../lib/i18n.js';
 import { stringify } from '../lib/json.js';
@@ -22,14 +22,14 @@ const INDEX = '/sessions-by-user/';
 /** @param {View} view @returns {import('../ui/parts.js').Page} */
 export function sessions(view) {
   const user = view.text('user');
-  const page = { title: t('Sessions'), command: `tenure session ls ${quoted(user || 'USER')}` };
+  const page = { title: t('Sessions'), command: `tenure session ls ${operand(user || 'USER')}` };
   if (!may('sessions')) return { ...page, body: panel(null, empty(t('Web sessions need the admin token or the sessions token.'))) };
   if (isEtcd()) return { ...page, body: panel(null, empty(t('This needs Tenure. The cluster runs etcd, or an older version.'))) };
   const toolbar = h('div.toolbar', {}, filter(view, 'user', t('Name of the user')));
   if (!user) return { ...page, body: panel(null, toolbar, users(view)) };
   /** @type {Live<Session[]>} */
   const live = read(url('sessions', { user, limit: ROWS, page: view.text('page') }), { ...keys('/sessions/'), every: 1000 });
-  const ifEmpty = empty(t('This user has no session.'), `tenure session create ${quoted(user)}`);
+  const ifEmpty = empty(t('This user has no session.'), `tenure session create ${operand(user)}`);
   return {
     ...page,
     actions: Boolean(live.data?.length) && button(t('End all'), () => endAll(user), { kind: 'danger' }),

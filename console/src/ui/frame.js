@@ -105,7 +105,8 @@ export function frame(view, page, redraw) {
 /** @param {boolean} isStale */
 function connection(isStale) {
   const { data, error } = summary();
-  if (isStale || error) return h('span.connection.bad', { role: 'status' }, t('Not connected'));
+  // The tokens for sessions and for applications may not read the summary.
+  if (isStale || (error && error.status !== 403)) return h('span.connection.bad', { role: 'status' }, t('Not connected'));
   return h('span.connection.good', { role: 'status' }, data ? (data.is_tenure ? t('Connected') : `${t('Connected')} · etcd ${data.version}`) : '');
 }
 

@@ -1,6 +1,6 @@
 // The small parts from which all views are built.
 
-import { shown } from '../lib/bytes.js';
+import { lines, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { clock, t } from '../lib/i18n.js';
 import { href } from '../lib/url.js';
@@ -87,7 +87,7 @@ export function why(error) {
   if (error.status === 0) return t('The agent does not answer.');
   if (error.status === 501) return t('This needs Tenure. The cluster runs etcd, or an older version.');
   if (error.status === 412) return t('Somebody has changed this since you opened it. Nothing was saved.');
-  return error.message;
+  return lines(error.message);
 }
 
 /** Links that choose a parameter of the view. @param {View} view @param {string} name @param {[string, Child][]} choices @param {string} label */
