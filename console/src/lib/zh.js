@@ -52,7 +52,7 @@ export const CHINESE = {
   'Expiries': '过期',
   'Writes': '写入',
   '/s': '/秒',
-  'last 2 minutes': '最近 2 分钟',
+  'last {time}': '最近 {time}',
   'peak {rate}/s': '峰值 {rate}/秒',
   'Active leases': '有效租约',
   'Needs attention': '需要关注',

@@ -27,12 +27,13 @@ export function keyTable(rows, start = 0) {
   const rest = (/** @type {Text} */ name) => fromBytes(toBytes(name).slice(start)) || name;
   const name = (/** @type {Key | Folder} */ row) =>
     'key' in row ? link('key', { key: row.key }, rest(row.key)) : h('strong.folder', {}, link('keys', { prefix: row.prefix }, rest(row.prefix)));
+  const hasKeys = rows.some((row) => 'key' in row);
   return table(rows, (row) => ('key' in row ? shown(row.key) : [shown(row.prefix)]), [
     [t('Key'), name, 'mono'],
-    [t('Keys'), (row) => 'count' in row && count(row.count), 'number.tight'],
+    rows.some((row) => 'count' in row) && [t('Keys'), (row) => 'count' in row && count(row.count), 'number.tight'],
     rows.some((row) => 'lease' in row) && [t('Lease'), (row) => 'lease' in row && leaseLink(row.lease), 'wide.tight'],
-    [t('Version'), (row) => 'key' in row && row.version, 'wide.number.tight'],
-    [t('Revision'), (row) => 'key' in row && row.mod_revision, 'number.tight'],
+    hasKeys && [t('Version'), (row) => 'key' in row && row.version, 'wide.number.tight'],
+    hasKeys && [t('Revision'), (row) => 'key' in row && row.mod_revision, 'number.tight'],
   ]);
 }
 

@@ -65,10 +65,10 @@ export function service(view) {
     [...tags, ...Object.entries(meta).map(([key, value]) => `${key}=${value}`)].map((label) => h('span.tag', {}, data(label)));
   const draw = (/** @type {Instance[]} */ rows) =>
     table(rows, (one) => one.id, [
-      [t('Instance'), (one) => [link('key', { key: keyOf(one) }, one.id), h('div.mono.muted', {}, data(endpoint(one)))]],
+      [t('Instance'), (one) => [link('key', { key: keyOf(one) }, one.id), h('div.mono.muted', {}, data(endpoint(one)))], 'instance'],
       [t('State'), (one) => stateBadge(one.state), 'tight'],
       [t('Tags'), labels, 'wide'],
-      [t('Check output'), (one) => h('div.output', {}, lines(one.maintenance || one.output) || none()), 'wide'],
+      [t('Check output'), (one) => h('div.output', {}, lines(one.maintenance || one.output) || none()), 'wide.check'],
       may('app') && [t('Actions'), actions, 'actions'],
     ]);
   return {

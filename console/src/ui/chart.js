@@ -1,13 +1,16 @@
 // Charts of the cluster's activity in the last two minutes. The browser collects their samples while the console is open.
 
 import { h } from '../lib/dom.js';
-import { count, t } from '../lib/i18n.js';
+import { count, duration, t } from '../lib/i18n.js';
 
 /** @import { Live } from '../lib/live.js' */
 /** @import { Summary } from '../lib/model.js' */
 /** @typedef {'grants' | 'expiries' | 'writes'} Series */
 
 const SPAN_MS = 120_000;
+
+/** A chart begins with this span, which grows with its samples. */
+const SPAN_MIN_MS = 15_000;
 
 /** The rates are averages over this many samples. */
 const SMOOTHING = 3;
@@ -41,7 +44,8 @@ export function chart(series, title) {
   const last = points.at(-1);
   const top = Math.max(1, ...points.map(({ rate }) => rate));
   const shown = (/** @type {number} */ rate) => (rate < 10 ? rate.toFixed(1) : count(Math.round(rate)));
-  const x = (/** @type {number} */ at) => (300 * (1 - ((last?.at ?? 0) - at) / SPAN_MS)).toFixed(1);
+  const span = Math.max(SPAN_MIN_MS, last ? last.at - points[0].at : 0);
+  const x = (/** @type {number} */ at) => (300 * (1 - ((last?.at ?? 0) - at) / span)).toFixed(1);
   const line = points.map(({ at, rate }, place) => `${place ? 'L' : 'M'}${x(at)} ${(62 - (58 * rate) / top).toFixed(1)}`).join('');
   return h(
     `figure.panel.chart.${series}`,
@@ -53,6 +57,6 @@ export function chart(series, title) {
       h('line', { x1: 0, x2: 300, y1: 62, y2: 62 }),
       last && [h('path.area', { d: `${line}V62H${x(points[0].at)}Z` }), h('path', { d: line })],
     ),
-    h('div.axis', {}, h('span', {}, t('last 2 minutes')), h('span', {}, last && t('peak {rate}/s', { rate: shown(Math.max(...points.map(({ rate }) => rate))) }))),
+    h('div.axis', {}, h('span', {}, t('last {time}', { time: duration(Math.min(SPAN_MS, Math.round(span / 5000) * 5000)) })), h('span', {}, last && t('peak {rate}/s', { rate: shown(Math.max(...points.map(({ rate }) => rate))) }))),
   );
 }

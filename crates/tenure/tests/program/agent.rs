@@ -3,6 +3,7 @@
 mod access;
 mod checks;
 mod config;
+mod console;
 mod dns;
 mod faults;
 mod limits;
