@@ -57,7 +57,7 @@ function details({ cluster_id, leader, voters, voters_reached, members }) {
     ),
     panel(
       t('Members'),
-      table(members, (member) => member.id, [
+      table(members.toSorted((one, other) => one.name.localeCompare(other.name, 'en', { numeric: true })), (member) => member.id, [
         [t('Member'), (member) => [h('strong', {}, data(memberName(member))), h('div.mono.muted', {}, data(member.endpoint))]],
         [t('Role'), role, 'tight'],
         [t('Lag'), ({ status }) => (status ? count(Math.max(0, newest - status.raft_applied_index)) : none()), 'number.tight'],

@@ -26,7 +26,7 @@ const LONG_QUEUE = 3;
 
 /** @returns {import('../ui/parts.js').Page} */
 export function overview() {
-  const expired = isEtcd() ? null : /** @type {Live<Lease[]>} */ (read('leases?state=expired&limit=8', LEASES));
+  const expired = isEtcd() ? null : /** @type {Live<Lease[]>} */ (read('leases?state=expired&limit=6', LEASES));
   const charts = [!isEtcd() && [chart('grants', t('Grants')), chart('expiries', t('Expiries'))], chart('writes', t('Writes'))];
   return {
     title: t('Overview'),
@@ -121,8 +121,8 @@ function ofLock({ name, waiting }) {
 function recent(live) {
   if (!live.data?.length) return list(live, null, empty(t('No lease has expired yet.'), 'tenure lease grant 2s --holder worker-1'), () => null);
   return table(live.data, (lease) => [lease.id, lease.end?.at], [
-    [t('Holder'), (lease) => (lease.holder ? link('lease', { id: lease.id }, lease.holder) : leaseLink(lease.id))],
-    [t('Resource'), (lease) => data(lease.claims?.[0]?.resource ?? lease.keys?.[0]), 'wide'],
+    [t('Holder'), (lease) => (lease.holder ? link('lease', { id: lease.id }, lease.holder) : leaseLink(lease.id)), 'clip'],
+    [t('Resource'), (lease) => data(lease.claims?.[0]?.resource ?? lease.keys?.[0]), 'wide.clip'],
     [t('Ended at'), (lease) => time(lease.end?.at), 'number.tight'],
   ]);
 }

@@ -55,11 +55,11 @@ function users(view) {
 function sessionTable(rows, at) {
   const excerpt = (/** @type {string} */ text) => (text.length > 200 ? `${text.slice(0, 200)}…` : text);
   return table(rows, (one) => one.id, [
-    [t('Session'), (one) => h('span.mono', { title: one.id }, link('lease', { id: one.lease }, one.id.slice(0, 12)))],
+    [t('Session'), (one) => h('span.mono', { title: one.id }, link('lease', { id: one.lease }, one.id.slice(0, 12))), 'tight'],
     [t('Created'), (one) => time(one.created_at), 'wide.tight'],
     [t('Time left'), (one) => countdown(one.left_ms, one.idle_ms, at), 'timer'],
     [t('Idle timeout'), (one) => duration(one.idle_ms), 'wide.number.tight'],
-    [t('Data'), (one) => h('code', {}, data(excerpt(stringify(one.data)))), 'wide'],
+    [t('Data'), (one) => h('code', {}, data(excerpt(stringify(one.data)))), 'wide.clip'],
     [t('Actions'), (one) => button(t('End'), () => end(one), { of: one.id }), 'actions'],
   ]);
 }

@@ -70,8 +70,8 @@ export function liveTable(leases, at) {
   const hasDetails = !isEtcd();
   return table(leases, (lease) => lease.id, [
     [t('Lease'), (lease) => leaseLink(lease.id), 'id'],
-    hasDetails && [t('Holder'), (lease) => data(lease.holder)],
-    hasDetails && [t('Resource'), resources, 'wide'],
+    hasDetails && [t('Holder'), (lease) => data(lease.holder), 'clip'],
+    hasDetails && [t('Resource'), resources, 'wide.clip'],
     hasDetails && [t('State'), (lease) => stateBadge(lease.state ?? ''), 'wide.tight'],
     [t('Time left'), leaseBars(leases, at), 'timer'],
     [t('TTL'), (lease) => (ttlMs(lease) ? duration(ttlMs(lease)) : none()), 'wide.number.tight'],
@@ -84,8 +84,8 @@ export function liveTable(leases, at) {
 export function endedTable(leases) {
   return table(leases, (lease) => [lease.id, lease.end?.at], [
     [t('Lease'), (lease) => leaseLink(lease.id), 'id'],
-    [t('Holder'), (lease) => data(lease.holder)],
-    [t('Resource'), resources, 'wide'],
+    [t('Holder'), (lease) => data(lease.holder), 'clip'],
+    [t('Resource'), resources, 'wide.clip'],
     [t('State'), (lease) => stateBadge(lease.state ?? ''), 'wide.tight'],
     [t('Cause'), (lease) => lease.end && cause(lease.end)],
     [t('Ended at'), (lease) => time(lease.end?.at), 'wide.number.tight'],

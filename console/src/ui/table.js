@@ -9,7 +9,8 @@ import { why } from './parts.js';
 /** @import { View } from '../lib/url.js' */
 
 /**
- * A heading, the content of a cell, and its classes. `wide` hides the column on phones. `false` stands for a column that is left out.
+ * A heading, the content of a cell, and its classes. `wide` hides the column on phones. `clip` keeps a cell on one line, and shows its
+ * whole text as a tooltip. `false` stands for a column that is left out.
  * @template T
  * @typedef {[string, (row: T) => Child, string?] | false} Column
  */
@@ -21,8 +22,13 @@ export function table(rows, key, all) {
   const headings = columns.map(([heading, , classes]) =>
     h(tag('th', classes), { scope: 'col' }, classes?.includes('actions') ? h('span.hidden', {}, heading) : heading),
   );
+  const td = (/** @type {Child} */ content, /** @type {string | undefined} */ classes) => {
+    const cell = h(tag('td', classes), {}, content);
+    if (classes?.includes('clip')) cell.setAttribute('title', cell.textContent);
+    return cell;
+  };
   const row = (/** @type {T} */ one) =>
-    h('tr', { 'data-key': JSON.stringify(key(one)) }, columns.map(([, cell, classes]) => h(tag('td', classes), {}, cell(one))));
+    h('tr', { 'data-key': JSON.stringify(key(one)) }, columns.map(([, cell, classes]) => td(cell(one), classes)));
   return h('table', {}, h('thead', {}, h('tr', {}, headings)), h('tbody', {}, rows.map(row)));
 }
 
