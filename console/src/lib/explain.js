@@ -16,7 +16,7 @@ const holder = ({ lease, key }) => (lease ? name(lease) : `键 ${shown(key)}`);
 const CAUSES = {
   revoked: ({ by, reason }) => `已被${by ? `用户 ${shown(by)} ` : '客户端'}撤销，${reason ? `原因是“${shown(reason)}”` : '未说明原因'}`,
   revoked_hidden: () => '已被撤销',
-  lifetime_over: ({ lifetime_ms }) => `已过期，因为已达到 ${duration(lifetime_ms)} 的最长存活时间`,
+  lifetime_over: ({ lifetime_ms }) => `已过期，因为达到了 ${duration(lifetime_ms)} 的最长存活时间`,
   parent_ended: ({ parent }) => `已随父租约${parent ? ` ${parent} ` : ''}一同结束`,
   ended_above: ({ above, is_parent, cause }) => `已随${is_parent ? '父' : '上级'}租约一同结束：${name(above)} ${phrase(CAUSES, cause)}`,
   revoked_above: ({ by }) => `已随上级租约一同结束，该租约被用户 ${shown(by)} 撤销`,
@@ -25,7 +25,7 @@ const CAUSES = {
     `从未续约，已在 ${duration(ttl_ms)} 的 TTL ${grace_ms ? `和 ${duration(grace_ms)} 的宽限期` : ''}结束后过期${leader_changed ? '；其间发生过 Leader 切换' : ''}`,
   not_renewed: () => '已过期，因为没有及时续约',
   renewals_stopped: ({ connected, leader_changed }) =>
-    `已过期，因为客户端${connected === false ? '断开了连接，' : ''}${leader_changed ? '在 Leader 切换后' : ''}没有再续约${connected ? '（当时连接仍未断开）' : ''}`,
+    `已过期，因为客户端${connected === false ? '断开了连接，' : ''}${leader_changed ? '在 Leader 切换后' : ''}没有再续约${connected ? '（当时连接未断开）' : ''}`,
 };
 
 /** @type {Phrases} */
@@ -54,7 +54,7 @@ const EVENTS = {
       .join('，'),
   last_renewal: () => '最后一次续约',
   new_leader: () => '新的 Leader 接管集群',
-  connection_closed: ({ address }) => `来自 ${address} 的客户端连接已关闭`,
+  connection_closed: ({ address }) => `来自 ${address} 的客户端连接已断开`,
   connection_open: ({ address }) => `来自 ${address} 的客户端连接仍未断开`,
   ended: ({ state, key_count }) => `${state === 'revoked' ? '租约被撤销' : '租约过期'}${key_count ? `，删除了 ${key_count} 个键` : ''}`,
   became_free: ({ resource }) => `${shown(resource)} 变为空闲`,
@@ -64,9 +64,9 @@ const EVENTS = {
 
 /** @type {Phrases} */
 const UNKNOWN = {
-  hidden: () => '持有者等详细信息，因为你无权查看此租约',
-  silent_member: ({ member, why }) => `客户端是否连接过 ${member}，该成员没有响应（${why}）`,
-  forgotten_connection: () => '客户端当时是否在线，没有成员记得它的连接',
+  hidden: () => '持有者等详细信息（你无权查看此租约）',
+  silent_member: ({ member, why }) => `客户端是否连接过 ${member}（该成员没有响应：${why}）`,
+  forgotten_connection: () => '客户端当时是否保持连接（所有成员都没有该连接的记录）',
   next_holder: ({ resource, why }) => `此后由谁持有 ${shown(resource)}（${why}）`,
 };
 
