@@ -1,0 +1,64 @@
+// The Chinese texts are complete.
+
+import assert from 'node:assert/strict';
+import { readFileSync, readdirSync } from 'node:fs';
+import { test } from 'node:test';
+
+import { CHINESE } from '../src/lib/zh.js';
+import { dialog, go, open, press, see, start, submit, until } from './harness/index.js';
+
+const { cluster, agent } = await start();
+
+const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8');
+const files = (folder, ending) =>
+  readdirSync(new URL(folder, import.meta.url), { recursive: true }).filter((name) => name.endsWith(ending)).map((name) => read(folder + name));
+const matches = (text, pattern) => [...text.matchAll(pattern)].map((match) => match[1]);
+
+test('each text has a translation with the same placeholders, and each translation is used', () => {
+  const sources = files('../src/', '.js').join('\n');
+  assert.deepEqual(matches(sources, /(?<!function )\bt\(([^'].*)/g), [], 'the argument of t must be a literal in single quotes');
+  const texts = new Set(matches(sources, /\bt\('((?:[^'\\]|\\.)*)'/g).map((literal) => literal.replace(/\\(.)/g, '$1')));
+  assert.deepEqual([...texts].sort(), Object.keys(CHINESE).sort());
+  const placeholders = (text) => matches(text, /\{(\w+)\}/g).sort();
+  for (const [english, chinese] of Object.entries(CHINESE)) assert.deepEqual(placeholders(chinese), placeholders(english), english);
+});
+
+test('each kind of fact in an explanation has a phrase', () => {
+  const reports = '../../crates/tenure-agent/src/reports/';
+  const rust = [read(`${reports}explain.rs`), ...files(`${reports}explain/`, '.rs')].join('\n');
+  const tables = { Cause: 'CAUSES', Standing: 'STANDINGS', Event: 'EVENTS', Unknown: 'UNKNOWN' };
+  const enums = [...rust.matchAll(/serde\(tag = "kind"[^]*?enum (\w+) \{([^]*?)^\}/gm)];
+  assert.deepEqual(enums.map(([, name]) => name).sort(), Object.keys(tables).sort());
+  for (const [, name, variants] of enums) {
+    const kinds = matches(variants, /^ {4}([A-Z]\w*)/gm).map((variant) => variant.replace(/\B[A-Z]/g, '_$&').toLowerCase());
+    const [, table] = new RegExp(`const ${tables[name]} = \\{([^]*?)^\\}`, 'm').exec(read('../src/lib/explain.js'));
+    assert.deepEqual(matches(table, /^ {2}(\w+):/gm).sort(), kinds.sort(), name);
+  }
+});
+
+test('a Chinese browser gets Chinese explanations and dialogs', async (t) => {
+  const first = await cluster.grant('--holder', '甲', '--on', '锁');
+  const child = await cluster.grant('--holder', '子', '--parent', first);
+  const second = await cluster.grant('--holder', '乙', '--on', '锁');
+  const { id: expired } = await cluster.json('lease', 'grant', '100ms', '--holder', '丙');
+  await until('an expiry', () => cluster.ended(expired));
+  const page = await open(t, agent, `lease?id=${first}`, { locale: 'zh-CN' });
+  const explains = async (id, text) => {
+    await go(page, `lease?id=${id}`);
+    await see(page.locator('.lead'), text);
+    assert.doesNotMatch(await page.locator('.view').innerText(), /undefined|NaN|null|\[object/);
+  };
+  await explains(second, /仍然有效，.*锁/);
+  await explains(expired, `丙 的租约 ${expired} 从未续约，已在 100ms 的 TTL 结束后过期。`);
+  await explains(first, '仍然有效，持有 锁');
+  await press(page, CHINESE.Revoke);
+  await see(dialog(page), CHINESE.Reason);
+  await submit(page, { reason: '卡住了' });
+  await explains(first, `甲 的租约 ${first} 已被客户端撤销，原因是“卡住了”。`);
+  await see(page.locator('.timeline'), `锁 转交给 乙 的租约 ${second}`);
+  await explains(child, '已随父租约一同结束');
+  assert.equal(await page.locator('html').getAttribute('lang'), 'zh-CN');
+  await press(page, 'English');
+  await page.reload();
+  await see(page, 'Timeline');
+});

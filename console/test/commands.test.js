@@ -1,0 +1,54 @@
+// The commands that pages show really run.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { freePort, go, gone, open, see, start, until } from './harness/index.js';
+import { fill, visit } from './harness/shop.js';
+
+const [empty, full] = [await start(), await start()];
+
+test('each empty page shows a command that fills it', async (t) => {
+  const { cluster, agent } = empty;
+  const page = await open(t, agent);
+  // Later pages must still be empty after the commands of earlier ones.
+  const views = ['keys', '', 'leases', 'locks', 'leases?state=pending', 'leases?state=late', 'services', 'config', 'jobs', 'sessions'];
+  const named = ['keys?prefix=a%20b/', 'key?key=it%27s', 'lock?name=my%20lock', 'service?name=api', 'set?name=mine', 'sessions?user=o%27hara'];
+  for (const view of [...views, ...named]) {
+    await go(page, view);
+    const command = page.locator('.empty .command code').first();
+    // The example's web server must use a free port, and only on loopback.
+    const line = (await command.textContent()).replaceAll('8080', await freePort()).replace('http.server', 'http.server --bind 127.0.0.1');
+    const process = cluster.shell(line);
+    t.after(() => process.stop('SIGTERM'));
+    await gone(command).catch((cause) => assert.fail(new Error(`${line} has not filled "${view}": ${process.stderr}`, { cause })));
+  }
+  await until('a healthy example', async () => (await cluster.instances('web'))[0].state === 'healthy');
+});
+
+test('each page shows a command that prints the same data', async (t) => {
+  const { cluster, agent } = full;
+  const { pages } = await fill(cluster);
+  const odd = ["it's $HOME `x` \\ *", 'line\nbreak\u202e', '-dash'];
+  for (const key of odd) await cluster.put(key, 'found-it');
+  const page = await open(t, agent);
+  const printed = async (view) => {
+    await visit(page, view);
+    return cluster.shell(await page.locator('.same code').textContent()).output();
+  };
+  const same = new Set(['waiter', 'crashed', 'locks/orders', 'web', 'web-1', 'shop', 'report', 'motto']);
+  for (const [view, text] of pages) {
+    const output = await printed([view, text]);
+    if (same.has(text) && !view.startsWith('search')) assert.ok(output.includes(text), `${view}: ${output}`);
+  }
+  for (const key of odd) assert.match(await printed([`key?key=${encodeURIComponent(key)}`, 'found-it']), /found-it/);
+  assert.match(await printed(['keys?prefix=-d', '-dash']), /-dash/);
+  assert.match(await printed(['leases?holder=wait', 'waiter']), /waiter/);
+});
+
+test('a command can be copied', async (t) => {
+  const page = await open(t, full.agent, 'cluster', { permissions: ['clipboard-read', 'clipboard-write'] });
+  await page.locator('.same button').click();
+  await see(page, 'Copied');
+  assert.equal(await page.evaluate(() => navigator.clipboard.readText()), 'tenure status');
+});

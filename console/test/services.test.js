@@ -1,0 +1,79 @@
+// Services and web sessions.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { CHANGED, attempt, field, gone, open, press, row, see, start, submit, until } from './harness/index.js';
+
+const { cluster, agent } = await start();
+
+const states = async (service) => (await cluster.instances(service)).map((one) => `${one.id} ${one.state}`);
+const sessions = async (user) => (await cluster.json('session', 'ls', user)).map((one) => one.id);
+
+test('maintenance starts and ends', async (t) => {
+  await Promise.all([cluster.register('web', 'a'), cluster.register('web', 'b')]);
+  const page = await open(t, agent, 'service?name=web');
+  await press(page, 'Start maintenance a');
+  await submit(page, { reason: 'new disk' });
+  assert.deepEqual(await states('web'), ['a maintenance', 'b healthy']);
+  assert.equal((await cluster.instances('web'))[0].maintenance, 'new disk');
+  await see(page.locator('tbody'), 'new disk');
+  await press(page, 'End maintenance a');
+  await submit(page);
+  assert.deepEqual(await states('web'), ['a healthy', 'b healthy']);
+});
+
+test('maintenance needs no reason', async (t) => {
+  await cluster.register('mail', 'a');
+  const page = await open(t, agent, 'service?name=mail');
+  await press(page, 'Start maintenance a');
+  await submit(page);
+  assert.deepEqual(await states('mail'), ['a maintenance']);
+  await see(page, 'End maintenance');
+});
+
+test('an instance is deregistered', async (t) => {
+  await Promise.all([cluster.register('db', 'old-one'), cluster.register('db', 'new-one')]);
+  const page = await open(t, agent, 'service?name=db');
+  await press(page, 'Deregister old-one');
+  await submit(page);
+  assert.deepEqual(await states('db'), ['new-one healthy']);
+  await gone(row(page, 'old-one'));
+});
+
+for (const [service, name, fields] of [['queue', 'Deregister a', {}], ['cache', 'Start maintenance a', { reason: 'too slow' }]]) {
+  test(`"${name}" is refused if another process has taken the place of the instance`, async (t) => {
+    const first = await cluster.register(service, 'a');
+    const page = await open(t, agent, `service?name=${service}`);
+    await Promise.all([page.waitForResponse(/\/key\?/), press(page, name)]);
+    await first.stop('SIGTERM');
+    await until('its end', async () => (await states(service)).length === 0);
+    await cluster.register(service, 'a');
+    assert.equal(await attempt(page, fields), CHANGED);
+    if (fields.reason) assert.equal(await field(page, 'reason').inputValue(), fields.reason);
+    assert.deepEqual(await states(service), ['a healthy']);
+  });
+}
+
+test('a failed check is shown with its output, and needs attention', async (t) => {
+  const page = await open(t, agent, '');
+  await cluster.register('broken', 'a', '--check', 'tcp');
+  await page.getByRole('link', { name: 'broken' }).click();
+  await see(page.locator('tbody'), 'critical');
+  await see(page.locator('.output'), /refused/);
+});
+
+test('one session ends, and then all sessions of its user', async (t) => {
+  const user = 'ann/100% é';
+  const [first, ...others] = await Promise.all([1, 2, 3].map(async () => (await cluster.json('session', 'create', user)).id));
+  const { id: bobs } = await cluster.json('session', 'create', 'bob');
+  const page = await open(t, agent, 'sessions');
+  await page.getByRole('link', { name: user }).click();
+  await press(page, `End ${first}`);
+  await submit(page);
+  assert.deepEqual((await sessions(user)).sort(), others.sort());
+  await press(page, 'End all');
+  await submit(page);
+  assert.deepEqual([await sessions(user), await sessions('bob')], [[], [bobs]]);
+  await see(page, 'This user has no session.');
+});

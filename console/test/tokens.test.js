@@ -1,0 +1,91 @@
+// Signing in, and what each token allows.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { attempt, cancel, gone, open, press, see, start } from './harness/index.js';
+import { fill, openDialog, visit } from './harness/shop.js';
+
+const { cluster, agent } = await start();
+const shop = await fill(cluster);
+
+test('a user signs in with a token, and out again', async (t) => {
+  const page = await open(t, { url: `${agent.origin}/ui/#/locks` });
+  const signIn = async (token) => {
+    await page.getByLabel('Access token').fill(token);
+    await press(page, 'Sign in');
+  };
+  await signIn('wrong 令牌');
+  await see(page, 'The agent does not know this token.');
+  await signIn(` ${agent.token('admin')} `);
+  await see(page, 'locks/orders');
+  await page.reload();
+  await see(page, 'locks/orders');
+  await press(page, 'Sign out');
+  await see(page, 'This agent needs a token.');
+  assert.equal(await page.evaluate(() => localStorage.length + sessionStorage.length), 0);
+});
+
+test('a token in the URL signs in, and leaves the URL', async (t) => {
+  const token = agent.token('admin');
+  for (const [hash, text] of [[`#token=${token}`, 'Needs attention'], [`#/locks?token=${token}&prefix=locks/o`, 'locks/orders'], [`#/lock?name=locks/orders&token=${token}`, 'waiter']]) {
+    const page = await open(t, { url: `${agent.origin}/ui/${hash}` });
+    await see(page, text);
+    assert.doesNotMatch(page.url(), /token/);
+    await page.close();
+  }
+});
+
+test('a tab keeps its token if another tab signs in with another', async (t) => {
+  const reader = await open(t, agent.as('read'), 'locks');
+  await reader.goto(`${agent.origin}/ui/#/locks`);
+  const admin = await reader.context().newPage();
+  await admin.goto(agent.url);
+  await see(admin, 'Needs attention');
+  await reader.reload();
+  await see(reader, 'read-only');
+  assert.equal(await admin.getByText('read-only').count(), 0);
+});
+
+test('the read token shows every page but the sessions, and no action', async (t) => {
+  const page = await open(t, agent.as('read'));
+  await see(page, 'read-only');
+  for (const [view, text] of shop.pages) {
+    await visit(page, [view, view.startsWith('sessions') ? 'Web sessions need the admin token' : text]);
+    assert.deepEqual(await page.locator('.view button:not(.command *)').allTextContents(), [], view);
+  }
+});
+
+test('the agent refuses each action with the read token', async (t) => {
+  const state = async () => [(await cluster.json('get', '--prefix', '')).kvs, (await cluster.json('lease', 'ls', '--on', 'locks/orders')).length];
+  const before = await state();
+  const page = await open(t, agent);
+  // The page has the admin token, so it offers the actions. Their requests get the read token.
+  await page.route(/\/api\/v1\//, (route) => {
+    const request = route.request();
+    const isAction = request.method() !== 'GET' || request.url().endsWith('/backup');
+    return route.fallback(isAction ? { headers: { ...request.headers(), 'tenure-token': agent.token('read') } } : {});
+  });
+  for (const one of shop.dialogs) {
+    await openDialog(page, one);
+    const [response] = await Promise.all([
+      page.waitForResponse((candidate) => candidate.request().method() !== 'GET' || candidate.url().endsWith('/backup')),
+      // The first step of an edit only shows the diff.
+      attempt(page).then((failure) => failure || attempt(page)),
+    ]);
+    assert.equal(response.status(), 403, one[1]);
+    await cancel(page);
+  }
+  const { leader } = await cluster.json('status');
+  const headers = { 'Tenure-Token': agent.token('read') };
+  const moved = await fetch(`${agent.origin}/api/v1/cluster/leader`, { method: 'PUT', headers, body: JSON.stringify({ member: leader, from: leader }) });
+  assert.equal(moved.status, 403);
+  assert.deepEqual(await state(), before);
+});
+
+test('the sessions token shows the sessions of a user', async (t) => {
+  const page = await open(t, agent.as('sessions'), 'sessions?user=alice');
+  await page.waitForResponse(/\/summary$/);
+  await see(page, shop.session.id.slice(0, 12));
+  await gone(page.getByText('Not connected'));
+});

@@ -1,0 +1,74 @@
+#!/usr/bin/env bash
+# Checks, tests and measures the web console.
+#
+#   scripts/console.sh check              types and lints
+#   scripts/console.sh test               all tests, in Chromium with real servers and agents
+#   scripts/console.sh test keys live     only these files of console/test; options such as --test-name-pattern=… go to Node
+#   scripts/console.sh bench              the performance targets, with a release build; --help lists the options
+#
+#   TENURE_BIN             the program to test. If not set, it is built
+#   CONSOLE_FROM_DISK=1    the browser gets the files of console/src instead of those in the program, so a change needs no build
+#   CONSOLE_DEADLINE_MS    how long a test waits for a condition before it fails [60000]
+#   CHROMIUM_BIN           the browser [chromium, chromium-browser or google-chrome on the PATH]
+#   ETCD_BIN               etcd for the tests. If not set, it is built, which needs Go
+#
+# Without Node 20.19 or 22.12 and npm, it installs them with micromamba.
+set -euo pipefail
+[ -z "${TENURE_BIN:-}" ] || TENURE_BIN="$(realpath "$TENURE_BIN")"
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# The linter needs these versions.
+has_node() {
+	command -v npm >/dev/null && node -e '
+		const [major, minor] = process.versions.node.split(".").map(Number);
+		process.exit(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19) ? 0 : 1)'
+}
+
+packages() {
+	has_node || PATH="$(scripts/install.sh conda nodejs=22):$PATH"
+	cmp -s console/package-lock.json console/node_modules/.installed && return
+	(cd console && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed)
+}
+
+# programs debug|release
+programs() {
+	CHROMIUM_BIN="${CHROMIUM_BIN:-$(command -v chromium || command -v chromium-browser || command -v google-chrome)}" ||
+		{ echo "error: Chromium is missing. Install it, or set CHROMIUM_BIN." >&2 && exit 2; }
+	if [ -z "${TENURE_BIN:-}" ]; then
+		cargo build --bin tenure --profile "${1/debug/dev}"
+		TENURE_BIN="$(realpath "${CARGO_TARGET_DIR:-target}/$1/tenure")"
+	fi
+	export CHROMIUM_BIN TENURE_BIN
+}
+
+run_tests() {
+	local argument options=() files=()
+	for argument in "$@"; do
+		case "$argument" in
+		-*) options+=("$argument") ;;
+		*) files+=("console/test/$argument.test.js") ;;
+		esac
+	done
+	[ ${#files[@]} -gt 0 ] || files=(console/test/*.test.js)
+	ETCD_BIN="${ETCD_BIN:-$(scripts/install.sh go etcd)/etcd}"
+	export ETCD_BIN
+	node --test --test-reporter=spec --test-concurrency="$(getconf _NPROCESSORS_ONLN)" "${options[@]}" "${files[@]}"
+}
+
+case "${1:-}" in
+check)
+	packages
+	(cd console && npm run --silent check)
+	;;
+test)
+	packages
+	programs debug
+	run_tests "${@:2}"
+	;;
+bench)
+	packages
+	programs release
+	node console/test/bench.js "${@:2}"
+	;;
+*) echo "usage: scripts/console.sh check | test [FILE…] | bench [OPTION…]" >&2 && exit 2 ;;
+esac
