@@ -78,6 +78,8 @@ function navigate() {
 
 addEventListener('hashchange', navigate);
 addEventListener('visibilitychange', refresh);
+// Another tab may have signed in or out.
+addEventListener('storage', refresh);
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || (event.target instanceof Element && event.target.closest('input, textarea, dialog'))) return;
   event.preventDefault();

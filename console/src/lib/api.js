@@ -1,8 +1,7 @@
 // Requests to the agent, with its token.
 
 import { parse, stringify } from './json.js';
-
-const TOKEN = 'tenure.token';
+import { saveSetting, setting } from './settings.js';
 
 /** The agent answers sooner, even if the cluster does not. */
 const TIME_MAX_MS = 20_000;
@@ -20,15 +19,10 @@ export class Refusal extends Error {
   }
 }
 
-/** A tab keeps its own token. New tabs get the last one. @param {string | null} token */
-export function setToken(token) {
-  for (const storage of [sessionStorage, localStorage]) {
-    if (token) storage.setItem(TOKEN, token);
-    else storage.removeItem(TOKEN);
-  }
-}
+/** @param {string | null} token */
+export const setToken = (token) => saveSetting('token', token);
 
-export const token = () => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(TOKEN);
+export const token = () => setting('token');
 
 /**
  * @typedef {object} Options
@@ -61,6 +55,9 @@ export async function get(route) {
 export function conflictAsChange(refusal) {
   throw refusal.status === 409 ? new Refusal(412, refusal.message) : refusal;
 }
+
+/** `null` if there is no such thing. @param {string} route */
+export const find = (route) => get(route).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
 
 /** @returns {never} */
 export function unanswered() {

@@ -1,16 +1,15 @@
 // The language, and the formats of numbers and times. The English texts are the keys of the translations.
 
+import { saveSetting, setting } from './settings.js';
 import { CHINESE } from './zh.js';
 
-const LANGUAGE = 'tenure.language';
-
-let language = localStorage.getItem(LANGUAGE) ?? (navigator.language.startsWith('zh') ? 'zh-CN' : 'en');
+let language = setting('language') ?? (navigator.language.startsWith('zh') ? 'zh-CN' : 'en');
 
 export const isChinese = () => language === 'zh-CN';
 
 export function switchLanguage() {
   language = isChinese() ? 'en' : 'zh-CN';
-  localStorage.setItem(LANGUAGE, language);
+  saveSetting('language', language);
 }
 
 /** @param {string} english May contain names in braces. @param {Record<string, string | number>} [values] */

@@ -6,6 +6,7 @@
 import { Refusal, get } from './api.js';
 
 const TICK_MS = 70;
+const HIDDEN_TICK_MS = 1000;
 const RETRY_MS = 1000;
 
 /** Reads may keep the agent waiting for the cluster for this share of the time, with a reserve for bursts. */
@@ -61,7 +62,7 @@ export class Live {
         this.#credit = Math.max(CREDIT_MIN_MS, credit - (await this.#read()));
         this.#triedAt = performance.now();
       }
-      await new Promise((resolve) => setTimeout(resolve, TICK_MS));
+      await new Promise((resolve) => setTimeout(resolve, document.hidden ? HIDDEN_TICK_MS : TICK_MS));
     }
   }
 

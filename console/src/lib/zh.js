@@ -279,6 +279,7 @@ export const CHINESE = {
   'Value. Write \\xNN for a byte, \\r for CR and \\\\ for a backslash.': '值。用 \\xNN 表示一个字节，\\r 表示回车，\\\\ 表示反斜杠。',
   'A backslash must begin \\xNN, \\n, \\r, \\t or \\\\.': '反斜杠只能用于 \\xNN、\\n、\\r、\\t 或 \\\\。',
   'Saving replaces this newer value:': '保存将替换以下较新的值：',
+  'The key has been deleted. Saving creates it again, without a lease.': '此键已被删除。保存会重新创建它，且不关联租约。',
   'Save': '保存',
   'The key was saved.': '键已保存。',
   'Delete': '删除',

@@ -1,6 +1,6 @@
 // The dialogs that change a configuration set. Each applies to the revision that the user saw.
 
-import { get, send } from '../lib/api.js';
+import { find, send } from '../lib/api.js';
 import { shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
@@ -27,8 +27,8 @@ export function changes(all) {
 
 /** @param {Seen} seen @returns {Promise<Seen>} */
 async function newest({ name }) {
-  const { data: items, headers } = await get(path`config/${name}?own`);
-  return { name, items, tag: headers.get('ETag') ?? '0' };
+  const found = await find(path`config/${name}?own`);
+  return { name, items: found?.data ?? {}, tag: found?.headers.get('ETag') ?? '0' };
 }
 
 /** @param {Seen} first */
@@ -104,7 +104,7 @@ export function override(first, item, old) {
     verb: t('Override'),
     ifChanged: [t('Use the newest version'), async () => step(await newest(seen))],
     run: async (field) => {
-      const route = url(path`config/${seen.name}/overrides/${field('item')}`, { author: AUTHOR, note: field('note') });
+      const route = url(path`config/${seen.name}/overrides`, { item: field('item'), author: AUTHOR, note: field('note') });
       await send('PUT', route, { json: { value: typed(field('value'), old), for: field('for') }, revision: seen.tag });
       return t('The item is overridden.');
     },
@@ -116,5 +116,5 @@ export function override(first, item, old) {
 export function endOverride({ set, item, lease }) {
   const title = t('End the override of {name}?', { name: shown(item) });
   const words = { title, text: t('The published value applies again at once.'), verb: t('End override'), done: t('The override has ended.') };
-  confirm(words, () => send('DELETE', url(path`config/${set}/overrides/${item}`, { lease })));
+  confirm(words, () => send('DELETE', url(path`config/${set}/overrides`, { item, lease })));
 }

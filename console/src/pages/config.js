@@ -5,6 +5,7 @@ import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
 import { diff, leaves, stringify } from '../lib/json.js';
 import { read } from '../lib/live.js';
+import { memo } from '../lib/memo.js';
 import { ROWS, keys, may } from '../lib/reads.js';
 import { href, path, url } from '../lib/url.js';
 import { countdown } from '../ui/countdown.js';
@@ -86,7 +87,7 @@ export function set(view) {
 
 /** @param {View} view @param {Seen} seen @param {JsonObject} items @param {Live<Override[]>} overrides @param {boolean} mayAct */
 function itemTable(view, seen, items, overrides, mayAct) {
-  const [own, all] = [new Map(leaves(seen.items)), leaves(items)];
+  const [own, all] = [leaves(seen.items), [...leaves(items)]];
   const rows = all.filter(([item]) => item.startsWith(view.text('item')));
   /** The set's own override takes precedence over an inherited one. @param {string} item */
   const overrideOf = (item) => {
@@ -122,10 +123,15 @@ function itemTable(view, seen, items, overrides, mayAct) {
   ];
 }
 
+/** What each version has changed, if the one before it is known. */
+const diffs = memo((/** @type {Version[]} */ rows) =>
+  rows.map(({ version, items }, place) => items && (version === 1 || rows[place + 1]) && diff(rows[place + 1]?.items ?? {}, items)),
+);
+
 /** @param {Seen} seen @param {Version[]} rows Newest first. @param {View} view @param {Live<Version[]>} live @param {boolean} mayAct */
 function versions(seen, rows, view, live, mayAct) {
   const entry = (/** @type {Version} */ version, /** @type {number} */ place) => {
-    const before = rows[place + 1]?.items ?? (version.version === 1 || rows[place + 1] ? {} : null);
+    const changed = diffs(rows)[place];
     const isCurrent = place === 0 && !view.text('page') && seen.tag !== '0';
     const hasOlder = live.headers.has('Tenure-Next-Page');
     const items = version.items;
@@ -141,7 +147,7 @@ function versions(seen, rows, view, live, mayAct) {
         mayAct && items && !isCurrent && button(t('Roll back'), () => rollBack(seen, version.version, items), { of: t('Version {number}', { number: version.version }) }),
       ),
       !items && h('p.muted', {}, t('The set was deleted.')),
-      items && (before ? changes(diff(before, items)) : h('p.muted', {}, hasOlder ? t('The version before it is on the next page.') : t('Older versions are not kept.'))),
+      items && (changed ? changes(changed) : h('p.muted', {}, hasOlder ? t('The version before it is on the next page.') : t('Older versions are not kept.'))),
     );
   };
   return h('ol.rows', {}, rows.map(entry));

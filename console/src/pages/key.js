@@ -1,11 +1,12 @@
 // One key: its value as text, JSON or bytes, its earlier versions, and its editor.
 
-import { get, send } from '../lib/api.js';
+import { find, send } from '../lib/api.js';
 import { editable, hex, lines, operand, quoted, shown, toBytes } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { size, t } from '../lib/i18n.js';
 import { parse, stringify } from '../lib/json.js';
 import { read } from '../lib/live.js';
+import { memo } from '../lib/memo.js';
 import { keys, may } from '../lib/reads.js';
 import { href, url } from '../lib/url.js';
 import { ask, confirm, editor } from '../ui/dialog.js';
@@ -26,7 +27,8 @@ export function key(view) {
   /** @type {import('../lib/live.js').Live<Key>} */
   const live = read(url('key', { key, revision }), revision ? { every: Infinity } : keys(key));
   const found = live.data;
-  const missing = live.error?.status === 404 && empty(t('This key does not exist.'), `tenure put ${operand(key)} hello`);
+  const compacted = live.error?.message.includes('has been compacted') && empty(t('Older versions are not kept.'));
+  const missing = compacted || (live.error?.status === 404 && empty(t('This key does not exist.'), `tenure put ${operand(key)} hello`));
   const current = revision && h('a', { href: view.with({ revision: null }) }, t('Current version'));
   return {
     title: shown(key),
@@ -39,18 +41,20 @@ export function key(view) {
 }
 
 /** @param {Key} found @param {View} view */
-function details({ key, value = '', version, mod_revision, create_revision, lease }, view) {
-  const forms = formsOf(value);
+function details(found, view) {
+  const { key, version, mod_revision, create_revision, lease } = found;
+  const { byteCount, forms } = formsOf(found);
+  const labels = { json: 'JSON', text: t('Text'), binary: t('Binary') };
   const chosen = forms.find(([name]) => name === view.text('as')) ?? forms[0];
   const earlier = version > 1 && h('a', { href: view.with({ revision: mod_revision - 1 }) }, t('Previous version'));
   /** @type {[string, string][]} */
-  const choices = forms.map(([name, label], place) => [place === 0 && !view.text('as') ? '' : name, label]);
+  const choices = forms.map(([name], place) => [place === 0 && !view.text('as') ? '' : name, labels[name]]);
   return [
     panel(
       null,
       h('div.toolbar', {}, folders(key)),
       facts([
-        [t('Size'), size(toBytes(value).length)],
+        [t('Size'), size(byteCount)],
         [t('Version'), [version, earlier && [' · ', earlier]]],
         [t('Changed at revision'), mod_revision],
         [t('Created at revision'), create_revision],
@@ -60,26 +64,27 @@ function details({ key, value = '', version, mod_revision, create_revision, leas
     panel(
       null,
       h('div.toolbar', {}, tabs(view, 'as', choices, t('Format'))),
-      value === '' ? empty(t('The value is empty.')) : h('pre.value', {}, chosen[2]()),
-      toBytes(value).length > SHOWN_BYTES_MAX && h('p.pager', {}, t('Only the beginning is shown.')),
+      byteCount === 0 ? empty(t('The value is empty.')) : h('pre.value', {}, chosen[1]),
+      byteCount > SHOWN_BYTES_MAX && h('p.pager', {}, t('Only the beginning is shown.')),
     ),
   ];
 }
 
-/** The ways to show a value, the best first. @param {Text} value @returns {[string, string, () => string][]} */
-function formsOf(value) {
-  /** @type {[string, string, () => string][]} */
-  const forms = [['binary', t('Binary'), () => dump(toBytes(value).slice(0, SHOWN_BYTES_MAX))]];
-  if (typeof value !== 'string') return forms;
-  forms.unshift(['text', t('Text'), () => lines(value.slice(0, SHOWN_BYTES_MAX))]);
-  try {
-    const pretty = /^\s*[[{]/.test(value) && value.length <= SHOWN_BYTES_MAX && stringify(parse(value), 2);
-    if (pretty) forms.unshift(['json', 'JSON', () => lines(pretty)]);
-  } catch {
-    // It only begins like JSON.
+/** The ways to show a value, the best first. */
+const formsOf = memo((/** @type {Key} */ { value = '' }) => {
+  const bytes = toBytes(value);
+  /** @type {['json' | 'text' | 'binary', string][]} */
+  const forms = [['binary', dump(bytes.subarray(0, SHOWN_BYTES_MAX))]];
+  if (typeof value === 'string') {
+    forms.unshift(['text', lines(value.slice(0, SHOWN_BYTES_MAX))]);
+    try {
+      if (/^\s*[[{]/.test(value) && value.length <= SHOWN_BYTES_MAX) forms.unshift(['json', lines(stringify(parse(value), 2))]);
+    } catch {
+      // It only begins like JSON.
+    }
   }
-  return forms;
-}
+  return { byteCount: bytes.length, forms };
+});
 
 /** @param {Uint8Array} bytes */
 function dump(bytes) {
@@ -101,9 +106,10 @@ function edit({ key, value = '', mod_revision }) {
     body: [
       editor('value', label, text),
       newest !== undefined && h('div', {}, h('p', {}, t('Saving replaces this newer value:')), h('pre.value', {}, editable(newest).text.slice(0, 4096))),
+      revision === 0 && h('p', {}, t('The key has been deleted. Saving creates it again, without a lease.')),
     ],
     verb: t('Save'),
-    ifChanged: [t('Compare with the newest version'), () => get(url('key', { key })).then(({ data }) => step(data.mod_revision, data.value))],
+    ifChanged: [t('Compare with the newest version'), () => find(url('key', { key })).then((now) => step(now?.data.mod_revision ?? 0, now?.data.value))],
     run: async (field) => {
       const body = read(field('value'));
       if (!body) throw new Error(t('A backslash must begin \\xNN, \\n, \\r, \\t or \\\\.'));

@@ -76,7 +76,13 @@ export function ask(title, first, { isWide = false } = {}) {
     [isEdited, failure] = [false, new Error(t('Press Escape again to discard your changes.'))];
     draw();
   };
-  dialog.onclose = () => dialog.remove();
+  const open = new AbortController();
+  addEventListener('beforeunload', (event) => isWide && isEdited && event.preventDefault(), { signal: open.signal });
+  addEventListener('hashchange', () => isEdited || dialog.close(), { signal: open.signal });
+  dialog.onclose = () => {
+    open.abort();
+    dialog.remove();
+  };
   draw();
   document.body.append(dialog);
   dialog.showModal();

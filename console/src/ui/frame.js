@@ -5,13 +5,12 @@ import { h } from '../lib/dom.js';
 import { duration, isChinese, switchLanguage, t } from '../lib/i18n.js';
 import { oldestFailed, refresh } from '../lib/live.js';
 import { agent, summary } from '../lib/reads.js';
+import { saveSetting, setting } from '../lib/settings.js';
 import { View, href } from '../lib/url.js';
 import { input } from './dialog.js';
 import { badge, button, command, filter, panel, why } from './parts.js';
 
 /** @import { Page } from './parts.js' */
-
-const THEME = 'tenure.theme';
 
 /** The summary is read every second. */
 const STALE_AFTER_MS = 3500;
@@ -32,14 +31,13 @@ const sections = () => [
 export function applySettings() {
   const root = document.documentElement;
   root.lang = isChinese() ? 'zh-CN' : 'en';
-  root.dataset.theme = localStorage.getItem(THEME) ?? '';
+  root.dataset.theme = setting('theme') ?? '';
 }
 
 function switchTheme() {
   const isDark = matchMedia('(prefers-color-scheme: dark)').matches;
   // The second click returns to the theme of the system.
-  if (localStorage.getItem(THEME)) localStorage.removeItem(THEME);
-  else localStorage.setItem(THEME, isDark ? 'light' : 'dark');
+  saveSetting('theme', setting('theme') ? null : isDark ? 'light' : 'dark');
 }
 
 /** How old the data is and why, or `null` if it is up to date. */
@@ -62,7 +60,7 @@ export function frame(view, page, redraw) {
       h('svg', { viewBox: '0 0 20 20', 'aria-hidden': 'true' }, h('path', { d: icon })),
       name,
     );
-  const setting = (/** @type {() => void} */ change) => () => {
+  const changing = (/** @type {() => void} */ change) => () => {
     change();
     applySettings();
     redraw();
@@ -81,8 +79,8 @@ export function frame(view, page, redraw) {
       h(
         'div.settings',
         {},
-        h('button', { type: 'button', lang: isChinese() ? 'en' : 'zh-CN', onclick: setting(switchLanguage) }, isChinese() ? 'English' : '中文'),
-        button(t('Theme'), setting(switchTheme)),
+        h('button', { type: 'button', lang: isChinese() ? 'en' : 'zh-CN', onclick: changing(switchLanguage) }, isChinese() ? 'English' : '中文'),
+        button(t('Theme'), changing(switchTheme)),
         token() && button(t('Sign out'), signOut),
       ),
     ),

@@ -124,7 +124,7 @@ pub(super) fn check_site(headers: &HeaderMap, need: Need, door: Door, hosts: &[S
     let is_embedded = matches!(text("sec-fetch-site"), Some("cross-site" | "same-site")) && !is_link;
     if is_embedded || text(ORIGIN.as_str()).is_some_and(|origin| !is_same(origin)) {
         return Err(Problem::forbidden(
-            "the request comes from another website, which must not use the agent",
+            "the request comes from another website, which must not use the agent. A proxy must forward the header Host, with its port",
         ));
     }
     Ok(())

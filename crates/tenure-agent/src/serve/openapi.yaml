@@ -269,17 +269,16 @@ paths:
         content: {application/json: {schema: {type: object, required: [version], properties: {version: {type: integer, minimum: 1}}}}}
       responses: *published
   /api/v1/config/{app}/overrides:
-    parameters: *app
+    parameters:
+      - {name: app, in: path, required: true, schema: {type: string}, example: shop}
+      - {name: item, in: query, schema: {type: string}, example: log.level,
+        description: "Required by PUT and DELETE. Use it for names with slashes, which proxies change in a path."}
     get:
       summary: The overrides of the set and of the sets that it extends, each with its author and remaining time
       x-needs: Find
       parameters: &paging [*limit, *page]
       responses: *list
-  /api/v1/config/{app}/overrides/{item}:
-    parameters:
-      - {name: app, in: path, required: true, schema: {type: string}, example: shop}
-      - {name: item, in: path, required: true, schema: {type: string}, example: log.level}
-    put:
+    put: &override
       summary: Override an item for a limited time
       x-needs: Admin
       parameters: *change
@@ -289,13 +288,19 @@ paths:
           application/json:
             schema: {type: object, required: [value, for], properties: {value: {}, for: {$ref: "#/components/schemas/Duration"}}}
       responses: *object
-    delete:
+    delete: &endOverride
       summary: End an override early
       x-needs: Admin
       parameters:
         - &ifLease {name: lease, in: query, schema: &leaseId {type: string, pattern: "^[0-9a-f]{16}$"},
           description: The request fails unless the override or instance still has this lease.}
       responses: *object
+  /api/v1/config/{app}/overrides/{item}:
+    parameters:
+      - {name: app, in: path, required: true, schema: {type: string}, example: shop}
+      - {name: item, in: path, required: true, schema: {type: string}, example: log.level}
+    put: *override
+    delete: *endOverride
 
   /api/v1/sessions:
     post:

@@ -81,6 +81,8 @@ routes! {
     GET    "/api/v1/config/{app}/history"                 Find          api::config::history;
     POST   "/api/v1/config/{app}/rollback"                Admin         api::config::roll_back;
     GET    "/api/v1/config/{app}/overrides"               Find          api::config::overrides;
+    PUT    "/api/v1/config/{app}/overrides"               Admin         api::config::put_override;
+    DELETE "/api/v1/config/{app}/overrides"               Admin         api::config::end_override;
     PUT    "/api/v1/config/{app}/overrides/{*item}"       Admin         api::config::put_override;
     DELETE "/api/v1/config/{app}/overrides/{*item}"       Admin         api::config::end_override;
 

@@ -129,20 +129,25 @@ pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
     let time = fields.duration("for")?.filter(|time| *time >= OVERRIDE_TIME_MIN);
     let time = time.ok_or_else(|| fields.invalid("for", "use a duration of at least 100ms, such as 30m"))?;
     fields.finish()?;
-    let (set, item) = (to_change(&call)?, &call.path[1]);
+    let (set, item) = (to_change(&call)?, item(&call)?);
     let lease = set.put_for(&author(&call)?, item, &value, time).await?;
     call.agent.sets.echo(&set).await;
     Ok(json(&view::Overridden::new(set.name(), item, value, lease)))
 }
 
 pub(in crate::serve) async fn end_override(call: Call) -> Result<Response> {
-    let (set, item) = (ConfigSet::new(&call.agent.client, &call.path[0])?, &call.path[1]);
+    let (set, item) = (ConfigSet::new(&call.agent.client, &call.path[0])?, item(&call)?);
     match expected_lease(&call)? {
         Some(lease) => set.end_override_with(item, lease).await?,
         None => set.end_override(item).await?,
     }
     call.agent.sets.echo(&set).await;
     Ok(json(&json!({"set": set.name(), "item": item})))
+}
+
+/// It can also be a parameter, because proxies merge the slashes of a path.
+fn item(call: &Call) -> Result<&str> {
+    call.path.get(1).map_or_else(|| call.query.required("item"), |item| Ok(item))
 }
 
 /// As in `tenure config import`, it refuses what would lose a value, such as two items with the same name.
