@@ -24,7 +24,7 @@ test('all pages pass the audit', async (t) => {
     found.push(...(await audit(page, `#/${one[0]}`)));
   }
   await press(page, 'Sign out');
-  await see(page, 'This agent needs a token.');
+  await see(page, 'The console needs a token.');
   assert.deepEqual([...found, ...(await audit(page, 'sign in'))], []);
 });
 

@@ -108,3 +108,36 @@ test('one Escape does not discard an edit', async (t) => {
   await gone(dialog(page));
   assert.equal(await text('kept'), 'first');
 });
+
+test('a new key does not replace one that exists', async (t) => {
+  await cluster.put('new/taken', 'first');
+  const page = await open(t, agent, 'keys?prefix=new/');
+  await press(page, 'New key');
+  assert.equal(await attempt(page, { key: 'new/taken', value: 'mine' }), 'This key exists already.');
+  await submit(page, { key: 'new/free' });
+  assert.deepEqual([await text('new/taken'), await text('new/free')], ['first', 'mine']);
+});
+
+test('an edit can be saved after its key was deleted', async (t) => {
+  await cluster.put('vanishing', 'first');
+  const page = await open(t, agent, 'key?key=vanishing');
+  await press(page, 'Edit');
+  await cluster.json('del', 'vanishing');
+  assert.equal(await attempt(page, { value: 'mine' }), CHANGED);
+  await press(page, 'Compare with the newest version');
+  await see(dialog(page), 'The key has been deleted.');
+  await submit(page);
+  assert.equal(await text('vanishing'), 'mine');
+});
+
+test('a dialog closes with its page, and a compacted version says so', async (t) => {
+  await cluster.put('old', 'first');
+  await cluster.put('old', 'second');
+  const [{ mod_revision }] = (await cluster.json('get', 'old')).kvs;
+  await cluster.json('compact', String(mod_revision));
+  const page = await open(t, agent, 'key?key=old');
+  await press(page, 'Edit');
+  await go(page, `key?key=old&revision=${mod_revision - 1}`);
+  await gone(dialog(page));
+  await see(page, 'Older versions are not kept.');
+});

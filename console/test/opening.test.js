@@ -45,7 +45,7 @@ test('with TLS and a limited user, the console can do only what the user can', a
   await see(page, /^Connected$/);
 
   const stranger = await open(t, { url: site.url.split('#')[0] });
-  await see(stranger, 'This agent needs a token.');
+  await see(stranger, 'The console needs a token.');
 });
 
 test('with --read-only, there are no actions', async (t) => {

@@ -22,7 +22,7 @@ test('a user signs in with a token, and out again', async (t) => {
   await page.reload();
   await see(page, 'locks/orders');
   await press(page, 'Sign out');
-  await see(page, 'This agent needs a token.');
+  await see(page, 'The console needs a token.');
   assert.equal(await page.evaluate(() => localStorage.length + sessionStorage.length), 0);
 });
 
@@ -36,15 +36,22 @@ test('a token in the URL signs in, and leaves the URL', async (t) => {
   }
 });
 
-test('a tab keeps its token if another tab signs in with another', async (t) => {
-  const reader = await open(t, agent.as('read'), 'locks');
-  await reader.goto(`${agent.origin}/ui/#/locks`);
-  const admin = await reader.context().newPage();
-  await admin.goto(agent.url);
-  await see(admin, 'Needs attention');
-  await reader.reload();
-  await see(reader, 'read-only');
-  assert.equal(await admin.getByText('read-only').count(), 0);
+test('signing out signs out all tabs', async (t) => {
+  const first = await open(t, agent, 'locks');
+  await see(first, 'locks/orders');
+  const second = await first.context().newPage();
+  await second.goto(`${agent.origin}/ui/#/locks`);
+  await see(second, 'locks/orders');
+  await press(first, 'Sign out');
+  await see(second, 'The console needs a token.');
+});
+
+test('the console works if the browser blocks its storage', async (t) => {
+  const refuse = () => Object.defineProperty(window, 'localStorage', { get: () => new Storage() });
+  const page = await open(t, agent, 'locks', { prepare: (context) => context.addInitScript(refuse) });
+  await see(page, 'locks/orders');
+  await press(page, '中文');
+  await see(page, '持有者');
 });
 
 test('the read token shows every page but the sessions, and no action', async (t) => {

@@ -1,12 +1,14 @@
 // The keys as a tree, one folder at a time.
 
-import { fromBytes, operand, shown, toBytes } from '../lib/bytes.js';
+import { send } from '../lib/api.js';
+import { fromBytes, operand, shown, toBytes, unescape } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
-import { ROWS, keys } from '../lib/reads.js';
+import { ROWS, keys, may } from '../lib/reads.js';
 import { href, url } from '../lib/url.js';
-import { empty, filter, leaseLink, link, panel } from '../ui/parts.js';
+import { ask, editor, input } from '../ui/dialog.js';
+import { button, empty, filter, leaseLink, link, panel } from '../ui/parts.js';
 import { list, table } from '../ui/table.js';
 
 /** @import { Text } from '../lib/bytes.js' */
@@ -45,6 +47,7 @@ export function tree(view) {
   const ifEmpty = empty(prefix ? t('No key has this prefix.') : t('There are no keys.'), `tenure put ${prefix ? operand(prefix) : ''}greeting hello`);
   return {
     title: t('Keys'),
+    actions: may() && button(t('New key'), () => create(prefix)),
     command: `tenure get --keys-only --prefix ${operand(prefix)}`,
     body: panel(
       null,
@@ -52,4 +55,19 @@ export function tree(view) {
       list(live, view, ifEmpty, (rows) => keyTable(rows, toBytes(prefix).lastIndexOf(SLASH) + 1)),
     ),
   };
+}
+
+/** @param {Text} prefix */
+function create(prefix) {
+  /** @type {import('../ui/dialog.js').Step['run']} */
+  const run = async (field) => {
+    const bytes = unescape(field('key'));
+    if (!bytes) throw new Error(t('A backslash must begin \\xNN, \\n, \\r, \\t or \\\\.'));
+    await send('PUT', url('key', { key: fromBytes(bytes) }), { body: field('value'), revision: 0 }).catch((error) => {
+      throw error.status === 412 ? new Error(t('This key exists already.')) : error;
+    });
+    return t('The key was saved.');
+  };
+  const body = [input('key', t('Key'), { value: shown(prefix), required: true }), editor('value', t('Value'), '')];
+  ask(t('New key'), { body, verb: t('Save'), run }, { isWide: true });
 }

@@ -59,7 +59,7 @@ function details(lease, at, view) {
       {},
       story && panel(t('Timeline'), loaded(story, timeline)),
       panel(
-        t('Keys'),
+        lease.end ? t('Deleted keys') : t('Keys'),
         key_count === 0 && empty(t('No key is attached to this lease.'), lease.end ? '' : `tenure put KEY VALUE --lease ${lease.id}`),
         keys.length > 0 && h('ul.rows', {}, keys.map((key) => h('li.mono', {}, lease.end ? data(key) : link('key', { key }, key)))),
         key_count > keys.length && h('p.pager', {}, t('Keys that are not shown: {count}', { count: count(key_count - keys.length) })),

@@ -90,7 +90,7 @@ function queueTable(name, leases, at) {
 /** The cluster knows the time only if a lease has begun or ended with the lock. @param {Held[]} all */
 function holders(all) {
   const entry = (/** @type {Held} */ { token, lease, holder, from, until, until_revision, end }) => {
-    const outcome = end ? cause(end) : until_revision === null ? t('holds it now') : t('released');
+    const outcome = end ? cause(end) : until_revision === null ? t('holds it now') : t('released or broken');
     const took = from && until && ` · ${duration(Math.max(0, Date.parse(until) - Date.parse(from)))}`;
     return h(
       end?.cause === 'not_renewed' ? 'li.marked' : 'li',

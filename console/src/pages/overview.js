@@ -83,10 +83,12 @@ function attention() {
 /** @returns {Concern[]} */
 function ofCluster() {
   const { alarms = [], quota_warning } = summary().data ?? {};
-  const silent = members(2000).data?.members.filter((member) => !member.status) ?? [];
+  const cluster = members(2000).data;
+  const silent = cluster?.members.filter((member) => !member.status) ?? [];
   /** @type {(tone: Concern['tone'], kind: string, name: string, detail?: string) => Concern} */
   const concern = (tone, kind, name, detail) => ({ tone, kind, href: href('cluster'), name, detail });
   return [
+    ...(cluster && !cluster.members.some((member) => member.status?.is_leader) ? [concern('bad', t('Cluster'), t('no leader'))] : []),
     ...alarms.map((alarm) => concern('bad', t('Alarm'), alarm)),
     ...silent.map((member) => concern('bad', t('Member'), shown(memberName(member)), t('unreachable'))),
     ...(quota_warning ? [concern('warn', t('Store'), t('The store is {percent} % full.', { percent: quota_warning.used_percent }))] : []),

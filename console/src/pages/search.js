@@ -4,7 +4,7 @@ import { operand, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
-import { COPY, LEASES, isEtcd, keys } from '../lib/reads.js';
+import { COPY, LEASES, isEtcd, keys, may } from '../lib/reads.js';
 import { href, url } from '../lib/url.js';
 import { endedTable, liveTable } from '../ui/leases.js';
 import { empty, panel } from '../ui/parts.js';
@@ -13,6 +13,7 @@ import { JOBS, jobTable } from './jobs.js';
 import { keyTable } from './keys.js';
 import { lockTable } from './locks.js';
 import { serviceTable } from './services.js';
+import { userTable, usersWith } from './sessions.js';
 
 /** @import { Live } from '../lib/live.js' */
 
@@ -40,13 +41,14 @@ export function search(view) {
     section(t('Services'), href('services', { prefix }), read(url('services', { prefix, limit }), COPY), serviceTable),
     section(t('Configuration'), href('config', { prefix }), read(url('config', { prefix, limit }), CONFIG), setTable),
     section(t('Jobs'), href('jobs', { prefix }), read(url('jobs', { prefix, limit }), JOBS), jobTable),
+    may() && section(t('Sessions'), href('sessions'), usersWith(prefix, limit), userTable),
     section(t('Keys'), href('keys', { prefix }), read(url('keys', { prefix, limit }), keys(prefix)), (rows) => keyTable(rows)),
   ];
   const isDone = reads.every((live) => live.data || live.error);
   const nothing = isDone ? t('Nothing begins with this text. Search matches the beginnings of holders, names and keys, and whole lease IDs.') : t('Loading…');
   return {
     title: t('Search: {text}', { text: shown(prefix) }),
-    command: `tenure get --keys-only --prefix ${operand(prefix)}`,
+    command: isId ? `tenure lease get ${prefix}` : `tenure get --keys-only --prefix ${operand(prefix)}`,
     body: [sections, !reads.some((live) => live.data?.length) && panel(null, empty(nothing))],
   };
 }

@@ -32,6 +32,7 @@ export function sessions(view) {
   const ifEmpty = empty(t('This user has no session.'), `tenure session create ${operand(user)}`);
   return {
     ...page,
+    title: t('Sessions of {user}', { user: shown(user) }),
     actions: Boolean(live.data?.length) && button(t('End all'), () => endAll(user), { kind: 'danger' }),
     body: panel(null, toolbar, list(live, view, ifEmpty, (rows) => sessionTable(rows, live.at))),
   };
@@ -40,15 +41,22 @@ export function sessions(view) {
 /** The users who have sessions, from the keys of the index. @param {View} view */
 function users(view) {
   if (!may()) return empty(t('Enter the name of a user.'));
-  /** @type {Live<Folder[]>} */
-  const live = read(url('keys', { prefix: INDEX, separator: '/', limit: ROWS, page: view.text('page') }), keys(INDEX));
+  return list(usersWith('', ROWS, view.text('page')), view, empty(t('No user has a session.'), 'tenure session create alice'), userTable);
+}
+
+/** The users whose names have this prefix. @param {string} start @param {number} limit @param {string} [page] @returns {Live<Folder[]>} */
+export function usersWith(start, limit, page) {
+  const prefix = INDEX + start.replaceAll('%', '%25').replaceAll('/', '%2F');
+  return read(url('keys', { prefix, separator: '/', limit, page }), keys(prefix));
+}
+
+/** @param {Folder[]} rows */
+export function userTable(rows) {
   const name = (/** @type {Folder} */ { prefix }) => String(prefix).slice(INDEX.length, -1).replaceAll('%2F', '/').replaceAll('%25', '%');
-  return list(live, view, empty(t('No user has a session.'), 'tenure session create alice'), (rows) =>
-    table(rows.filter((row) => typeof row.prefix === 'string'), name, [
-      [t('User'), (row) => link('sessions', { user: name(row) }, name(row))],
-      [t('Sessions'), (row) => row.count, 'number.tight'],
-    ]),
-  );
+  return table(rows.filter((row) => typeof row.prefix === 'string'), name, [
+    [t('User'), (row) => link('sessions', { user: name(row) }, name(row))],
+    [t('Sessions'), (row) => row.count, 'number.tight'],
+  ]);
 }
 
 /** @param {Session[]} rows @param {number} at */

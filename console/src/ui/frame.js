@@ -131,10 +131,10 @@ export function signIn() {
   const form = h(
     'form.fields.narrow',
     { onsubmit },
-    h('p', {}, t('This agent needs a token. Open the URL that it has printed, or paste its admin token or its read token.')),
+    h('p', {}, t('The console needs a token. Open the whole URL that `tenure console` has printed, or paste the admin token or the read token of the agent.')),
     input('token', t('Access token'), { required: true, type: 'password' }),
     h('p.failure', { role: 'alert' }, token() && t('The agent does not know this token.')),
     h('div', {}, h('button.primary', {}, t('Sign in'))),
   );
-  return { title: t('Sign in'), command: 'cat agent.tenure/tokens/admin', body: panel(null, form) };
+  return { title: t('Sign in'), command: '', body: panel(null, form) };
 }

@@ -26,7 +26,10 @@ fn the_files_need_no_token_and_have_a_strict_policy() {
     }
 
     assert_eq!(get("/api/v1/agent").send().json(), json!({"role": null}));
-    assert_eq!(get("/api/v1/agent").header("Tenure-Token", &agent.token("read")).send().json()["role"], "read");
+    assert_eq!(
+        get("/api/v1/agent").header("Tenure-Token", &agent.token("read")).send().json()["role"],
+        "read"
+    );
 }
 
 #[test]
@@ -60,9 +63,17 @@ fn an_override_ends_only_if_it_is_the_one_that_the_caller_saw() {
 
     let path = "/api/v1/config/shop/overrides/workers";
     let [old, new] = [8, 9].map(|value| agent.put(path, json!({"value": value, "for": "1h"})).json());
-    let end = |seen: &Value| agent.delete(&format!("{path}?lease={}", seen["lease"].as_str().expect("an ID")));
+    let end =
+        |seen: &Value| agent.delete(&format!("{path}?lease={}", seen["lease"].as_str().expect("an ID")));
     let items = || agent.get("/api/v1/config/shop?consistent").json();
     assert_eq!((end(&old).status, items()), (412, json!({"workers": 9})));
     assert_eq!((end(&new).status, items()), (200, json!({"workers": 3})));
     agent.delete(&format!("{path}?lease=new")).fails(400, "parameter lease");
+
+    let path = "/api/v1/config/shop/overrides";
+    agent.put("/api/v1/config/shop", json!({"//a": 1})).ok();
+    agent.put(&format!("{path}?item=//a"), json!({"value": 2, "for": "1h"})).ok();
+    assert_eq!(items(), json!({"//a": 2}));
+    agent.delete(&format!("{path}?item=//a")).ok();
+    agent.delete(path).fails(400, "parameter item: is missing");
 }
