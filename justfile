@@ -43,6 +43,10 @@ compat *args:
 programs *args:
     scripts/programs.sh {{ args }}
 
+# Check, test or measure the web console. Example: just console test keys
+console *args:
+    scripts/console.sh {{ args }}
+
 # Compare the performance of Tenure and etcd. Example: just bench --quick --only put
 bench *args:
     scripts/bench.sh {{ args }}

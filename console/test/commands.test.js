@@ -18,7 +18,7 @@ test('each empty page shows a command that fills it', async (t) => {
     await go(page, view);
     const command = page.locator('.empty .command code').first();
     // The example's web server must use a free port, and only on loopback.
-    const line = (await command.textContent()).replaceAll('8080', await freePort()).replace('http.server', 'http.server --bind 127.0.0.1');
+    const line = (await command.textContent()).replaceAll('8080', await freePort());
     const process = cluster.shell(line);
     t.after(() => process.stop('SIGTERM'));
     await gone(command).catch((cause) => assert.fail(new Error(`${line} has not filled "${view}": ${process.stderr}`, { cause })));

@@ -17,7 +17,7 @@ import { list, table } from '../ui/table.js';
 /** @import { Page, Tone } from '../ui/parts.js' */
 
 /** @param {string} name */
-const filling = (name) => `tenure service register ${quoted(name)} --port 8080 --check tcp -- python3 -m http.server 8080`;
+const filling = (name) => `tenure service register ${quoted(name)} --port 8080 --check tcp -- python3 -m http.server -b 127.0.0.1 8080`;
 
 /** @param {Service[]} rows */
 export function serviceTable(rows) {

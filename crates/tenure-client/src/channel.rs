@@ -151,6 +151,13 @@ impl Client {
         Ok(self.beside(Client::to(safe, *options, tls.clone())?))
     }
 
+    /// A client for the same endpoints with another time limit for requests. It has its own connection.
+    pub fn with_request_timeout(&self, request_timeout: Duration) -> Client {
+        let Shared { endpoints, options, tls, .. } = &*self.shared;
+        let client = Client::to(endpoints.clone(), Options { request_timeout, ..*options }, tls.clone());
+        self.beside(client.expect("a client has endpoints"))
+    }
+
     /// The same client with a login. It logs in before its next request, and again when the login is no longer valid. If the cluster does not
     /// use authentication, nothing changes. Clients that are made from this one share its login.
     ///

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use std::{collections::HashMap, slice, sync::Mutex};
+
+use futures_util::future::join_all;
 use serde::Serialize;
 use tenure_client::{Client, ClientError, etcdserverpb as pb};
 
@@ -39,27 +42,48 @@ pub struct Endpoints {
 
 /// Asks all members, and the endpoints of the client. Members that do not answer are listed with the error.
 pub async fn cluster(client: &Client) -> Result<Cluster, ClientError> {
+    cluster_through(client, &Connections::default()).await
+}
+
+/// Keeps a connection to each member, for callers that ask often.
+#[derive(Default)]
+pub(crate) struct Connections(Mutex<HashMap<Vec<String>, Client>>);
+
+impl Connections {
+    /// Members come and go, so all connections are closed above this number.
+    const COUNT_MAX: usize = 64;
+
+    fn to(&self, client: &Client, endpoints: &[String]) -> Result<Client, ClientError> {
+        let mut all = self.0.lock().expect("nothing panics while it is locked");
+        if let Some(known) = all.get(endpoints) {
+            return Ok(known.clone());
+        }
+        if all.len() >= Connections::COUNT_MAX {
+            all.clear();
+        }
+        Ok(all.entry(endpoints.to_vec()).or_insert(client.with_endpoints(endpoints)?).clone())
+    }
+}
+
+pub(crate) async fn cluster_through(
+    client: &Client,
+    connections: &Connections,
+) -> Result<Cluster, ClientError> {
     // A serializable read, because the member that answers may have no leader.
     let known = client.member_list(false).await?;
     let cluster_id = known.header.map(|header| header.cluster_id).unwrap_or_default();
-    let given = tokio::spawn({
-        let client = client.clone();
-        async move { client.status_of_each().await }
-    });
-    let asked: Vec<_> = known
+    let given =
+        client.endpoints().map(str::to_owned).collect::<Vec<_>>().into_iter().map(|endpoint| async move {
+            let answer = async { connections.to(client, slice::from_ref(&endpoint))?.status().await }.await;
+            (endpoint, answer)
+        });
+    let asked = known
         .members
         .into_iter()
-        .map(|member| {
-            let client = client.clone();
-            tokio::spawn(async move { ask(&client, member, cluster_id).await })
-        })
-        .collect();
-    let mut members = Vec::with_capacity(asked.len());
-    for task in asked {
-        members.push(task.await.expect("the task neither panics nor is aborted"));
-    }
+        .map(|member| ask(connections.to(client, &member.client_ur_ls), member, cluster_id));
+    let (given, mut members) = tokio::join!(join_all(given), join_all(asked));
     let mut strangers = Vec::new();
-    for (endpoint, answer) in given.await.expect("the task neither panics nor is aborted") {
+    for (endpoint, answer) in given {
         let Ok(status) = answer.map(Status::from) else { continue };
         if status.header.cluster_id != cluster_id {
             strangers.push(Stranger { endpoint, cluster_id: status.header.cluster_id });
@@ -133,8 +157,8 @@ pub fn role(status: &Status) -> &'static str {
 }
 
 /// The status from the first endpoint of a member that answers. An error if a different member answers.
-async fn ask(client: &Client, member: pb::Member, cluster_id: u64) -> MemberStatus {
-    let answer = match client.with_endpoints(&member.client_ur_ls) {
+async fn ask(client: Result<Client, ClientError>, member: pb::Member, cluster_id: u64) -> MemberStatus {
+    let answer = match client {
         _ if member.client_ur_ls.is_empty() => Err(NO_KNOWN_ENDPOINT.to_owned()),
         Err(error) => Err(error.to_string()),
         Ok(client) => match client.status().await {

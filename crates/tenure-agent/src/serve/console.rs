@@ -7,7 +7,8 @@ use bytes::Bytes;
 use hyper::{
     StatusCode,
     header::{
-        CACHE_CONTROL, CONTENT_SECURITY_POLICY, ETAG, HeaderValue, IF_NONE_MATCH, LOCATION, REFERRER_POLICY,
+        CACHE_CONTROL, CONTENT_SECURITY_POLICY, ETAG, HeaderValue, IF_NONE_MATCH, LINK, LOCATION,
+        REFERRER_POLICY,
     },
 };
 use rust_embed::Embed;
@@ -21,6 +22,8 @@ use super::{
 #[folder = "../../console/src"]
 struct Files;
 
+const INDEX: &str = "index.html";
+
 /// Only the console's own files are loaded, no text can become markup, and no other page can embed it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
@@ -31,7 +34,7 @@ pub(super) async fn redirect(_: Call) -> Result<Response> {
 }
 
 pub(super) async fn file(call: Call) -> Result<Response> {
-    let name = call.path.first().map_or("index.html", String::as_str);
+    let name = call.path.first().map_or(INDEX, String::as_str);
     let (file, kind) = (Files::get(name).zip(kind(name)))
         .ok_or_else(|| Problem::not_found("the console has no such file; it starts at /ui/"))?;
     let tag = format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(file.metadata.sha256_hash()));
@@ -42,12 +45,20 @@ pub(super) async fn file(call: Call) -> Result<Response> {
         Cow::Borrowed(bytes) => content(kind, Bytes::from_static(bytes)),
         Cow::Owned(bytes) => content(kind, bytes),
     };
+    // Without this list, the browser would find each level of imports only after it has loaded the one before.
+    let response = if name == INDEX { response.with(LINK, modules()) } else { response };
     // Browsers ask each time whether a file has changed, so they never mix the files of two versions.
     Ok(response
         .with(CACHE_CONTROL, HeaderValue::from_static("no-cache"))
         .with(ETAG, HeaderValue::try_from(tag).expect("it is base64"))
         .with(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY))
         .with(REFERRER_POLICY, HeaderValue::from_static("no-referrer")))
+}
+
+fn modules() -> HeaderValue {
+    let names = Files::iter().filter(|name| name.ends_with(".js"));
+    let links: Vec<_> = names.map(|name| format!("<{name}>; rel=modulepreload")).collect();
+    HeaderValue::try_from(links.join(", ")).expect("the names are ASCII")
 }
 
 fn kind(name: &str) -> Option<&'static str> {

@@ -1,6 +1,6 @@
 //! What all requests share: the copies of the cluster's data, the registrations, and the limits.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tenure_client::Client;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
@@ -18,6 +18,7 @@ use super::{
     tokens::Tokens,
 };
 use crate::{
+    reports::status::Connections,
     services::Services,
     web_session::{CachedSessions, WebSessions},
 };
@@ -25,8 +26,14 @@ use crate::{
 /// The memory for all bodies that have not arrived completely.
 const BODIES_BYTES_MAX: usize = 64 << 20;
 
+/// The list of members waits this long for one that hangs.
+const STATUS_TIME_MAX: Duration = Duration::from_secs(1);
+
 pub(super) struct Context {
     pub(super) client: Client,
+    /// For the status of the members.
+    pub(super) impatient_client: Client,
+    pub(super) member_connections: Connections,
     pub(super) settings: Settings,
     pub(super) tokens: Tokens,
     /// The names that callers may use for this agent.
@@ -69,6 +76,8 @@ impl Context {
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
+            impatient_client: client.with_request_timeout(STATUS_TIME_MAX),
+            member_connections: Connections::default(),
             client,
             settings,
         })

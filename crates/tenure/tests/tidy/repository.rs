@@ -81,8 +81,8 @@ fn walked(root: &Path) -> Vec<String> {
         for entry in fs::read_dir(root.join(&folder)).expect("a folder of the repository can be listed") {
             let entry = entry.expect("an entry of a folder can be read");
             let path = folder.join(entry.file_name());
-            let ignored =
-                ["target", ".git", ".compat"].contains(&entry.file_name().to_string_lossy().as_ref());
+            let ignored = ["target", ".git", ".compat", "node_modules"]
+                .contains(&entry.file_name().to_string_lossy().as_ref());
             match entry.file_type().expect("an entry has a type").is_dir() {
                 true if !ignored => folders.push(path),
                 false => names.push(path.to_string_lossy().replace('\\', "/")),

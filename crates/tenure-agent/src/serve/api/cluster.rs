@@ -17,7 +17,10 @@ use crate::{
 };
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
-    live::respond(&call, |agent| async move { Ok(One(status::cluster(&agent.client).await?)) }).await
+    live::respond(&call, |agent| async move {
+        Ok(One(status::cluster_through(&agent.impatient_client, &agent.member_connections).await?))
+    })
+    .await
 }
 
 pub(in crate::serve) async fn move_leader(mut call: Call) -> Result<Response> {
