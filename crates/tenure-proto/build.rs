@@ -44,6 +44,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .generate_default_stubs(true)
         .codec_path("crate::codec::SmallCodec")
         .bytes(".")
+        // Both headers have the same fields, and are one type in Rust.
+        .extern_path(".tenure.v1.ResponseHeader", "crate::etcdserverpb::ResponseHeader")
         .include_file("modules.rs")
         .compile_fds(files)?;
     Ok(())
