@@ -178,3 +178,16 @@ fn values_are_not_copied_when_decoded() {
     let back = pb::PutRequest::decode(wire.clone()).expect("just encoded");
     assert!(wire.as_ptr_range().contains(&back.value.as_ptr()));
 }
+
+/// Both headers are one type in Rust. An import would make generated code clash with that of etcd's clients.
+#[test]
+fn the_lease_api_imports_nothing_and_has_etcds_header() {
+    let files = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("the build has encoded it").file;
+    let file = |name| files.iter().find(|file| file.name() == name).expect(name);
+    let header = |name| file(name).message_type.iter().find(|message| message.name() == "ResponseHeader");
+    assert!(file("tenure/v1/leases.proto").dependency.is_empty());
+    assert_eq!(
+        header("tenure/v1/leases.proto").expect("a header"),
+        header("etcd/header.proto").expect("a header")
+    );
+}
