@@ -65,19 +65,14 @@ judges=(etcdctl)
 [ "$servers" = tenure ] || judges+=(etcd)
 tools="$("$root/scripts/install.sh" go "${judges[@]}")"
 
-# The packages of the Python example include protoc.
-python="$("$root/scripts/install.sh" pip "$root/compat/examples/python/requirements.txt")"
-export PATH="$python:$PATH"
-
 say "building the tests"
 tests="$(mktemp -d)"
 trap 'rm -rf "$tests"' EXIT
-nice "$root/compat/examples/generate.sh"
+nice "$root/compat/go/generate.sh"
 (
 	cd "$root/compat/go"
 	for suite in etcdctl client; do nice go test -c -o "$tests/$suite.test" "./$suite"; done
 	nice go build -o "$tests/compat-verify" ./cmd/compat-verify
-	nice go build -o "$tests/example" tenure-example
 )
 
 say "building the client in Java"
@@ -101,7 +96,7 @@ interruptible=(env --default-signal=INT)
 "${interruptible[@]}" true 2>/dev/null || interruptible=()
 
 export COMPAT_DIFFERENCES="$root/compat/differences.toml"
-export COMPAT_ETCDCTL="$tools/etcdctl" COMPAT_EXAMPLE="$tests/example" COMPAT_JAVA="$classpath" COMPAT_TENURE="$tenure"
+export COMPAT_ETCDCTL="$tools/etcdctl" COMPAT_JAVA="$classpath" COMPAT_TENURE="$tenure"
 # The tests start about a hundred members on one disk. With files of the normal size, most of the time would go into writing
 # zeros.
 export TENURE_WAL_SEGMENT_BYTES=8388608 TENURE_BALLAST_BYTES=0

@@ -24,7 +24,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"tenure-compat/harness"
-	services "tenure-example/etcd"
+	"tenure-compat/services"
 )
 
 // These tests are about users who log in with etcd's client. The scripts auth-*.script show what they get from each command.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"tenure-compat/harness"
-	services "tenure-example/etcd"
+	"tenure-compat/services"
 )
 
 // granted returns leases that nobody renews.

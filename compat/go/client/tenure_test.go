@@ -3,19 +3,16 @@ package client
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
+	tenure "github.com/tenure/tenure/clients/go/tenurepb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc/codes"
 
 	"tenure-compat/harness"
-	tenure "tenure-example/tenure/v1"
 )
 
 // onlyTenure skips a test of tenure.v1, which etcd does not have.
@@ -125,22 +122,4 @@ func TestFencingOfLease(t *testing.T) {
 	}
 	equal(t, "the old holder writes", q.write(t, q.claimOf(paused)), false)
 	equal(t, "the next holder writes", q.write(t, mutex.IsOwner()), true)
-}
-
-// TestExamples runs the clients in compat/examples/. Their README says what they print.
-func TestExamples(t *testing.T) {
-	onlyTenure(t)
-	const folder = "../../examples/"
-	readme := string(must(os.ReadFile(folder + "README.md"))(t))
-	programs := map[string][]string{"Go": {os.Getenv("COMPAT_EXAMPLE")}, "Python": {"python3", folder + "python/main.py"}}
-	for language, program := range programs {
-		t.Run(language, func(t *testing.T) {
-			server, _, ctx := own(t)
-			args := append(program[1:], strings.TrimPrefix(server.Endpoint, "http://"))
-			output, err := exec.CommandContext(ctx, program[0], args...).CombinedOutput()
-			if err != nil || !strings.Contains(readme, "```\n"+string(output)+"```\n") {
-				t.Errorf("%v, or the README does not say this:\n%s", err, output)
-			}
-		})
-	}
 }

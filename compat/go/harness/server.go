@@ -8,7 +8,6 @@
 //	COMPAT_KILLS       1: the other members are killed and started again, one at a time, while a test runs
 //	COMPAT_ENDPOINT    a running server for the tests that can share one (else one is started from the command)
 //	COMPAT_DIFFERENCES the file of differences on purpose
-//	COMPAT_EXAMPLE     the program of examples/go
 //	COMPAT_JAVA        the class path of the client in Java
 //	COMPAT_TENURE      the program tenure, which some tests use as a client
 //	COMPAT_SEEN        the file to which the differences that occurred are appended

@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# Generates the package tenurepb from leases.proto. The result is committed, so that users need no protoc.
+#
+#   clients/go/generate.sh [DIRECTORY]    writes DIRECTORY/tenurepb instead of clients/go/tenurepb
+set -euo pipefail
+here="$(dirname "${BASH_SOURCE[0]}")"
+
+out="${1:-$here}" options="module=github.com/tenure/tenure/clients/go"
+"$here/../../compat/go/protoc.sh" --go_out="$out" --go_opt="$options" --go-grpc_out="$out" --go-grpc_opt="$options" tenure/v1/leases.proto
