@@ -1,0 +1,130 @@
+"""The options and fixtures of the scenarios. run.sh builds the drivers, and passes them as options."""
+
+import os
+import random
+import re
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Protocol
+
+import pytest
+
+from cluster import members
+from drivers import Driver
+from processes import Processes
+from proxy import Proxy
+from servers import Servers
+
+SEED = pytest.StashKey[int]()
+
+
+class Start(Protocol):
+    def __call__(self, language: str, *flags: str, endpoints: Sequence[str] = ()) -> Driver: ...
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--tenure", help="the tenure program")
+    parser.addoption("--driver", action="append", default=[], metavar="LANGUAGE=COMMAND", help="a driver to test")
+    parser.addoption("--long", action="store_true", help="more faults, with a fresh seed")
+    parser.addoption("--seed", type=int, help="chooses the order of the faults")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if not config.getoption("tenure") or not _commands(config):
+        raise pytest.UsageError("--tenure and --driver are missing. Use run.sh, which sets them.")
+    default = random.randrange(2**32) if config.getoption("long") else 1
+    config.stash[SEED] = default if config.getoption("seed") is None else config.getoption("seed")
+    # The user's settings could lead a client to another server.
+    for name in list(os.environ):
+        if name.startswith(("ETCD", "TENURE_")) or name.lower().endswith("_proxy"):
+            del os.environ[name]
+    # With files of the normal size, each member would first write 256 MiB of zeros.
+    os.environ.update(TENURE_WAL_SEGMENT_BYTES="8388608", TENURE_BALLAST_BYTES="0")
+
+
+def pytest_report_header(config: pytest.Config) -> str:
+    return f"languages: {', '.join(_commands(config))}; --seed={config.stash[SEED]}"
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if "language" in metafunc.fixturenames:
+        metafunc.parametrize("language", list(_commands(metafunc.config)))
+
+
+def _commands(config: pytest.Config) -> dict[str, str]:
+    return dict(option.split("=", 1) for option in config.getoption("driver"))
+
+
+@pytest.fixture
+def languages(pytestconfig: pytest.Config) -> list[str]:
+    """For slow scenarios, which run the languages side by side."""
+    return list(_commands(pytestconfig))
+
+
+@pytest.fixture
+def rng(pytestconfig: pytest.Config) -> random.Random:
+    return random.Random(pytestconfig.stash[SEED])
+
+
+@pytest.fixture
+def name(request: pytest.FixtureRequest) -> str:
+    """A name for locks and keys that no other test uses."""
+    return re.sub(r"\W", "-", request.node.name)
+
+
+@pytest.fixture(scope="module")
+def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
+    processes = Processes(tmp_path_factory.mktemp("servers"))
+    yield processes
+    processes.close()
+
+
+@pytest.fixture(scope="session")
+def program(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Tenure under the name `etcd`, with which it is a server. This also puts `tenure` on the PATH."""
+    directory = tmp_path_factory.mktemp("bin")
+    for name in ("etcd", "tenure"):
+        (directory / name).symlink_to(Path(pytestconfig.getoption("tenure")).resolve(strict=True))
+    os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"
+    return directory / "etcd"
+
+
+@pytest.fixture(scope="module")
+def servers(processes: Processes, program: Path) -> Servers:
+    servers = Servers(processes, program, members(3))
+    servers.start()
+    return servers
+
+
+@pytest.fixture
+def start(pytestconfig: pytest.Config, servers: Servers) -> Iterator[Start]:
+    """Starts a driver, by default with the addresses of all members. It must exit cleanly after the test."""
+    drivers: list[Driver] = []
+
+    def start(language: str, *flags: str, endpoints: Sequence[str] = ()) -> Driver:
+        command = shlex.split(_commands(pytestconfig)[language])
+        command += ["--endpoints", ",".join(endpoints or servers.addresses), *flags]
+        drivers.append(Driver(f"{language}-{len(drivers)}", command))
+        return drivers[-1]
+
+    yield start
+    with ExitStack() as stack:
+        for driver in drivers:
+            stack.callback(driver.kill)
+        for driver in drivers:
+            driver.finish()
+
+
+@pytest.fixture
+def new_proxy(servers: Servers) -> Iterator[Callable[[], Proxy]]:
+    """Starts a proxy in front of all members."""
+    with ExitStack() as stack:
+
+        def new_proxy() -> Proxy:
+            proxy = Proxy(servers.addresses)
+            stack.callback(proxy.close)
+            return proxy
+
+        yield new_proxy

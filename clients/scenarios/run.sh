@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# Lints the scenarios, builds the drivers, and runs the scenarios with them. README.md describes the options.
+set -euo pipefail
+
+root="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
+target="$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")"
+[ -z "${TENURE_BIN:-}" ] || TENURE_BIN="$(realpath "$TENURE_BIN")"
+scratch="$(mktemp -d)"
+trap 'rm -rf "$scratch"' EXIT
+
+# These packages include pytest and the linters.
+bin="$("$root/scripts/install.sh" pip "$root/clients/python/requirements.txt")"
+cd "$root/clients/scenarios"
+"$bin/ruff" check --quiet --no-cache
+"$bin/ruff" format --quiet --no-cache --diff
+"$bin/mypy"
+
+drivers=()
+for language in ${TENURE_LANGUAGES:-rust go python}; do
+	case "$language" in
+	rust)
+		# `cargo test --workspace --no-run` builds the same file, and then this compiles nothing.
+		nice cargo build --quiet --manifest-path "$root/Cargo.toml" --target-dir "$target" --workspace --example driver
+		command=("$target/debug/examples/driver")
+		;;
+	go)
+		nice go build -C "$root/clients/go" -race -o "$scratch/go-driver" ./internal/driver
+		# By default, the race detector delays each exit by a second.
+		command=(env "GORACE=halt_on_error=1 atexit_sleep_ms=0" "$scratch/go-driver")
+		;;
+	python) command=(env "PYTHONPATH=$root/clients/python" "$bin/python" -B "$root/clients/python/tests/driver.py") ;;
+	*) echo "error: TENURE_LANGUAGES may contain rust, go and python, but not $language" >&2 && exit 2 ;;
+	esac
+	drivers+=("--driver=$language=${command[*]@Q}")
+done
+
+if [ -z "${TENURE_BIN:-}" ]; then
+	nice cargo build --manifest-path "$root/Cargo.toml" --target-dir "$target" --workspace --bin tenure
+	TENURE_BIN="$target/debug/tenure"
+fi
+
+# If we may, use our own network. Then no other program can take a port between the stop and the start of a server.
+isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' sh)
+"${isolated[@]}" true 2>/dev/null || isolated=(env)
+
+TMPDIR="$scratch" "${isolated[@]}" "$bin/python" -B -m pytest --tenure="$TENURE_BIN" "${drivers[@]}" "$@"

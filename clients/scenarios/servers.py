@@ -1,0 +1,98 @@
+"""A cluster whose members can fail. Tests inspect it over HTTP, so without any of the libraries."""
+
+import base64
+import json
+import signal
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from cluster import Cluster, Member
+from processes import run
+from waiting import wait_for
+
+
+class Servers(Cluster):
+    _failed: Member | None = None
+
+    @property
+    def addresses(self) -> list[str]:
+        return [member.address for member in self.members]
+
+    def pick(self, role: str) -> Member:
+        """Returns the `leader`, or a `follower`."""
+
+        def leader() -> Member | None:
+            statuses = {member: _post(member, "/v3/maintenance/status", {}) for member in self.members}
+            return next((m for m, s in statuses.items() if s.get("leader") == s["header"]["member_id"]), None)
+
+        found = wait_for("a leader", leader)
+        return found if role == "leader" else next(member for member in self.members if member != found)
+
+    @contextmanager
+    def failure(self, how: str, member: Member) -> Iterator[None]:
+        """The member `hangs` or `dies`, and comes back afterwards."""
+        child = self._running[member].child
+        if how == "hangs":
+            child.send_signal(signal.SIGSTOP)
+        else:
+            self.kill(member)
+        self._failed = member
+        try:
+            yield
+        finally:
+            self._failed = None
+            child.send_signal(signal.SIGCONT)
+            self.start()
+
+    def tenure(self, *words: str) -> str:
+        patience = ["--dial-timeout=60s", "--command-timeout=60s"]
+        return run("tenure", f"--endpoints={self.endpoints}", *patience, *self.client_flags, *words)
+
+    def post(self, path: str, **body: object) -> Any:
+        """Repeats a request until it succeeds."""
+        member = next(member for member in self.members if member != self._failed)
+        return wait_for(path, lambda: _post(member, path, body))
+
+    def put(self, key: str, value: str) -> None:
+        self.post("/v3/kv/put", key=_encode(key), value=_encode(value))
+
+    def get(self, key: str) -> tuple[str | None, int]:
+        """The value of a key, and how often it was written."""
+        for record in self.post("/v3/kv/range", key=_encode(key)).get("kvs", []):
+            return base64.b64decode(record["value"]).decode(), int(record["version"])
+        return None, 0
+
+    def claims(self, name: str) -> list[Any]:
+        """The keys in the queue of a lock, oldest first."""
+        records = self.post("/v3/kv/range", key=_encode(f"{name}/"), range_end=_encode(f"{name}0")).get("kvs", [])
+        return sorted(records, key=lambda record: int(record["create_revision"]))
+
+    def queue(self, name: str) -> list[int]:
+        return [int(claim["lease"]) for claim in self.claims(name)]
+
+    def wait_for_queue(self, name: str, leases: list[int]) -> None:
+        wait_for(f"the queue {leases} for {name}", lambda: self.queue(name) == leases)
+
+    def live(self, ids: list[int]) -> list[Any]:
+        return list(self.post("/tenure/v1/leases/list", ids=ids).get("leases", []))
+
+    def revoke(self, lease: int, reason: str = "") -> None:
+        self.post("/tenure/v1/leases/revoke", ids=[lease], reason=reason)
+
+    def outlast(self, ttl_ms: int) -> None:
+        """Waits until the cluster has ended all leases with this TTL that nobody renews."""
+        witness = self.post("/tenure/v1/leases/grant", leases=[{"ttl_ms": ttl_ms}])["results"][0]["lease"]["id"]
+        wait_for("a lease to expire", lambda: not self.live([witness]))
+
+
+def _encode(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+def _post(member: Member, path: str, body: object) -> Any:
+    request = urllib.request.Request(member.client_url + path, json.dumps(body).encode())
+    request.add_header("Content-Type", "application/json")
+    with urllib.request.urlopen(request, timeout=3) as response:
+        return json.load(response)

@@ -1,0 +1,275 @@
+//! Lets the scenarios that test all client libraries drive this one. `clients/scenarios/README.md` has the protocol.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use serde_json::{Value, json};
+use tenure_client::{
+    Cache, Client, ClientError, Get, Lock, LockError, Login, Loss, Options, Pem, Put, Session, SessionState,
+    Tls, Txn,
+    leases::{Cause, ListRequest, NewLease},
+};
+use tokio::{sync::mpsc, task::JoinHandle, time::sleep};
+use tonic::Code;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), ClientError> {
+    let mut driver = Driver { client: connect()?, session: None, locks: HashMap::new(), cache: None };
+    // The scenarios send a command only after the reply to the last one.
+    let (sender, mut commands) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        for line in std::io::stdin().lines().map_while(Result::ok) {
+            let _ = sender.blocking_send(line);
+        }
+        std::process::exit(0);
+    });
+    while let Some(line) = commands.recv().await {
+        match driver.run(&serde_json::from_str(&line).expect("commands are JSON")).await {
+            Ok(reply) => print("ok", reply),
+            Err(Failure(kind, message)) => print("error", json!({"kind": kind, "message": message})),
+        }
+    }
+    Ok(())
+}
+
+fn connect() -> Result<Client, ClientError> {
+    let flag = |name: &str| std::env::args().skip_while(|word| word != name).nth(1);
+    let endpoints = flag("--endpoints").unwrap_or_default();
+    let client = match flag("--cacert") {
+        Some(ca) => {
+            Client::with_tls(endpoints.split(','), Options::default(), Tls::default().ca(Pem::file(ca)))?
+        }
+        None => Client::new(endpoints.split(','), Options::default())?,
+    };
+    match flag("--user").zip(flag("--password")) {
+        Some((user, password)) => client.with_login(Login::password(user, password)),
+        None => Ok(client),
+    }
+}
+
+struct Driver {
+    client: Client,
+    session: Option<Session>,
+    /// Each lock with the task that reports its loss.
+    locks: HashMap<String, Vec<(Arc<Lock>, JoinHandle<()>)>>,
+    cache: Option<Cache>,
+}
+
+impl Driver {
+    async fn run(&mut self, command: &Value) -> Result<Value, Failure> {
+        let text = |field: &str| command[field].as_str().unwrap_or_default().to_owned();
+        let time = |field: &str| Duration::from_millis(command[field].as_u64().unwrap_or_default());
+        let name = text("name");
+        match text("op").as_str() {
+            "session" => {
+                let session = self.client.session(text("holder")).ttl(time("ttl_ms")).open().await?;
+                tokio::spawn(report_session(self.client.clone(), session.clone()));
+                return Ok(json!({"id": self.session.insert(session).id().0}));
+            }
+            "close" => self.session().clone().close().await?,
+            "lock" | "campaign" => {
+                let mut request = self.session().lock(name.clone()).value(text("value"));
+                if command["timeout_ms"].is_u64() {
+                    request = request.wait(time("timeout_ms"));
+                }
+                return Ok(self.push(name, request.acquire().await?));
+            }
+            "reenter" => {
+                let lock = self.session().lock(name.clone()).reenter(self.top(&name)).await?;
+                return Ok(self.push(name, lock));
+            }
+            "unlock" | "resign" => {
+                let (lock, report) = self.locks.entry(name).or_default().pop().expect("it was locked");
+                report.abort();
+                let _ = report.await;
+                Arc::into_inner(lock).expect("the task has ended").release().await?;
+            }
+            "held" => {
+                let (lock, report) = self.locks[&name].last().expect("it was locked");
+                return Ok(json!({"held": !lock.deadline().has_passed() && !report.is_finished()}));
+            }
+            "put" => {
+                let txn = Txn::new().held(self.top(&name)).then(Put::new(text("key"), text("value")));
+                if !self.client.txn(txn).await?.succeeded {
+                    return Err(Failure("lost", "the guard failed".to_owned()));
+                }
+            }
+            "observe" => {
+                let mut observer = self.client.observe(name.clone());
+                tokio::spawn(async move {
+                    while let Ok(leader) = observer.next().await {
+                        let value = leader.map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
+                        print("leader", json!({"name": name, "value": value}));
+                    }
+                });
+            }
+            "grant" => return self.grant(command).await,
+            "cache" => {
+                self.cache =
+                    Some(self.client.cache(text("prefix")).max_stale(time("max_age_ms")).open().await?);
+            }
+            "cached" => {
+                let found = self.cache.as_ref().expect("it was opened").get(text("key")).await?.value;
+                return Ok(json!({"value": found.map(|kv| String::from_utf8_lossy(&kv.value).into_owned())}));
+            }
+            "work" => {
+                tokio::spawn(work(self.client.clone(), name, text("key"), text("holder"), time("ttl_ms")));
+            }
+            op => return Err(Failure("other", format!("unknown op {op:?}"))),
+        }
+        Ok(json!({}))
+    }
+
+    fn session(&self) -> &Session {
+        self.session.as_ref().expect("it was opened")
+    }
+
+    fn top(&self, name: &str) -> &Lock {
+        &self.locks[name].last().expect("it was locked").0
+    }
+
+    fn push(&mut self, name: String, lock: Lock) -> Value {
+        let (token, lock) = (lock.token(), Arc::new(lock));
+        let (watched, stack) = (Arc::clone(&lock), self.locks.entry(name.clone()).or_default());
+        let report = tokio::spawn(async move {
+            watched.lost().await;
+            print("lock_lost", json!({"name": name, "at_ns": now_ns()}));
+        });
+        stack.push((lock, report));
+        json!({"token": token})
+    }
+
+    async fn grant(&self, command: &Value) -> Result<Value, Failure> {
+        let number = |field: &str| command[field].as_i64().unwrap_or_default();
+        let resource = command["resource"].as_str().unwrap_or_default().to_owned();
+        let lease = NewLease {
+            ttl_ms: number("ttl_ms").unsigned_abs(),
+            parent: number("parent"),
+            only_if_free: !resource.is_empty(),
+            resource: resource.into(),
+            ..NewLease::default()
+        };
+        let (group, mut ids) = (self.client.lease_group(), Vec::new());
+        for result in self.client.grant_all(vec![lease; number("count") as usize]).await? {
+            let granted = result.map_err(|refusal| match refusal.held_by {
+                Some(_) => Failure("timeout", refusal.message),
+                None => ClientError::Server {
+                    code: Code::from_i32(refusal.code as i32),
+                    message: refusal.message,
+                }
+                .into(),
+            })?;
+            ids.push(granted.id().0);
+            if granted.lease.ttl_ms > 0 {
+                let kept = group.keep(&granted);
+                tokio::spawn(async move {
+                    kept.gone().await;
+                    print("lease_lost", json!({"id": kept.id().0}));
+                });
+            }
+        }
+        Ok(json!({"ids": ids}))
+    }
+}
+
+async fn report_session(client: Client, session: Session) {
+    session.at_risk().await;
+    if matches!(session.state(), SessionState::AtRisk { .. }) {
+        print("risk", json!({}));
+    }
+    if matches!(session.lost().await, Loss::Unanswered { .. }) {
+        return print("lost", json!({"cause": "deadline", "reason": ""}));
+    }
+    let ended =
+        client.list_leases(ListRequest { ids: vec![session.id().0], ended: true, ..ListRequest::default() });
+    let end = ended.await.ok().and_then(|mut page| page.leases.pop()?.end).unwrap_or_default();
+    let cause = match end.cause() {
+        Cause::NotRenewed => "expired",
+        Cause::RevokedByClient => "revoked",
+        Cause::ParentEnded => "parent",
+        Cause::LifetimeOver => "lifetime",
+        Cause::Unspecified => "unknown",
+    };
+    print("lost", json!({"cause": cause, "reason": end.reason}));
+}
+
+async fn work(client: Client, name: String, key: String, holder: String, ttl: Duration) {
+    loop {
+        if let Ok(session) = client.session(&holder).ttl(ttl).open().await {
+            while let Ok(lock) = session.lock(name.clone()).acquire().await {
+                let _ = increment(&client, &lock, &key).await;
+                print("released", json!({"token": lock.token(), "at_ns": now_ns()}));
+                let _ = lock.release().await;
+            }
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn increment(client: &Client, lock: &Lock, key: &str) -> Result<(), ClientError> {
+    let (token, from_ns) = (lock.token(), now_ns());
+    for _ in 0..3 {
+        let (at_ns, left) = (now_ns(), lock.remaining());
+        if left.is_zero() {
+            break;
+        }
+        let until_ns = at_ns + left.as_nanos() as u64;
+        print("held", json!({"token": token, "from_ns": from_ns, "at_ns": at_ns, "until_ns": until_ns}));
+        let stored = client.get(Get::key(key.to_owned())).await?.kvs.pop();
+        let value =
+            1 + stored.map_or(0, |kv| serde_json::from_slice::<u64>(&kv.value).expect("it is a number"));
+        sleep(Duration::from_millis(10)).await;
+        let outcome =
+            match client.txn(Txn::new().held(lock).then(Put::new(key.to_owned(), value.to_string()))).await {
+                Ok(response) if response.succeeded => "applied",
+                Ok(_) | Err(ClientError::TooLate { .. }) => "refused",
+                Err(_) => "unknown",
+            };
+        print("increment", json!({"token": token, "value": value, "outcome": outcome}));
+    }
+    Ok(())
+}
+
+/// The kind of an error, and its message.
+struct Failure(&'static str, String);
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Failure {
+        let message = error.to_string();
+        let kind = match error {
+            ClientError::TooLate { .. } => "lost",
+            _ if error.is_lease_not_found() => "lost",
+            _ if error.is_permission_denied() || message.contains("authentication failed") => "permission",
+            _ if error.is_passing() => "unavailable",
+            _ if error.code() == Some(Code::InvalidArgument) => "invalid",
+            _ => "other",
+        };
+        Failure(kind, message)
+    }
+}
+
+impl From<LockError> for Failure {
+    fn from(error: LockError) -> Failure {
+        match error {
+            LockError::Client(error) => error.into(),
+            LockError::TimedOut(_) => Failure("timeout", error.to_string()),
+            LockError::Lost(_) => Failure("lost", error.to_string()),
+            _ => Failure("other", error.to_string()),
+        }
+    }
+}
+
+fn print(event: &str, mut fields: Value) {
+    fields["event"] = event.into();
+    println!("{fields}");
+}
+
+#[cfg(target_os = "linux")]
+fn now_ns() -> u64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+#[cfg(not(target_os = "linux"))]
+fn now_ns() -> u64 {
+    panic!("the scenarios need CLOCK_BOOTTIME, which only Linux has")
+}
