@@ -1,0 +1,66 @@
+"""Checks and converts the arguments of callers."""
+
+import math
+
+from .errors import InvalidArgument
+
+Text = str | bytes
+
+
+def data(what: str, value: Text) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, bytes):
+        return value
+    raise InvalidArgument(f"{what} must be str or bytes, not {type(value).__name__}")
+
+
+def key(value: Text) -> bytes:
+    if encoded := data("a key", value):
+        return encoded
+    raise InvalidArgument("a key must not be empty")
+
+
+def name(value: Text) -> bytes:
+    encoded = data("a name", value)
+    if b"" in encoded.removeprefix(b"/").split(b"/") or b"\0" in encoded:
+        raise InvalidArgument(f"the name {value!r} has an empty part or a zero byte. Use one like 'locks/orders'.")
+    return encoded
+
+
+def candidate(value: Text) -> bytes:
+    encoded = data("a value", value)
+    if encoded.startswith(b"\0"):
+        raise InvalidArgument("the value of a claim must not begin with a zero byte, which marks shared locks")
+    return encoded
+
+
+def seconds(what: str, value: float, least: float = 0) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not value >= least:
+        raise InvalidArgument(f"{what} must be a number of seconds, at least {least}, not {value!r}")
+    return value
+
+
+def timeout(value: float | None) -> float:
+    return math.inf if value is None else seconds("timeout", value)
+
+
+def milliseconds(what: str, value: float, least: float = 0) -> int:
+    if seconds(what, value, least) > 9e9:
+        raise InvalidArgument(f"{what} must be at most 9,000,000,000 seconds, not {value!r}")
+    return round(value * 1000)
+
+
+def number(what: str, value: int, least: int = 0) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not least <= value < 2**63:
+        raise InvalidArgument(f"{what} must be an int from {least} to 2**63 - 1, not {value!r}")
+    return value
+
+
+def span(start: Text, prefix: bool) -> tuple[bytes, bytes]:
+    """The key and the range end for one key or for a prefix."""
+    if not prefix:
+        return key(start), b""
+    encoded = data("a prefix", start)
+    stem = encoded.rstrip(b"\xff")
+    return encoded or b"\0", stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"

@@ -1,0 +1,22 @@
+"""The clock for deadlines. On Linux and macOS, it keeps running while the machine is suspended."""
+
+import sys
+import time
+
+if sys.platform == "linux":
+
+    def now() -> float:
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+elif sys.platform == "darwin":
+
+    def now() -> float:
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+
+else:
+    now = time.monotonic
+
+
+def deadline(sent_at: float, remaining: float) -> float:
+    """Until when a holder may trust an answer. The margin covers clocks that run at different rates."""
+    return sent_at + 0.99 * remaining - 0.005

@@ -1,0 +1,134 @@
+"""The parts of the public objects that never wait. They are the same for threads and for asyncio."""
+
+import math
+from collections.abc import Iterable, Sequence
+
+from . import _arguments as arguments
+from ._cache import Mirror
+from ._clock import now
+from ._core import Core, Entry
+from ._hold import Hold, State
+from ._member import Tls
+from ._renewer import Lease
+from ._runner import Work, within
+from .errors import InvalidArgument, LeaseLost, Loss
+
+
+class ClientBase:
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] = "127.0.0.1:2379",
+        *,
+        tls: Tls | None = None,
+        user: str | None = None,
+        password: str | None = None,
+        timeout: float = 5,
+    ) -> None:
+        """Connects with the first call. `timeout` is how many seconds a call tries to reach the cluster."""
+        self._core = Core(endpoints, tls, user, password, timeout)
+        self._runner = self._core.runner
+
+
+class Held:
+    def __init__(self, core: Core, hold: Hold, lease: Lease) -> None:
+        self._core = core
+        self._runner = core.runner
+        self._hold = hold
+        self._lease = lease
+
+    @property
+    def state(self) -> State:
+        """Compares the deadline with the clock. It is at risk if a third of the TTL or less is left."""
+        return self._hold.state()
+
+    @property
+    def remaining(self) -> float:
+        """The seconds until the deadline, or 0 after a loss."""
+        return self._hold.remaining()
+
+    @property
+    def loss(self) -> Loss | None:
+        """Why it is lost, as far as the client knows without asking. `explain` asks the cluster."""
+        return self._hold.loss()
+
+    async def _wait(self, until_lost: bool, timeout: float | None) -> bool:
+        try:
+            async with within(arguments.timeout(timeout)):
+                waiting: Work[object] = self._hold.lost() if until_lost else self._hold.at_risk()
+                await waiting
+        except TimeoutError:
+            return False
+        return True
+
+
+class SessionBase(Held):
+    def __init__(self, core: Core, lease: Lease) -> None:
+        super().__init__(core, lease, lease)
+
+    @property
+    def id(self) -> int:
+        """The ID of the lease."""
+        return self._lease.id
+
+    @property
+    def token(self) -> int | None:
+        """The fencing token, if the lease was granted on a resource."""
+        return self._lease.token
+
+    def check(self) -> None:
+        """Raises `LeaseLost` if the session is lost."""
+        if self._runner.is_forked:
+            self._runner.check()
+        if loss := self.loss:
+            raise LeaseLost(f"the lease {self.id:016x}", loss)
+
+    def __repr__(self) -> str:
+        return f"<Session {self.id:016x}, {self.state.value}>"
+
+
+def leases_of(sessions: Iterable[SessionBase]) -> list[Lease]:
+    listed = list(sessions)
+    if not all(isinstance(session, SessionBase) for session in listed):
+        raise InvalidArgument("only sessions can be revoked. Leave out the refusals of `grant_many`.")
+    return [session._lease for session in listed]
+
+
+class LockBase(Held):
+    def __init__(self, core: Core, entry: Entry) -> None:
+        super().__init__(core, entry, entry.claim.lease)
+        self._entry = entry
+
+    @property
+    def token(self) -> int:
+        """The fencing token. It is higher than that of every earlier holder."""
+        return self._entry.claim.token
+
+    @property
+    def key(self) -> bytes:
+        """The key of the claim."""
+        return self._entry.claim.key
+
+    def check(self) -> None:
+        """Raises `LockLost` if the lock is lost."""
+        if self._runner.is_forked:
+            self._runner.check()
+        self._entry.check()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.key!r}, token {self.token}, {self.state.value}>"
+
+
+class CacheBase:
+    def __init__(self, core: Core, mirror: Mirror) -> None:
+        self._runner = core.runner
+        self._mirror = mirror
+
+    @property
+    def age(self) -> float:
+        """The cache has all changes that were acknowledged more than this many seconds ago."""
+        return math.inf if self._runner.is_forked else now() - self._mirror.confirmed_at
+
+    @property
+    def revision(self) -> int:
+        """The revision that the cache has reached."""
+        return self._mirror.revision

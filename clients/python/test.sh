@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Checks the Python library, and tests it on real servers. Arguments go to pytest.
+# The server is TENURE_BIN, or target/debug/tenure.
+set -euo pipefail
+
+cd "$(dirname "${BASH_SOURCE[0]}")"
+bin="$(../../scripts/install.sh pip requirements.txt)"
+"$bin/ruff" check --quiet
+"$bin/ruff" format --check --quiet
+"$bin/mypy" --strict
+./generate.sh --check
+"$bin/pytest" -q "$@"

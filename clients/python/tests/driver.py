@@ -1,0 +1,201 @@
+"""Turns the commands of the shared scenarios into calls of the library. See clients/scenarios/README.md."""
+
+import argparse
+import contextlib
+import json
+import sys
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any
+
+import tenure
+from tenure import Cause
+
+Reply = dict[str, object] | None
+
+KINDS: dict[str, tuple[type[Exception], ...]] = {
+    "timeout": (tenure.LockTimeout, tenure.ResourceHeld),
+    "lost": (tenure.LeaseLost, tenure.LeaseNotFound),
+    "invalid": (tenure.InvalidArgument,),
+    "unavailable": (tenure.Unavailable, tenure.OutcomeUnknown),
+    "permission": (tenure.PermissionDenied, tenure.LoginFailed),
+    "other": (Exception,),
+}
+CAUSES = {
+    Cause.REVOKED: "revoked",
+    Cause.EXPIRED: "expired",
+    Cause.PARENT_ENDED: "parent",
+    Cause.LIFETIME_OVER: "lifetime",
+    Cause.UNANSWERED: "deadline",
+    Cause.REFUSED: "deadline",
+}
+OUTPUT = threading.Lock()
+
+
+def emit(event: str, **fields: object) -> None:
+    with OUTPUT:
+        print(json.dumps({"event": event, **fields}), flush=True)
+
+
+def now_ns() -> int:
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+
+
+def background(function: Callable[[], None]) -> None:
+    def run() -> None:
+        with contextlib.suppress(tenure.Closed):
+            function()
+
+    threading.Thread(target=run, daemon=True).start()
+
+
+class Driver:
+    def __init__(self, client: tenure.Client) -> None:
+        self.client = client
+        self.leases: dict[int, tenure.Session] = {}
+        self.locks: defaultdict[str, list[tenure.Lock]] = defaultdict(list)
+        self.leaderships: dict[str, tenure.Leadership] = {}
+
+    def session(self, ttl_ms: int, holder: str) -> Reply:
+        session = self.current = self.client.session(ttl_ms / 1000, holder=holder)
+        self.leases[session.id] = session
+
+        def report() -> None:
+            while session.wait_at_risk() and not session.loss:
+                emit("risk")
+                while session.state is tenure.State.AT_RISK:
+                    session.wait_lost(0.05)
+            if (loss := session.explain()) and loss.cause is not Cause.RELEASED:
+                reason = loss.detail if loss.cause is Cause.REVOKED else ""
+                emit("lost", cause=CAUSES.get(loss.cause, "unknown"), reason=reason)
+
+        background(report)
+        return {"id": session.id}
+
+    def close(self) -> None:
+        self.current.close()
+
+    def lock(self, name: str, timeout_ms: int | None = None) -> Reply:
+        lock = self.current.lock(name, timeout=None if timeout_ms is None else timeout_ms / 1000)
+        self.locks[name].append(lock)
+
+        def report() -> None:
+            if lock.wait_lost() and lock.loss and lock.loss.cause is not Cause.RELEASED:
+                emit("lock_lost", name=name, at_ns=now_ns())
+
+        background(report)
+        return {"token": lock.token}
+
+    def reenter(self, name: str) -> Reply:
+        self.locks[name].append(self.locks[name][-1].reenter())
+        return {"token": self.locks[name][-1].token}
+
+    def unlock(self, name: str) -> None:
+        self.locks[name].pop().release()
+
+    def held(self, name: str) -> Reply:
+        return {"held": self.locks[name][-1].state is not tenure.State.LOST}
+
+    def put(self, name: str, key: str, value: str) -> None:
+        self.locks[name][-1].put(key, value)
+
+    def campaign(self, name: str, value: str) -> Reply:
+        self.leaderships[name] = self.current.campaign(name, value)
+        return {"token": self.leaderships[name].token}
+
+    def resign(self, name: str) -> None:
+        self.leaderships.pop(name).resign()
+
+    def observe(self, name: str) -> None:
+        def report() -> None:
+            for leader in self.client.observe(name):
+                emit("leader", name=name, value=leader.value.decode() if leader else None)
+
+        background(report)
+
+    def grant(self, count: int, ttl_ms: int, parent: int | None = None, resource: str | None = None) -> Reply:
+        spec = tenure.LeaseSpec(
+            ttl_ms / 1000 or None, parent=self.leases[parent] if parent else None, resource=resource
+        )
+        sessions = []
+        for result in self.client.grant_many([spec] * count):
+            if isinstance(result, tenure.TenureError):
+                raise result
+            sessions.append(result)
+        self.leases.update((session.id, session) for session in sessions)
+
+        def report() -> None:
+            living = set(sessions)
+            while living:
+                time.sleep(0.1)
+                for session in [session for session in living if session.loss]:
+                    living.remove(session)
+                    emit("lease_lost", id=session.id)
+
+        background(report)
+        return {"ids": [session.id for session in sessions]}
+
+    def cache(self, prefix: str, max_age_ms: int) -> None:
+        self.copy = self.client.cache(prefix, max_age=max_age_ms / 1000)
+
+    def cached(self, key: str) -> Reply:
+        found = self.copy.get(key)
+        return {"value": found.value.decode() if found else None}
+
+    def work(self, name: str, key: str, ttl_ms: int, holder: str) -> None:
+        def forever() -> None:
+            session = None
+            while True:
+                try:
+                    if session is None or session.loss:
+                        session = self.client.session(ttl_ms / 1000, holder=holder)
+                    with session.lock(name) as lock:
+                        try:
+                            self.increment(lock, key)
+                        finally:
+                            emit("released", token=lock.token, at_ns=now_ns())
+                except tenure.TenureError:
+                    time.sleep(0.05)
+
+        background(forever)
+
+    def increment(self, lock: tenure.Lock, key: str) -> None:
+        from_ns = now_ns()
+        for _ in range(3):
+            at_ns, left = now_ns(), lock.remaining
+            if not left:
+                return
+            emit("held", token=lock.token, from_ns=from_ns, at_ns=at_ns, until_ns=at_ns + int(left * 1e9))
+            found = self.client.get(key)
+            value = int(found.value) + 1 if found else 1
+            time.sleep(0.01)
+            try:
+                lock.put(key, str(value))
+                outcome = "applied"
+            except tenure.TenureError as error:
+                outcome = "refused" if isinstance(error, tenure.LockLost | tenure.Unavailable) else "unknown"
+            emit("increment", token=lock.token, value=value, outcome=outcome)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    for flag in "--endpoints", "--cacert", "--user", "--password":
+        parser.add_argument(flag)
+    flags = parser.parse_args()
+    tls = tenure.Tls(flags.cacert) if flags.cacert else None
+    driver = Driver(tenure.Client(flags.endpoints, tls=tls, user=flags.user, password=flags.password))
+    for line in sys.stdin:
+        command: dict[str, Any] = json.loads(line)
+        try:
+            emit("ok", **(getattr(driver, command.pop("op"))(**command) or {}))
+        except Exception as error:
+            kind = next(kind for kind, classes in KINDS.items() if isinstance(error, classes))
+            emit("error", kind=kind, message=str(error))
+    # Python aborts if a daemon thread prints while it exits.
+    OUTPUT.acquire()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,95 @@
+"""Keys, transactions, watches, caches, and wrong arguments."""
+
+import pytest
+from conftest import until
+
+import tenure
+from tenure import Compare, Delete, Get, LeaseSpec, Put
+
+
+def test_keys(client):
+    first = client.put("a/1", "é")
+    client.put(b"a/\xff", b"\0")
+    client.put("a0", "outside")
+    client.put("a/1", "new")
+    assert client.get("a/1", revision=first) == tenure.KeyValue(b"a/1", "é".encode(), first, first, 1, 0)
+    assert [kv.value for kv in client.get_prefix("a/")] == [b"new", b"\0"]
+    assert len(client.get_prefix(b"a/\xff")) == len(client.get_prefix("", limit=1)) == 1
+    assert client.delete("a/", prefix=True) == 2
+    assert client.get("a/1") is None
+    with pytest.raises(tenure.LeaseNotFound):
+        client.put("a", "b", lease=7)
+
+
+def test_transactions(client):
+    create = {"when": [Compare.version("k", "==", 0)], "then": [Put("k", "1")], "otherwise": [Get("k")]}
+    created, repeated = client.txn(**create), client.txn(**create)
+    assert created.succeeded and not repeated.succeeded and repeated.reads[0][0].value == b"1"
+    when = [Compare.value("k", "!=", "2"), Compare.mod_revision("k", "<", created.revision + 1)]
+    assert client.txn(when=when, then=[Delete("k")]).deleted == 1
+
+
+def test_a_slow_reader_of_a_watch_misses_nothing(client, monkeypatch):
+    monkeypatch.setattr("tenure._watch.BACKLOG_MAX", 3)
+    with client.watch("w/", prefix=True) as watch:
+        revisions = [client.put(f"w/{n}", "") for n in range(30)]
+        client.delete("w/0")
+        assert [next(watch).kv.mod_revision for _ in revisions] == revisions
+        assert next(watch).deleted
+    assert list(watch) == []
+
+
+def test_a_watch_reports_a_compaction(client, server):
+    old = client.put("k", "1")
+    server.cli("compact", str(client.put("k", "2")))
+    with pytest.raises(tenure.Compacted):
+        next(client.watch("k", start_revision=old))
+
+
+def test_a_cache_follows_its_prefix(client):
+    client.put("flags/a", "1")
+    with client.cache("flags/") as cache:
+        assert cache.get("flags/a").value == b"1"
+        client.txn(then=[Delete("flags/a"), Put("flags/b", "2")])
+        until(lambda: cache.get("flags/a") is None)
+        assert [kv.key for kv in cache.get_prefix("flags/")] == [b"flags/b"]
+        elsewhere = client.put("other", "")
+        cache.refresh()
+        assert cache.revision >= elsewhere
+        with pytest.raises(tenure.InvalidArgument, match="only keys that begin with"):
+            cache.get("other")
+    with pytest.raises(tenure.Closed):
+        cache.get("flags/b")
+
+
+@pytest.mark.parametrize(
+    ("call", "words"),
+    [
+        (lambda c: c.put("", "v"), "must not be empty"),
+        (lambda c: c.put("k", 5), "str or bytes"),
+        (lambda c: c.put("k", "v", lease=c.session()), "`id` of a session"),
+        (lambda c: c.put("k", bytes(1_600_000)), "too large"),
+        (lambda c: c.txn(then=Put("k", "v")), "must be a list"),
+        (lambda c: Compare.value("k", "=", "v"), "operator"),
+        (lambda c: c.session(0), "at least 0.1"),
+        (lambda c: c.session(float("nan")), "at least 0.1"),
+        (lambda c: c.session(float("inf")), "at most"),
+        (lambda c: c.session(holder="x" * 300), "256"),
+        (lambda c: c.grant(LeaseSpec(None)), "parent"),
+        (lambda c: c.grant(LeaseSpec(parent=5)), "must be a session"),
+        (lambda c: c.revoke([5]), "only sessions"),
+        (lambda c: c.lock(""), "empty part"),
+        (lambda c: c.lock("a//b"), "empty part"),
+        (lambda c: c.lock("a", timeout=-1), "timeout"),
+        (lambda c: c.session().campaign("a", b"\0x"), "zero byte"),
+        (lambda c: c.cache("a", max_age="1s"), "number of seconds"),
+        (lambda c: tenure.Client([]), "endpoints"),
+        (lambda c: tenure.Client("localhost"), "HOST:PORT"),
+        (lambda c: tenure.Client("127.0.0.1:1", user="a"), "both"),
+        (lambda c: tenure.Client("http://127.0.0.1:1", tls=tenure.Tls()), "https"),
+        (lambda c: tenure.Client("127.0.0.1:1", tls=tenure.Tls(__file__ + ".missing")), "cannot read"),
+    ],
+)
+def test_wrong_arguments(client, call, words):
+    with pytest.raises(tenure.InvalidArgument, match=words):
+        call(client)
