@@ -28,7 +28,7 @@ for language in ${TENURE_LANGUAGES:-rust go python}; do
 		# By default, the race detector delays each exit by a second.
 		command=(env "GORACE=halt_on_error=1 atexit_sleep_ms=0" "$scratch/go-driver")
 		;;
-	python) command=(env "PYTHONPATH=$root/clients/python" "$bin/python" -B "$root/clients/python/tests/driver.py") ;;
+	python) command=(env "PYTHONPATH=$root/clients/python/src" "$bin/python" -B "$root/clients/python/tests/driver.py") ;;
 	*) echo "error: TENURE_LANGUAGES may contain rust, go and python, but not $language" >&2 && exit 2 ;;
 	esac
 	drivers+=("--driver=$language=${command[*]@Q}")

@@ -46,11 +46,13 @@ fn connect() -> Result<Client, ClientError> {
     }
 }
 
+/// A lock, and the task that reports its loss.
+type WatchedLock = (Arc<Lock>, JoinHandle<()>);
+
 struct Driver {
     client: Client,
     session: Option<Session>,
-    /// Each lock with the task that reports its loss.
-    locks: HashMap<String, Vec<(Arc<Lock>, JoinHandle<()>)>>,
+    locks: HashMap<String, Vec<WatchedLock>>,
     cache: Option<Cache>,
 }
 
