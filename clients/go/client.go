@@ -1,0 +1,150 @@
+// Package tenure has leases, locks, elections, caches and service discovery for Tenure, on top of etcd's client.
+//
+// A holder keeps a deadline of its own, which passes before the cluster can give its lease to someone else. The contexts of a [Lease],
+// a [Session] and a [Lock] end at this deadline at the latest, and [context.Cause] returns a [LostError].
+//
+// All types are safe for concurrent use. Locks and elections use the same keys as etcd's package concurrency.
+package tenure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// Client adds Tenure's calls to a client of etcd, whose endpoints, TLS settings and login it uses.
+//
+// etcd's client sends requests to all members in turn, even to one that hangs. So this client opens its own connection to each member,
+// and stays with one that answers.
+type Client struct {
+	etcd     *clientv3.Client
+	ownsEtcd bool
+	timeout  time.Duration
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+
+	// probedAt is when a watch last checked that its member answers.
+	probedAt atomic.Int64
+
+	mu      sync.Mutex
+	members map[string]*member
+	current *member
+	// stay ends when another member becomes the current one.
+	stay    context.Context
+	move    context.CancelFunc
+	leases  map[LeaseID]*Lease
+	keepers map[keeperKey]*keeper
+}
+
+// Option configures a [Client].
+type Option func(*Client)
+
+// WithRequestTimeout sets how long a request is tried before it fails with [ErrUnavailable]. The default is 5 s. It does not limit the
+// wait for a lock.
+func WithRequestTimeout(timeout time.Duration) Option {
+	return func(c *Client) { c.timeout = timeout }
+}
+
+// New uses an existing client of etcd. It does not wait for a connection.
+func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
+	if etcd == nil || len(etcd.Endpoints()) == 0 {
+		return nil, invalid("pass a client from clientv3.New")
+	}
+	c := &Client{etcd: etcd, timeout: 5 * time.Second, leases: map[LeaseID]*Lease{}, keepers: map[keeperKey]*keeper{}}
+	for _, option := range options {
+		option(c)
+	}
+	if c.timeout <= 0 {
+		return nil, invalid("the request timeout must be positive, not %v", c.timeout)
+	}
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	if _, err := c.connect(); err != nil {
+		c.shutDown()
+		return nil, err
+	}
+	stop := context.AfterFunc(etcd.Ctx(), c.shutDown)
+	context.AfterFunc(c.ctx, func() { stop() })
+	return c, nil
+}
+
+// Connect creates a client of etcd, and calls [New]. With a password, it logs in, and waits for up to DialTimeout (default: 5 s).
+func Connect(config clientv3.Config, options ...Option) (*Client, error) {
+	if len(config.Endpoints) == 0 {
+		return nil, invalid("set at least one endpoint, such as 127.0.0.1:2379")
+	}
+	if (config.Username == "") != (config.Password == "") {
+		return nil, invalid("set both Username and Password, or neither")
+	}
+	if config.DialTimeout == 0 {
+		config.DialTimeout = 5 * time.Second
+	}
+	etcd, err := clientv3.New(config)
+	if isUnanswered(err) {
+		return nil, fmt.Errorf("%w: logging in at %v: %v", ErrUnavailable, config.Endpoints, err)
+	} else if err != nil {
+		return nil, typed(err)
+	}
+	c, err := New(etcd, options...)
+	if err != nil {
+		return nil, errors.Join(err, etcd.Close())
+	}
+	c.ownsEtcd = true
+	return c, nil
+}
+
+// Etcd returns the client of etcd, for all other calls.
+func (c *Client) Etcd() *clientv3.Client { return c.etcd }
+
+// Get is like Get of etcd's client, but asks other members too if one does not answer.
+func (c *Client) Get(ctx context.Context, key string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	return call(ctx, c, func(ctx context.Context, m *member) (*clientv3.GetResponse, error) {
+		return m.etcd.Get(ctx, key, options...)
+	})
+}
+
+// Close ends the contexts of all leases and locks, and stops their renewals. It does not revoke them: close sessions first, so that
+// others need not wait for the TTL. The client of etcd is closed only if [Connect] created it.
+func (c *Client) Close() error {
+	wasOpen := c.ctx.Err() == nil
+	c.shutDown()
+	if c.ownsEtcd && wasOpen {
+		return c.etcd.Close()
+	}
+	return nil
+}
+
+func (c *Client) shutDown() {
+	c.cancel(ErrClosed)
+	c.mu.Lock()
+	leases := c.leases
+	c.leases = map[LeaseID]*Lease{}
+	for _, m := range c.members {
+		m.conn.Close()
+	}
+	c.mu.Unlock()
+	for _, l := range leases {
+		l.lose(Released, ErrClosed)
+	}
+}
+
+// within returns a context that also ends with other, and with its cause.
+func within(ctx, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// sleep returns false if the context ends first.
+func sleep(ctx context.Context, pause time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(pause):
+		return true
+	}
+}

@@ -1,0 +1,148 @@
+// The errors of this package, and how errors of gRPC become them.
+
+package tenure
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Test for these errors with [errors.Is].
+var (
+	// ErrInvalid means that an argument is wrong. Repeating the call does not help.
+	ErrInvalid = errors.New("tenure: invalid argument")
+	// ErrUnavailable means that no member answered in time.
+	ErrUnavailable = errors.New("tenure: the cluster did not answer; check the endpoints, the TLS settings, and that a majority runs")
+	// ErrUnknownOutcome means that a write got no answer. It comes with [ErrUnavailable] or the error of a context.
+	ErrUnknownOutcome = errors.New("tenure: the write may have been applied; read before you repeat it")
+	// ErrPermission means that the login failed, or that the user lacks a permission.
+	ErrPermission = errors.New("tenure: not permitted; check the user, its password, and the permissions of its roles")
+	// ErrStoreFull means that the cluster refuses writes that need space.
+	ErrStoreFull = errors.New("tenure: the store is full; delete keys and compact, or raise --quota-backend-bytes")
+	// ErrUnsupported means that the server does not have a call. etcd has none of tenure.v1.
+	ErrUnsupported = errors.New("tenure: the server does not have this call; connect to a current version of Tenure")
+	// ErrLocked means that someone else holds a lock or a resource.
+	ErrLocked = errors.New("tenure: someone else holds it; wait longer, or try again later")
+	// ErrNoLeader means that an election has no candidates.
+	ErrNoLeader = errors.New("tenure: the election has no leader")
+	// ErrClosed means that the [Client] was closed.
+	ErrClosed = errors.New("tenure: the client is closed")
+	// ErrLost matches every [LostError].
+	ErrLost = errors.New("tenure: no longer held")
+)
+
+// Loss is how a holder found out that it no longer holds a lease or a lock.
+type Loss int
+
+const (
+	// DeadlinePassed means that no renewal was answered in time, or that the lifetime is over. The lease may still exist.
+	DeadlinePassed Loss = iota + 1
+	// LeaseEnded means that the cluster no longer has the lease. [Lease.End] says why.
+	LeaseEnded
+	// ClaimDeleted means that the key of the lock is gone: the lock was broken, or its lease has ended.
+	ClaimDeleted
+	// ParentLost means that the parent of the lease was lost or revoked.
+	ParentLost
+	// Released means that this program has unlocked the lock, revoked the lease, or closed the client.
+	Released
+)
+
+func (l Loss) String() string {
+	switch l {
+	case DeadlinePassed:
+		return "it was not renewed in time"
+	case LeaseEnded:
+		return "it expired or was revoked"
+	case ClaimDeleted:
+		return "the lock was broken, or its lease has ended"
+	case ParentLost:
+		return "its parent was lost"
+	case Released:
+		return "this program has released it"
+	}
+	return fmt.Sprintf("Loss(%d)", int(l))
+}
+
+// LostError says why a lease or a lock is no longer held. This is final. It is the [context.Cause] of their contexts.
+type LostError struct {
+	Lease LeaseID
+	// Lock is the name of the lock or resource, if only that was lost.
+	Lock string
+	Loss Loss
+	// Detail is the error of the last renewal, or the loss of the parent. It may be nil.
+	Detail error
+}
+
+func (e *LostError) Error() string {
+	what, advice := fmt.Sprintf("lease %x", e.Lease), "open a new session or lease"
+	if e.Lock != "" {
+		what, advice = fmt.Sprintf("lock %q", e.Lock), "take it again"
+	}
+	why := e.Loss.String()
+	if e.Detail != nil {
+		why += fmt.Sprintf(" (%v)", e.Detail)
+	}
+	return fmt.Sprintf("tenure: %s is no longer held: %s; stop the work, and %s", what, why, advice)
+}
+
+func (e *LostError) Is(target error) bool { return target == ErrLost }
+func (e *LostError) Unwrap() error        { return e.Detail }
+
+// LockedError says that someone else holds a lock or a resource. It matches [ErrLocked].
+type LockedError struct {
+	Name string
+	// Holder is known only for a refused [Spec.Resource], and only if the user may see it.
+	Holder string
+	// Err is the error of the context, if that ended the wait.
+	Err error
+}
+
+func (e *LockedError) Error() string {
+	holder := "someone else"
+	if e.Holder != "" {
+		holder = fmt.Sprintf("%q", e.Holder)
+	}
+	return fmt.Sprintf("tenure: %s holds %q; wait longer, or try again later", holder, e.Name)
+}
+
+func (e *LockedError) Is(target error) bool { return target == ErrLocked }
+func (e *LockedError) Unwrap() error        { return e.Err }
+
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
+}
+
+// code also knows the errors that clientv3 has converted.
+func code(err error) codes.Code {
+	if converted, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		return converted.Code()
+	}
+	return status.Code(err)
+}
+
+func is(err, etcdError error) bool { return errors.Is(rpctypes.Error(err), etcdError) }
+
+// typed adds the matching error of this package to an error of the server.
+func typed(err error) error {
+	var kind error
+	switch c := code(err); {
+	case err == nil:
+		return nil
+	case c == codes.PermissionDenied, c == codes.Unauthenticated, is(err, rpctypes.ErrAuthFailed), is(err, rpctypes.ErrUserEmpty):
+		kind = ErrPermission
+	case c == codes.ResourceExhausted && strings.Contains(err.Error(), "space exceeded"):
+		kind = ErrStoreFull
+	case c == codes.InvalidArgument, c == codes.OutOfRange && !is(err, rpctypes.ErrCompacted):
+		kind = ErrInvalid
+	case c == codes.Unimplemented:
+		kind = ErrUnsupported
+	default:
+		return err
+	}
+	return fmt.Errorf("%w: %w", kind, rpctypes.Error(err))
+}

@@ -1,0 +1,326 @@
+//go:build linux
+
+// The driver turns commands into calls of the library, for the scenarios that all languages share. clients/scenarios/README.md has its
+// protocol.
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	tenure "github.com/tenure/tenure/clients/go"
+	"github.com/tenure/tenure/clients/go/tenurepb"
+)
+
+type command struct {
+	Op, Name, Key, Value, Holder, Resource, Prefix string
+
+	Count     int
+	Parent    tenure.LeaseID
+	TTLMs     int64  `json:"ttl_ms"`
+	TimeoutMs *int64 `json:"timeout_ms"`
+	MaxAgeMs  int64  `json:"max_age_ms"`
+}
+
+type fields = map[string]any
+
+type driver struct {
+	config  clientv3.Config
+	client  *tenure.Client
+	session *tenure.Session
+	cache   *tenure.Cache
+	locks   map[string][]*tenure.Lock
+	leading map[string]*tenure.Leadership
+}
+
+var (
+	ctx    = context.Background()
+	output sync.Mutex
+)
+
+func main() {
+	d := driver{config: configure(), locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}}
+	// The end of stdin ends the driver even while a command waits. The scenarios send far fewer commands at once.
+	commands := make(chan command, 1024)
+	go func() {
+		for c := range commands {
+			if reply, err := d.run(c); err != nil {
+				emit("error", fields{"kind": kind(err), "message": err.Error()})
+			} else {
+				emit("ok", reply)
+			}
+		}
+	}()
+	for input := json.NewDecoder(os.Stdin); input.More(); {
+		var c command
+		if err := input.Decode(&c); err != nil {
+			log.Fatal(err)
+		}
+		commands <- c
+	}
+}
+
+func configure() clientv3.Config {
+	endpoints := flag.String("endpoints", "", "HOST:PORT, comma-separated")
+	cacert := flag.String("cacert", "", "use TLS, and trust the CA in this file")
+	user, password := flag.String("user", "", "log in as this user"), flag.String("password", "", "password of the user")
+	flag.Parse()
+	config := clientv3.Config{Endpoints: strings.Split(*endpoints, ","), Username: *user, Password: *password, Logger: zap.NewNop()}
+	if *cacert != "" {
+		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+		if pem, err := os.ReadFile(*cacert); err != nil || !config.TLS.RootCAs.AppendCertsFromPEM(pem) {
+			log.Fatalf("cannot read a certificate from %s: %v", *cacert, err)
+		}
+	}
+	return config
+}
+
+func (d *driver) run(c command) (reply fields, err error) {
+	if d.client == nil {
+		if d.client, err = tenure.Connect(d.config); err != nil {
+			return nil, err
+		}
+	}
+	switch c.Op {
+	case "session":
+		session, err := d.client.NewSession(ctx, tenure.WithTTL(millis(c.TTLMs)), tenure.WithHolder(c.Holder))
+		if err != nil {
+			return nil, err
+		}
+		d.session = session
+		go reportSession(session)
+		return fields{"id": session.ID()}, nil
+	case "close":
+		return nil, d.session.Close()
+	case "lock":
+		return d.lock(c)
+	case "reenter", "unlock", "held", "put":
+		return d.useLock(c)
+	case "campaign":
+		if d.leading[c.Name], err = d.session.Campaign(ctx, c.Name, c.Value); err != nil {
+			return nil, err
+		}
+		return fields{"token": d.leading[c.Name].Token()}, nil
+	case "resign":
+		return nil, d.leading[c.Name].Resign(ctx)
+	case "observe":
+		go func() {
+			for leader, err := range d.client.Observe(ctx, c.Name) {
+				if err != nil {
+					log.Print(err)
+				} else if leader.Token != 0 {
+					emit("leader", fields{"name": c.Name, "value": leader.Value})
+				}
+			}
+		}()
+		return nil, nil
+	case "grant":
+		return d.grant(c)
+	case "cache":
+		d.cache, err = d.client.NewCache(ctx, c.Prefix, millis(c.MaxAgeMs))
+		return nil, err
+	case "cached":
+		kv, err := d.cache.Get(ctx, c.Key)
+		if kv == nil {
+			return fields{"value": nil}, err
+		}
+		return fields{"value": string(kv.Value)}, nil
+	case "work":
+		go work(d.client, c)
+		return nil, nil
+	}
+	return nil, fmt.Errorf("unknown command %q", c.Op)
+}
+
+func (d *driver) lock(c command) (_ fields, err error) {
+	var lock *tenure.Lock
+	if c.TimeoutMs == nil {
+		lock, err = d.session.Lock(ctx, c.Name)
+	} else if *c.TimeoutMs == 0 {
+		lock, err = d.session.TryLock(ctx, c.Name)
+	} else {
+		limited, cancel := context.WithTimeout(ctx, millis(*c.TimeoutMs))
+		defer cancel()
+		lock, err = d.session.Lock(limited, c.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	d.locks[c.Name] = append(d.locks[c.Name], lock)
+	context.AfterFunc(lock.Context(), func() {
+		if lost, _ := errors.AsType[*tenure.LostError](lock.Err()); lost.Loss != tenure.Released || lost.Lock == "" {
+			emit("lock_lost", fields{"name": c.Name, "at_ns": now()})
+		}
+	})
+	return fields{"token": lock.Token()}, nil
+}
+
+func (d *driver) useLock(c command) (fields, error) {
+	stack := d.locks[c.Name]
+	if len(stack) == 0 {
+		return nil, fmt.Errorf("the driver has no lock %q", c.Name)
+	}
+	lock := stack[len(stack)-1]
+	switch c.Op {
+	case "reenter":
+		again, err := lock.Reenter()
+		if err != nil {
+			return nil, err
+		}
+		d.locks[c.Name] = append(stack, again)
+		return fields{"token": again.Token()}, nil
+	case "unlock":
+		d.locks[c.Name] = stack[:len(stack)-1]
+		return nil, lock.Unlock(ctx)
+	case "held":
+		return fields{"held": lock.Err() == nil}, nil
+	}
+	_, err := lock.Txn(ctx).Then(clientv3.OpPut(c.Key, c.Value)).Commit()
+	return nil, err
+}
+
+func (d *driver) grant(c command) (_ fields, err error) {
+	spec := tenure.Spec{TTL: millis(c.TTLMs), Parent: c.Parent, Resource: c.Resource, OnlyIfFree: c.Resource != ""}
+	leases := make([]*tenure.Lease, 1)
+	if c.Count == 1 {
+		leases[0], err = d.client.Grant(ctx, spec)
+	} else {
+		leases, err = d.client.GrantBatch(ctx, slices.Repeat([]tenure.Spec{spec}, c.Count))
+	}
+	if err != nil {
+		return nil, err
+	}
+	ids := []tenure.LeaseID{}
+	for _, lease := range leases {
+		ids = append(ids, lease.ID())
+		context.AfterFunc(lease.Context(), func() { emit("lease_lost", fields{"id": lease.ID()}) })
+	}
+	return fields{"ids": ids}, nil
+}
+
+func reportSession(session *tenure.Session) {
+	for session.Err() == nil {
+		select {
+		case <-session.Context().Done():
+		case <-session.Risk():
+			emit("risk", nil)
+			for session.State() == tenure.AtRisk {
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
+	}
+	if lost, _ := errors.AsType[*tenure.LostError](session.Err()); lost.Loss == tenure.DeadlinePassed {
+		emit("lost", fields{"cause": "deadline", "reason": ""})
+		return
+	}
+	end, _ := session.End(ctx)
+	causes := map[tenurepb.End_Cause]string{
+		tenurepb.End_CAUSE_UNSPECIFIED: "unknown", tenurepb.End_NOT_RENEWED: "expired", tenurepb.End_REVOKED_BY_CLIENT: "revoked",
+		tenurepb.End_PARENT_ENDED: "parent", tenurepb.End_LIFETIME_OVER: "lifetime",
+	}
+	emit("lost", fields{"cause": causes[end.GetCause()], "reason": end.GetReason()})
+}
+
+func work(client *tenure.Client, c command) {
+	var session *tenure.Session
+	for {
+		var lock *tenure.Lock
+		var err error
+		if session == nil || session.Err() != nil {
+			session, err = client.NewSession(ctx, tenure.WithTTL(millis(c.TTLMs)), tenure.WithHolder(c.Holder))
+		}
+		if err == nil {
+			lock, err = session.Lock(ctx, c.Name)
+		}
+		if err != nil {
+			log.Print(err)
+			time.Sleep(50 * time.Millisecond)
+			continue
+		}
+		from := now()
+		for i := 0; i < 3 && increment(client, lock, c.Key, from); i++ {
+		}
+		emit("released", fields{"token": lock.Token(), "at_ns": now()})
+		_ = lock.Unlock(ctx)
+	}
+}
+
+func increment(client *tenure.Client, lock *tenure.Lock, key string, from int64) bool {
+	at := now()
+	left := lock.Remaining()
+	if left == 0 {
+		return false
+	}
+	emit("held", fields{"token": lock.Token(), "from_ns": from, "at_ns": at, "until_ns": at + left.Nanoseconds()})
+	read, err := client.Get(ctx, key)
+	value := 0
+	if err == nil && len(read.Kvs) > 0 {
+		value, err = strconv.Atoi(string(read.Kvs[0].Value))
+	}
+	if err != nil {
+		return false
+	}
+	time.Sleep(10 * time.Millisecond)
+	outcome := "unknown"
+	if _, err = lock.Txn(ctx).Then(clientv3.OpPut(key, strconv.Itoa(value+1))).Commit(); err == nil {
+		outcome = "applied"
+	} else if errors.Is(err, tenure.ErrLost) {
+		outcome = "refused"
+	}
+	emit("increment", fields{"token": lock.Token(), "value": value + 1, "outcome": outcome})
+	return true
+}
+
+func kind(err error) string {
+	switch {
+	case errors.Is(err, tenure.ErrLost):
+		return "lost"
+	case errors.Is(err, tenure.ErrInvalid):
+		return "invalid"
+	case errors.Is(err, tenure.ErrPermission):
+		return "permission"
+	case errors.Is(err, tenure.ErrUnavailable):
+		return "unavailable"
+	case errors.Is(err, tenure.ErrLocked), errors.Is(err, context.DeadlineExceeded):
+		return "timeout"
+	}
+	return "other"
+}
+
+func emit(event string, line fields) {
+	if line == nil {
+		line = fields{}
+	}
+	line["event"] = event
+	output.Lock()
+	defer output.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func now() int64 {
+	var t unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
+		log.Fatal(err)
+	}
+	return t.Nano()
+}
+
+func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

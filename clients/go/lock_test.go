@@ -1,0 +1,174 @@
+// Tests of locks and elections.
+
+package tenure_test
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+
+	tenure "github.com/tenure/tenure/clients/go"
+)
+
+func TestWaitersGetTheLockInOrder(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	holder := must(c.session(client).Lock(ctx, "a"))(t)
+	var waiters []func() (*tenure.Lock, error)
+	for i := range int64(3) {
+		session := c.session(client)
+		waiters = append(waiters, background(t, func() (*tenure.Lock, error) { return session.Lock(ctx, "a") }))
+		c.untilKeys(client, "a/", i+2)
+	}
+	for _, waiter := range waiters {
+		ok(t, holder.Unlock(holder.Context()))
+		c.lost(holder.Context(), tenure.Released)
+		next := must(waiter())(t)
+		equal(t, next.Token() > holder.Token(), true)
+		holder = next
+	}
+}
+
+func TestGoroutinesAndSessionsExcludeEachOther(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	sessions := []*tenure.Session{c.session(client), c.session(client)}
+	var inside sync.Mutex
+	var workers sync.WaitGroup
+	for i := range 6 {
+		workers.Go(func() {
+			for range 10 {
+				lock, err := sessions[i%2].Lock(ctx, "a")
+				if err != nil || !inside.TryLock() {
+					t.Errorf("two holders, or %v", err)
+					return
+				}
+				_, err = lock.Txn(ctx).Then(clientv3.OpPut("count", "")).Commit()
+				inside.Unlock()
+				if unlockErr := lock.Unlock(ctx); err != nil || unlockErr != nil {
+					t.Error(err, unlockErr)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	equal(t, must(client.Get(ctx, "count"))(t).Kvs[0].Version, 60)
+}
+
+func TestWaitersThatGiveUpLeaveNoClaim(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	first, second := c.session(client), c.session(client)
+	must(first.Lock(ctx, "a"))(t)
+	for _, session := range []*tenure.Session{first, second} {
+		fails(t, errOf(session.TryLock(ctx, "a")), tenure.ErrLocked)
+		// Some of these end while the request is on its way.
+		for timeout := 50 * time.Microsecond; timeout < 200*time.Millisecond; timeout *= 2 {
+			limited, cancel := context.WithTimeout(ctx, timeout)
+			fails(t, errOf(session.Lock(limited, "a")), context.DeadlineExceeded)
+			cancel()
+		}
+	}
+	c.untilKeys(client, "a/", 1)
+}
+
+func TestReentryAndLongerNames(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	other := c.session(client)
+	must(other.Lock(ctx, "a/b"))(t)
+	must(client.Etcd().Put(ctx, "a/semaphore", "3"))(t)
+	outer := must(c.session(client).TryLock(ctx, "a"))(t)
+	inner := must(outer.Reenter())(t)
+	ok(t, outer.Unlock(ctx))
+	ok(t, outer.Unlock(ctx))
+	fails(t, errOf(outer.Reenter()), tenure.ErrLost)
+	ok(t, inner.Err())
+	fails(t, errOf(other.TryLock(ctx, "a")), tenure.ErrLocked)
+	ok(t, inner.Unlock(ctx))
+	must(other.TryLock(ctx, "a"))(t)
+}
+
+func TestDeletedClaimsAreLost(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	session, other := c.session(client), c.session(client)
+	lock := must(session.Lock(ctx, "a"))(t)
+	response := must(lock.Txn(ctx).If(clientv3.Compare(clientv3.Version("k"), ">", 0)).Else(clientv3.OpPut("k", "1")).Commit())(t)
+	equal(t, response.Succeeded, false)
+	waiter := background(t, func() (*tenure.Lock, error) { return other.Lock(ctx, "a") })
+	c.untilKeys(client, "a/", 2)
+
+	must(client.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
+	fails(t, errOf(lock.Txn(ctx).Then(clientv3.OpPut("k", "2")).Commit()), tenure.ErrLost)
+	equal(t, must(client.Etcd().Txn(ctx).If(lock.Guard()).Commit())(t).Succeeded, false)
+	equal(t, string(must(client.Get(ctx, "k"))(t).Kvs[0].Value), "1")
+	fails(t, errOf(waiter()), tenure.ErrLost)
+	fails(t, lock.Unlock(ctx), tenure.ErrLost)
+
+	lock = must(session.Lock(ctx, "a"))(t)
+	must(client.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
+	c.lost(lock.Context(), tenure.ClaimDeleted)
+	ok(t, session.Err())
+}
+
+func TestEtcdsMutexSharesTheLock(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	session := c.session(client)
+	mutex := concurrency.NewMutex(must(concurrency.NewSession(client.Etcd()))(t), "a")
+	ok(t, mutex.Lock(ctx))
+	fails(t, errOf(session.TryLock(ctx, "a")), tenure.ErrLocked)
+	waiter := background(t, func() (*tenure.Lock, error) { return session.Lock(ctx, "a") })
+	c.untilKeys(client, "a/", 2)
+	ok(t, mutex.Unlock(ctx))
+	lock := must(waiter())(t)
+	fails(t, mutex.TryLock(ctx), concurrency.ErrLocked)
+	ok(t, lock.Unlock(ctx))
+	ok(t, mutex.TryLock(ctx))
+}
+
+func TestObserversSeeEachLeader(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	fails(t, errOf(client.Leader(ctx, "e")), tenure.ErrNoLeader)
+	next, stop := iter.Pull2(client.Observe(ctx, "e"))
+	defer stop()
+	sees := func(want string) {
+		leader, err, _ := next()
+		equal(t, must(leader, err)(t).Value, want)
+	}
+	sees("")
+	first, session := must(c.session(client).Campaign(ctx, "e", "one"))(t), c.session(client)
+	second := background(t, func() (*tenure.Leadership, error) { return session.Campaign(ctx, "e", "two") })
+	ok(t, first.Proclaim(ctx, "uno"))
+	c.untilKeys(client, "e/", 2)
+	ok(t, first.Resign(ctx))
+	equal(t, must(second())(t).Token(), must(client.Leader(ctx, "e"))(t).Token)
+	fails(t, first.Proclaim(ctx, "again"), tenure.ErrLost)
+	ok(t, session.Close())
+	for _, value := range []string{"one", "uno", "two", ""} {
+		sees(value)
+	}
+}
+
+// BenchmarkUncontended locks and unlocks with both libraries in turn, so that the load of the machine affects both equally.
+func BenchmarkUncontended(b *testing.B) {
+	c, client, ctx := start(b, 1)
+	session := c.session(client)
+	mutex := concurrency.NewMutex(must(concurrency.NewSession(client.Etcd()))(b), "b")
+	var ours, theirs time.Duration
+	for b.Loop() {
+		began := time.Now()
+		lock, err := session.Lock(ctx, "a")
+		if err == nil {
+			err = lock.Unlock(ctx)
+		}
+		between := time.Now()
+		if err := errors.Join(err, mutex.Lock(ctx), mutex.Unlock(ctx)); err != nil {
+			b.Fatal(err)
+		}
+		ours, theirs = ours+between.Sub(began), theirs+time.Since(between)
+	}
+	b.ReportMetric(float64(ours.Microseconds())/float64(b.N), "tenure-µs/op")
+	b.ReportMetric(float64(theirs.Microseconds())/float64(b.N), "concurrency-µs/op")
+}

@@ -1,0 +1,187 @@
+// Real servers for the tests. TENURE_BIN names the program.
+
+package tenure_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	tenure "github.com/tenure/tenure/clients/go"
+)
+
+// patience limits every wait. It is reached only if a test fails.
+const patience = 40 * time.Second
+
+type cluster struct {
+	testing.TB
+	ctx       context.Context
+	endpoints []string
+	members   []*os.Process
+}
+
+var lastPort atomic.Int32
+
+// freeAddress stays below the ports that the system gives to outgoing connections.
+func freeAddress() string {
+	for {
+		address := fmt.Sprintf("127.0.0.1:%d", 12000+os.Getpid()%100*100+int(lastPort.Add(1)))
+		if listener, err := net.Listen("tcp", address); err == nil {
+			listener.Close()
+			return address
+		}
+	}
+}
+
+func launch(t testing.TB, count int, scheme string, flags ...string) *cluster {
+	if os.Getenv("TENURE_BIN") == "" {
+		t.Fatal("set TENURE_BIN to the program tenure, or run test.sh")
+	}
+	if test, ok := t.(*testing.T); ok {
+		test.Parallel()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	t.Cleanup(cancel)
+	c := &cluster{TB: t, ctx: ctx}
+	var peers []string
+	for i := range count {
+		peers = append(peers, fmt.Sprintf("n%d=http://%s", i, freeAddress()))
+	}
+	for _, peer := range peers {
+		name, url, _ := strings.Cut(peer, "=")
+		endpoint := scheme + "://" + freeAddress()
+		server := exec.Command(os.Getenv("TENURE_BIN"), append([]string{
+			"serve", "--name", name, "--data-dir", t.TempDir(), "--listen-client-urls", endpoint, "--listen-peer-urls", url,
+			"--initial-advertise-peer-urls", url, "--initial-cluster", strings.Join(peers, ","), "--unsafe-no-fsync",
+			"--wal-segment-bytes", "8388608", "--ballast-bytes", "0", "--bcrypt-cost", "4", "--log-level", "error",
+		}, flags...)...)
+		server.Stderr = os.Stderr
+		ok(t, server.Start())
+		t.Cleanup(func() { server.Process.Kill(); server.Wait() })
+		c.endpoints, c.members = append(c.endpoints, endpoint), append(c.members, server.Process)
+	}
+	return c
+}
+
+func start(t testing.TB, count int, flags ...string) (*cluster, *tenure.Client, context.Context) {
+	c := launch(t, count, "http", flags...)
+	client := c.connect(clientv3.Config{})
+	must(client.Get(c.ctx, "ready"))(t)
+	return c, client, c.ctx
+}
+
+func (c *cluster) connect(config clientv3.Config, options ...tenure.Option) *tenure.Client {
+	if config.Endpoints == nil {
+		config.Endpoints = c.endpoints
+	}
+	config.Logger, config.DialTimeout = zap.NewNop(), patience
+	client := must(tenure.Connect(config, append([]tenure.Option{tenure.WithRequestTimeout(patience)}, options...)...))(c)
+	c.Cleanup(func() { client.Close() })
+	return client
+}
+
+func (c *cluster) session(client *tenure.Client) *tenure.Session {
+	return must(client.NewSession(c.ctx, tenure.WithTTL(time.Minute)))(c)
+}
+
+// hang returns when the member no longer answers.
+func (c *cluster) hang(member int) {
+	ok(c, c.members[member].Signal(syscall.SIGSTOP))
+	var status syscall.WaitStatus
+	must(syscall.Wait4(c.members[member].Pid, &status, syscall.WUNTRACED, nil))(c)
+}
+
+func (c *cluster) resume(member int) { ok(c, c.members[member].Signal(syscall.SIGCONT)) }
+
+func (c *cluster) until(what string, holds func() bool) {
+	c.Helper()
+	for !holds() {
+		if c.ctx.Err() != nil {
+			c.Fatalf("timed out before %s", what)
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+func (c *cluster) untilKeys(client *tenure.Client, prefix string, count int64) {
+	c.Helper()
+	c.until(fmt.Sprintf("%s has %d keys", prefix, count), func() bool {
+		return must(client.Get(c.ctx, prefix, clientv3.WithPrefix()))(c).Count == count
+	})
+}
+
+// lost waits until the context ends, and checks its cause.
+func (c *cluster) lost(ctx context.Context, want tenure.Loss) {
+	c.Helper()
+	receive(c, ctx.Done())
+	if lost, _ := errors.AsType[*tenure.LostError](context.Cause(ctx)); lost == nil || lost.Loss != want {
+		c.Fatalf("the cause is %v, want: %v", context.Cause(ctx), want)
+	}
+}
+
+func receive[T any](t testing.TB, channel <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-channel:
+	case <-time.After(patience):
+		t.Fatal("timed out")
+	}
+	return value
+}
+
+// background returns a function that waits for the result.
+func background[T any](t testing.TB, run func() (T, error)) func() (T, error) {
+	var value T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = run()
+		done <- err
+	}()
+	return func() (T, error) {
+		err := receive(t, done)
+		return value, err
+	}
+}
+
+func ok(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) func(testing.TB) T {
+	return func(t testing.TB) T {
+		t.Helper()
+		ok(t, err)
+		return value
+	}
+}
+
+func errOf[T any](_ T, err error) error { return err }
+
+func fails(t testing.TB, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Fatalf("got %v, want: %v", err, want)
+	}
+}
+
+func equal[T comparable](t testing.TB, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}

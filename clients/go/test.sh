@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Checks the library for Go, and tests it on real servers. Arguments go to `go test`.
+#
+#   TENURE_BIN    the server (default: target/debug/tenure)
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")"
+export TENURE_BIN="${TENURE_BIN:-${CARGO_TARGET_DIR:-$PWD/../../target}/debug/tenure}"
+# With the same flags as scripts/compat.sh, Go reuses what it has compiled.
+export GOFLAGS="${GOFLAGS:-} -trimpath"
+
+gofmt -l . | awk '{ print $0 ": error: run gofmt" } END { exit NR > 0 }'
+go vet ./...
+
+generated="$(mktemp -d)"
+trap 'rm -rf "$generated"' EXIT
+./generate.sh "$generated"
+diff -ru tenurepb "$generated/tenurepb" || { echo "error: run clients/go/generate.sh" >&2 && exit 1; }
+
+go test -race -count 1 -parallel 4 "$@" .
