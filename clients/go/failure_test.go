@@ -67,7 +67,7 @@ func TestAClaimThatArrivesLateIsDeleted(t *testing.T) {
 
 func TestAHolderWithoutAnswersIsAtRiskAndThenLost(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	session := must(client.NewSession(ctx, tenure.WithTTL(4*time.Second)))(t)
+	session := must(client.NewSession(ctx, tenure.WithTTL(6*time.Second)))(t)
 	lock := must(session.Lock(ctx, "a"))(t)
 	c.hang(0)
 	limited, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
@@ -159,7 +159,7 @@ func TestALimitedUserWithTLS(t *testing.T) {
 	fails(t, errOf(tenure.Connect(config)), tenure.ErrPermission)
 	config.Password = "secret"
 	client := c.connect(config)
-	first, second := c.session(client), must(client.NewSession(ctx, tenure.WithTTL(4*time.Second)))(t)
+	first, second := c.session(client), must(client.NewSession(ctx, tenure.WithTTL(6*time.Second)))(t)
 	fails(t, errOf(first.Lock(ctx, "b")), tenure.ErrPermission)
 	fails(t, errOf(client.NewCache(ctx, "b/", time.Second)), tenure.ErrPermission)
 	for _, err := range client.Observe(ctx, "b") {

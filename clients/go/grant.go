@@ -28,7 +28,7 @@ const (
 
 // Spec describes a new lease. Times are rounded down to milliseconds.
 type Spec struct {
-	// TTL is at least 100 ms, or 0 for a child that ends with its parent and needs no renewals.
+	// TTL is at least 100 ms, or 0 for a child that ends with its parent and needs no renewals. This client must hold that parent.
 	TTL time.Duration
 	// Holder is a name for people to read, such as "orders-api@node-7".
 	Holder string
@@ -104,6 +104,9 @@ func (c *Client) GrantBatch(ctx context.Context, specs []Spec) ([]*Lease, error)
 	for i, refusal := range refusals {
 		if refusal != nil {
 			refusals[i] = fmt.Errorf("lease %d of the batch: %w", i, refusal)
+		} else if l := leases[i]; l.follows && l.claim != nil {
+			// It has no renewals that would show this.
+			go l.claim.guard(l.ctx, l.claim.token, func() { l.lose(ClaimDeleted, nil) })
 		}
 	}
 	return leases, errors.Join(refusals...)
@@ -114,6 +117,10 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 	for i, spec := range specs {
 		if request.Leases[i], err = spec.request(); err != nil {
 			return nil, nil, err
+		}
+		// The server does not say when others renew the parent, so the child would have no deadline.
+		if spec.TTL == 0 && c.held(spec.Parent) == nil {
+			return nil, nil, invalid("this client does not hold the parent %x, or has lost it; give the child a TTL", spec.Parent)
 		}
 	}
 	if len(specs) == 0 {
@@ -153,6 +160,12 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 	return leases, refusals, nil
 }
 
+func (c *Client) held(id LeaseID) *Lease {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.leases[id]
+}
+
 func refused(spec Spec, refusal *tenurepb.Refusal) error {
 	err := status.Error(codes.Code(refusal.Code), refusal.Message)
 	switch {
@@ -179,9 +192,8 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 
 	c.mu.Lock()
 	l.parent = c.leases[spec.Parent]
-	// Other children without a TTL are renewed only to learn their remaining time, and whether they still have their claim.
-	l.follows = l.parent != nil && spec.TTL == 0 && spec.Resource == ""
-	if !l.follows {
+	l.follows = l.parent != nil && spec.TTL == 0
+	if spec.TTL != 0 {
 		l.keeper = c.keeperFor(keeperKey{cluster, l.ttl})
 		l.keeper.leases[l] = struct{}{}
 		l.extend(sent, remaining)
@@ -201,6 +213,8 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 	switch {
 	case c.ctx.Err() != nil:
 		l.lose(Released, ErrClosed)
+	case l.parent == nil && spec.TTL == 0:
+		l.lose(ParentLost, nil)
 	case l.parent != nil && l.parent.Err() != nil:
 		l.lose(ParentLost, l.parent.Err())
 	case granted.GetState() == tenurepb.State_STATE_UNSPECIFIED:
@@ -218,10 +232,7 @@ func (c *Client) Revoke(ctx context.Context, reason string, ids ...LeaseID) erro
 	}
 	var all []int64
 	for _, id := range ids {
-		c.mu.Lock()
-		l := c.leases[id]
-		c.mu.Unlock()
-		if l != nil {
+		if l := c.held(id); l != nil {
 			l.lose(Released, nil)
 		}
 		all = append(all, int64(id))

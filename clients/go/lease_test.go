@@ -20,12 +20,13 @@ import (
 )
 
 func TestTreesOutliveTheirTTLAndEndTogether(t *testing.T) {
-	const ttl = 4 * time.Second
+	const ttl = 6 * time.Second
 	c, client, ctx := start(t, 1)
 	other := c.connect(clientv3.Config{})
 	root := must(client.Grant(ctx, tenure.Spec{TTL: ttl}))(t)
 	children := must(client.GrantBatch(ctx, slices.Repeat([]tenure.Spec{{Parent: root.ID()}, {Parent: root.ID(), TTL: ttl}}, 200)))(t)
-	foreign := must(other.Grant(ctx, tenure.Spec{Parent: root.ID()}))(t)
+	foreign := must(other.Grant(ctx, tenure.Spec{Parent: root.ID(), TTL: ttl}))(t)
+	fails(t, errOf(other.Grant(ctx, tenure.Spec{Parent: root.ID()})), tenure.ErrInvalid)
 	// This lease ends after the others would have expired.
 	timer := must(client.Grant(ctx, tenure.Spec{TTL: ttl, Lifetime: ttl + time.Second}))(t)
 	receive(t, timer.Context().Done())
@@ -40,7 +41,7 @@ func TestTreesOutliveTheirTTLAndEndTogether(t *testing.T) {
 	c.lost(children[0].Context(), tenure.ParentLost)
 	c.lost(foreign.Context(), tenure.LeaseEnded)
 	equal(t, must(root.End(ctx))(t).GetReason(), "moved")
-	fails(t, errOf(client.Grant(ctx, tenure.Spec{Parent: root.ID()})), tenure.ErrLost)
+	fails(t, errOf(client.Grant(ctx, tenure.Spec{Parent: root.ID(), TTL: ttl})), tenure.ErrLost)
 }
 
 func TestResourcesHaveOneHolder(t *testing.T) {
