@@ -18,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
@@ -196,7 +197,7 @@ func (c *Client) isPassing(err error) bool {
 	// etcd's client logs in again when a stream is opened.
 	needsLogin := is(err, rpctypes.ErrInvalidAuthToken) || is(err, rpctypes.ErrAuthOldRevision)
 	return isUnanswered(err) || needsLogin && c.etcd.Password != "" || errors.Is(err, errOtherCluster) ||
-		is(err, rpctypes.ErrTooManyRequests) || code(err) == codes.FailedPrecondition && is(err, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner))
+		is(err, rpctypes.ErrTooManyRequests) || status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)
 }
 
 // subscribe opens a stream at a member that answers, and passes it to read. open must wait for the first response. The stream is
@@ -222,6 +223,8 @@ func subscribe[S any](ctx context.Context, c *Client, open func(context.Context,
 		err = read(streams, o.stream)
 	}
 	switch {
+	case errors.Is(err, errEnough):
+		return err
 	case c.ctx.Err() != nil:
 		return ErrClosed
 	case err != nil && !c.isPassing(err) && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil:

@@ -141,6 +141,9 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 		return granted{response, sent}, err
 	})
 	if err != nil {
+		if ctx.Err() != nil || errors.Is(err, ErrUnavailable) {
+			go c.abandon(request)
+		}
 		return nil, nil, err
 	}
 	if len(answer.Results) != len(specs) {
@@ -158,6 +161,15 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 		}
 	}
 	return leases, refusals, nil
+}
+
+// abandon revokes what a request without an answer may have granted. If that fails, the leases expire or end with their parents.
+func (c *Client) abandon(request *tenurepb.GrantRequest) {
+	var ids []LeaseID
+	for _, lease := range request.Leases {
+		ids = append(ids, LeaseID(lease.Id))
+	}
+	_ = c.Revoke(c.ctx, "the grant got no answer", ids...)
 }
 
 func (c *Client) held(id LeaseID) *Lease {

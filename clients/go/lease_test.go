@@ -4,6 +4,7 @@ package tenure_test
 
 import (
 	"errors"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -12,6 +13,11 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/serviceconfig"
 
@@ -87,6 +93,27 @@ func TestCachesAreNeverTooOld(t *testing.T) {
 	c.until("the cache answers again", func() bool { return errOf(short.Get(ctx, "c/2")) == nil })
 	lazy.Close()
 	fails(t, errOf(lazy.Get(ctx, "c/2")), tenure.ErrClosed)
+}
+
+func TestCallsGoToAllHealthyInstances(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	for _, id := range []string{"a", "b"} {
+		listener, server := must(net.Listen("tcp", "127.0.0.1:0"))(t), grpc.NewServer()
+		healthpb.RegisterHealthServer(server, health.NewServer())
+		go server.Serve(listener)
+		defer server.Stop()
+		must(client.Etcd().Put(ctx, "/services/web/"+id, listener.Addr().String()))(t)
+	}
+	conn := must(grpc.NewClient("tenure:///web", grpc.WithResolvers(client.Resolver()), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+	defer conn.Close()
+	var answered peer.Peer
+	call := func() error {
+		return errOf(healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}, grpc.Peer(&answered)))
+	}
+	seen := map[string]bool{}
+	c.until("both have answered", func() bool { ok(t, call()); seen[answered.Addr.String()] = true; return len(seen) == 2 })
+	must(client.Etcd().Txn(ctx).Then(clientv3.OpPut("/maintenance/web/a", ""), clientv3.OpPut("/maintenance/web/b", "")).Commit())(t)
+	c.until("calls fail", func() bool { return call() != nil })
 }
 
 // addresses is the side of gRPC to which a resolver reports.

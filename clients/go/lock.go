@@ -102,11 +102,12 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 	s, c := l.session, l.claim
 	l.guard.Stop()
-	// The caller may pass the context of the lock, which ends now.
-	if ctx.Done() == l.ctx.Done() {
+	released := c.lost(Released)
+	l.cancel(released)
+	// The caller may pass the context of the lock, or one derived from it.
+	if context.Cause(ctx) == released {
 		ctx = context.WithoutCancel(ctx)
 	}
-	l.cancel(c.lost(Released))
 	s.count(c.name, 0, -1)
 	if lost == nil {
 		if err := c.leave(ctx); err != nil {

@@ -26,7 +26,9 @@ func TestWaitersGetTheLockInOrder(t *testing.T) {
 		c.untilKeys(client, "a/", i+2)
 	}
 	for _, waiter := range waiters {
-		ok(t, holder.Unlock(holder.Context()))
+		derived, cancel := context.WithTimeout(holder.Context(), patience)
+		ok(t, holder.Unlock(derived))
+		cancel()
 		c.lost(holder.Context(), tenure.Released)
 		next := must(waiter())(t)
 		equal(t, next.Token() > holder.Token(), true)
@@ -148,6 +150,19 @@ func TestObserversSeeEachLeader(t *testing.T) {
 	ok(t, session.Close())
 	for _, value := range []string{"one", "uno", "two", ""} {
 		sees(value)
+	}
+}
+
+func TestAnObserverMayCancelAndBreak(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	observing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for leader, err := range client.Observe(observing, "e") {
+		if must(leader, err)(t).Value == "one" {
+			cancel()
+			break
+		}
+		must(c.session(client).Campaign(ctx, "e", "one"))(t)
 	}
 }
 
