@@ -77,7 +77,7 @@ def test_a_cache_follows_its_prefix(client):
         (lambda c: c.session(holder="x" * 300), "256"),
         (lambda c: c.grant(LeaseSpec(None)), "parent"),
         (lambda c: c.grant(LeaseSpec(parent=5)), "must be a session"),
-        (lambda c: c.revoke([5]), "only sessions"),
+        (lambda c: c.revoke([5]), "must be a session"),
         (lambda c: c.lock(""), "empty part"),
         (lambda c: c.lock("a//b"), "empty part"),
         (lambda c: c.lock("a", timeout=-1), "timeout"),

@@ -1,6 +1,7 @@
 """Locks and elections, with threads and with asyncio."""
 
 import asyncio
+import contextlib
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -142,17 +143,24 @@ def run(server, scenario):
     asyncio.run(main())
 
 
-def test_a_cancellation_at_any_moment_leaves_no_claim(client, server):
+@pytest.mark.parametrize("kind", ["lock", "lock with its own session", "lease on a resource"])
+def test_a_cancellation_at_any_moment_leaves_no_claim(client, server, kind):
     async def scenario(aio):
         session = await aio.session(600)
+        ways = {
+            "lock": lambda: session.lock("a"),
+            "lock with its own session": lambda: aio.lock("a", ttl=600),
+            "lease on a resource": lambda: aio.grant(tenure.LeaseSpec(600, resource="a")),
+        }
 
         async def hold():
-            async with session.lock("a"):
-                await asyncio.sleep(0)
+            with contextlib.suppress(tenure.ResourceHeld):
+                async with ways[kind]():
+                    await asyncio.sleep(0)
 
-        for step in range(100):
+        for step in range(50):
             task = asyncio.create_task(hold())
-            await asyncio.sleep(step / 20_000)
+            await asyncio.sleep(step / 10_000)
             task.cancel()
             await asyncio.wait([task])
             assert task.cancelled() or task.result() is None

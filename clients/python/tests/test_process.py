@@ -47,7 +47,7 @@ with client, session, session.lock("a") as lock:
     assert client.get("k").value == b"still held"
 
 
-@pytest.mark.parametrize(("support", "output"), [("1", "own lock\n"), ("0", "refused\n")])
+@pytest.mark.parametrize(("support", "output"), [("1", "own lock\nrefused\n"), ("0", "refused\n")])
 def test_a_forked_child_opens_its_own_client_if_grpcio_supports_it(client, server, support, output):
     code = """
 lock = session.lock("a")
@@ -55,6 +55,7 @@ if os.fork() == 0:
     try:
         with tenure.Client(sys.argv[1], timeout=60) as own, own.lock("b", ttl=60):
             print("own lock", flush=True)
+            own.revoke([session])
     except tenure.Forked as error:
         assert "GRPC_ENABLE_FORK_SUPPORT=1" in str(error)
         print("refused", flush=True)

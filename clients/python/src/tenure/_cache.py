@@ -34,7 +34,7 @@ class Mirror:
         # Readers are in other threads, and must see whole revisions.
         self._guard = threading.Lock()
         self._moved = asyncio.Event()
-        self._is_closed = False
+        self.is_closed = False
 
     async def open(self) -> "Mirror":
         await self._load()
@@ -42,13 +42,12 @@ class Mirror:
         return self
 
     async def close(self) -> None:
-        self._is_closed = True
         self._task.cancel()
         self._watch.stop()
 
     def is_fresh(self) -> bool:
         self._cluster.runner.check()
-        if self._is_closed:
+        if self.is_closed:
             raise Closed("the cache is closed")
         return clock.now() < clock.deadline(self.confirmed_at, self.max_age)
 

@@ -127,7 +127,7 @@ class Claim(Hold):
             # Attempts that lost the race are cancelled, but still counted.
             if self._stray_count > strays and not self._turn.is_swept:
                 self._turn.is_swept = True
-                self._cluster.runner.spawn(first(self._sweep(), self.lease.lost()))
+                self._cluster.runner.spawn(self._sweep())
         if response.succeeded:
             self.token = response.header.revision
             return response.responses[1].response_range.kvs[0].key == self.key
@@ -227,11 +227,15 @@ class Claim(Hold):
 
     async def _sweep(self) -> None:
         """Deletes the key whenever no caller wants it, because an unanswered request can still create it."""
-        while True:
-            try:
-                async with self._turn:
-                    revision = (await self._send(etcd.TxnRequest())).header.revision
-                    await self._delete(0)
-                await self._watches.changed([(self.key, b"")], revision)
-            except TenureError:
-                await asyncio.sleep(10 * PAUSE)
+
+        async def sweep() -> None:
+            while True:
+                try:
+                    async with self._turn:
+                        revision = (await self._send(etcd.TxnRequest())).header.revision
+                        await self._delete(0)
+                    await self._watches.changed([(self.key, b"")], revision)
+                except TenureError:
+                    await asyncio.sleep(10 * PAUSE)
+
+        await first(sweep(), self.lease.lost())

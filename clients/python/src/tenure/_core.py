@@ -50,6 +50,7 @@ _CAUSES = {
 class HasLease(Protocol):
     """A session of either client."""
 
+    _core: "Core"
     _lease: Lease
 
 
@@ -76,10 +77,6 @@ class LeaseSpec:
 
 
 def _new_lease(spec: LeaseSpec, holder: str) -> wire.NewLease:
-    if not isinstance(spec, LeaseSpec):
-        raise InvalidArgument(f"a lease is described by a LeaseSpec, not by {type(spec).__name__}")
-    if spec.parent is not None and not hasattr(spec.parent, "_lease"):
-        raise InvalidArgument(f"parent must be a session, not {type(spec.parent).__name__}")
     if spec.ttl is None and spec.parent is None:
         raise InvalidArgument("only a lease with a parent can do without a ttl")
     if not isinstance(spec.holder, str | None) or not isinstance(spec.keys, Mapping):
@@ -176,9 +173,11 @@ class Core:
         batches: list[list[tuple[LeaseSpec, wire.NewLease]]] = []
         size = 0
         for spec in specs:
-            new = _new_lease(spec, self._holder)
-            if spec.parent and (loss := spec.parent._lease.loss()):
+            if not isinstance(spec, LeaseSpec):
+                raise InvalidArgument(f"a lease is described by a LeaseSpec, not by {type(spec).__name__}")
+            if spec.parent is not None and (loss := self.lease_of(spec.parent).loss()):
                 raise LeaseLost("the parent", loss)
+            new = _new_lease(spec, self._holder)
             weight = max(new.ByteSize() + 4, max(1, len(new.keys) + bool(new.resource)) * GRANT_BYTES_MAX // BATCH_MAX)
             if not batches or size + weight > GRANT_BYTES_MAX:
                 batches.append([])
@@ -187,19 +186,46 @@ class Core:
             size += weight
         results: list[Lease | TenureError] = []
         ids: list[int] = []
-        try:
-            for batch in batches:
-                ids += (new.id for _, new in batch)
-                self._unsettled.update(ids)
-                results += await self._grant(batch)
-        except BaseException:
-            for result in results:
-                if isinstance(result, Lease):
-                    result.end(Loss(Cause.RELEASED))
-            self.runner.spawn(self._revoke(ids, "the grant was given up")).add_done_callback(ignore)
-            raise
+
+        async def undo(granting: asyncio.Task[None]) -> None:
+            # A revoke that overtakes the grant would find nothing.
+            await asyncio.wait([granting])
+            await self._revoke(self._give_up(results) + ids[len(results) :], "the grant was given up")
+            self._unsettled.difference_update(ids)
+
+        async def grant(batch: list[tuple[LeaseSpec, wire.NewLease]]) -> None:
+            results.extend(await self._grant(batch))
+
+        for batch in batches:
+            ids += (new.id for _, new in batch)
+            self._unsettled.update(ids)
+            granting = self.runner.spawn(grant(batch))
+            granting.add_done_callback(ignore)
+            try:
+                await asyncio.wait([granting])
+                granting.result()
+            except BaseException:
+                self.runner.spawn(undo(granting)).add_done_callback(ignore)
+                raise
         self._unsettled.difference_update(ids)
         return results
+
+    def lease_of(self, session: HasLease) -> Lease:
+        owner = getattr(session, "_core", None)
+        if owner is self:
+            return session._lease
+        if isinstance(owner, Core) and owner.runner.is_forked:
+            owner.runner.check()
+        raise InvalidArgument(f"{session!r} must be a session of this client")
+
+    def _give_up(self, results: Sequence[Lease | TenureError]) -> list[int]:
+        """Stops the renewals, and returns the IDs to revoke."""
+        leases = [lease for lease in results if isinstance(lease, Lease)]
+        for lease in leases:
+            lease.end(Loss(Cause.RELEASED))
+            self._renewer.leases.pop(lease.id, None)
+            self._unsettled.add(lease.id)
+        return [lease.id for lease in leases]
 
     async def _grant(self, batch: list[tuple[LeaseSpec, wire.NewLease]]) -> list[Lease | TenureError]:
         request = wire.GrantRequest(leases=[new for _, new in batch])
@@ -237,15 +263,13 @@ class Core:
         if not isinstance(reason, str) or len(reason.encode()) > 256:
             raise InvalidArgument("a reason must be a str of at most 256 bytes")
         leases = [lease for lease in results if isinstance(lease, Lease)]
-        for lease in leases:
-            lease.end(Loss(Cause.RELEASED))
-            self._renewer.leases.pop(lease.id, None)
+        self._give_up(leases)
         for cluster_id in {lease.cluster_id for lease in leases}:
             ids = [lease.id for lease in leases if lease.cluster_id == cluster_id]
-            self._unsettled.update(ids)
             task = self.runner.spawn(self._revoke(ids, reason, cluster_id))
             task.add_done_callback(ignore)
-            await asyncio.shield(task)
+            await asyncio.wait([task])
+            task.result()
 
     async def end(self, lease: Lease, reason: str = "") -> None:
         """Revokes a lease if the cluster answers. Otherwise, it expires."""

@@ -1,7 +1,7 @@
 """The parts of the public objects that never wait. They are the same for threads and for asyncio."""
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from . import _arguments as arguments
 from ._cache import Mirror
@@ -11,7 +11,7 @@ from ._hold import Hold, State
 from ._member import Tls
 from ._renewer import Lease
 from ._runner import Work, within
-from .errors import InvalidArgument, LeaseLost, Loss
+from .errors import LeaseLost, Loss
 
 
 class ClientBase:
@@ -84,13 +84,6 @@ class SessionBase(Held):
 
     def __repr__(self) -> str:
         return f"<Session {self.id:016x}, {self.state.value}>"
-
-
-def leases_of(sessions: Iterable[SessionBase]) -> list[Lease]:
-    listed = list(sessions)
-    if not all(isinstance(session, SessionBase) for session in listed):
-        raise InvalidArgument("only sessions can be revoked. Leave out the refusals of `grant_many`.")
-    return [session._lease for session in listed]
 
 
 class LockBase(Held):

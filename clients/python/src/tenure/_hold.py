@@ -4,6 +4,7 @@ import asyncio
 import enum
 import math
 import os
+import sys
 import threading
 from collections.abc import Iterator
 
@@ -12,6 +13,8 @@ from .errors import Cause, Loss
 
 # Makes a loss final: no thread sees a deadline pass while the loop moves it.
 GUARD = threading.RLock()
+if sys.platform != "win32":
+    os.register_at_fork(before=GUARD.acquire, after_in_parent=GUARD.release, after_in_child=GUARD.release)
 # Timers stand still while the machine is suspended. So waiters look at the clock at least this often.
 CHECK_INTERVAL = 1.0
 

@@ -4,6 +4,7 @@ import asyncio
 import math
 import random
 from collections import defaultdict, deque
+from operator import attrgetter
 
 from . import _clock as clock
 from ._cluster import PAUSE, Cluster, check_cluster
@@ -18,7 +19,8 @@ BATCH_MAX = 10_000
 SLOTS = 7
 INTERVAL_MIN = 0.01
 
-_UNANSWERED = Loss(Cause.UNANSWERED)
+_UNANSWERED, _LIFETIME_OVER = Loss(Cause.UNANSWERED), Loss(Cause.LIFETIME_OVER)
+_ID, _TTL = attrgetter("id"), attrgetter("ttl")
 
 
 class Lease(Hold):
@@ -31,6 +33,8 @@ class Lease(Hold):
         deadline = clock.deadline(sent_at, granted.remaining_ms / 1000) if granted.ttl_ms else math.inf
         super().__init__(parent, deadline, min(granted.ttl_ms or math.inf, granted.lifetime_ms or math.inf) / 1000)
         self.lifetime_end = clock.deadline(sent_at, granted.lifetime_ms / 1000) if granted.lifetime_ms else math.inf
+        if deadline >= self.lifetime_end:
+            self.threat = _LIFETIME_OVER
 
 
 class _Line:
@@ -79,8 +83,8 @@ class Renewer:
 
     def _schedule(self, leases: list[Lease], sent_at: float, remaining: float) -> None:
         interval = max(remaining / 3, INTERVAL_MIN)
-        # Widths are powers of two, so that leases with similar times share their slots.
-        width = 2.0 ** math.floor(math.log2(interval / SLOTS))
+        # Rounded, so that leases with similar times share their slots.
+        width = float(f"{3 * interval:.2g}") / 3 / SLOTS
         due = (sent_at + interval + self._phase) // width * width - self._phase
         slot = leases[0].cluster_id, due
         if slot not in self._due:
@@ -89,7 +93,7 @@ class Renewer:
         self._due[slot] += leases
 
     def _start(self, slot: tuple[int, float]) -> None:
-        leases = sorted(self._due.pop(slot), key=lambda lease: lease.id)
+        leases = sorted(self._due.pop(slot), key=_ID)
         for at in range(0, len(leases), BATCH_MAX):
             self._cluster.runner.spawn(self._renew(leases[at : at + BATCH_MAX]))
 
@@ -105,7 +109,7 @@ class Renewer:
 
     async def _renew(self, leases: list[Lease]) -> None:
         while leases := self._living(leases):
-            ttl = min(lease.ttl for lease in leases)
+            ttl = min(map(_TTL, leases))
             try:
                 leases = self._apply(leases, *await self._ask(leases, ttl))
             except TenureError as error:
@@ -116,7 +120,7 @@ class Renewer:
                 await asyncio.sleep(min(PAUSE, ttl / 20))
 
     async def _ask(self, leases: list[Lease], ttl: float) -> tuple[float, wire.KeepAliveResponse]:
-        request = wire.KeepAliveRequest(ids=[lease.id for lease in leases])
+        request = wire.KeepAliveRequest(ids=list(map(_ID, leases)))
 
         async def attempt(member: Member) -> tuple[float, wire.KeepAliveResponse]:
             metadata = await member.metadata()
@@ -155,8 +159,8 @@ class Renewer:
             with GUARD:
                 now = clock.now()
                 for lease in group:
-                    if now < lease.deadline:
-                        lease.threat = Loss(Cause.LIFETIME_OVER) if deadline >= lease.lifetime_end else _UNANSWERED
-                        lease.deadline = max(lease.deadline, deadline)
+                    if now < lease.deadline < deadline:
+                        lease.threat = _LIFETIME_OVER if deadline >= lease.lifetime_end else _UNANSWERED
+                        lease.deadline = deadline
             self._schedule(group, sent_at, remaining)
         return refused

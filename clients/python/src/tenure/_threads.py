@@ -9,7 +9,7 @@ from . import _watch
 from ._arguments import Text
 from ._cache import Mirror
 from ._core import LeaseSpec
-from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, leases_of
+from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._runner import Runner
 from .errors import Closed, LockLost, Loss, TenureError
@@ -164,7 +164,8 @@ class Cache(CacheBase, _Closing):
         self._runner.block(self._mirror.refresh())
 
     def close(self) -> None:
-        self._runner.block(self._mirror.close())
+        self._runner.detach(Mirror.close, self._mirror)
+        self._mirror.is_closed = True
 
 
 class Client(ClientBase, _Closing):
@@ -213,7 +214,7 @@ class Client(ClientBase, _Closing):
 
     def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once."""
-        self._runner.block(self._core.revoke(leases_of(sessions), reason))
+        self._runner.block(self._core.revoke(list(map(self._core.lease_of, sessions)), reason))
 
     def lock(self, name: Text, *, ttl: float = 10, holder: str | None = None, timeout: float | None = None) -> Lock:
         """Takes a lock with a session of its own, which ends with the lock."""

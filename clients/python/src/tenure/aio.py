@@ -15,7 +15,7 @@ from . import _watch
 from ._arguments import Text
 from ._cache import Mirror
 from ._core import LeaseSpec
-from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, leases_of
+from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._runner import Runner, Undo, Work
 from .errors import Closed, LockLost, Loss, TenureError
@@ -232,7 +232,8 @@ class Cache(CacheBase, _Closing):
         await self._runner.wait(self._mirror.refresh())
 
     async def close(self) -> None:
-        await self._runner.wait(self._mirror.close())
+        self._runner.detach(Mirror.close, self._mirror)
+        self._mirror.is_closed = True
 
 
 class Client(ClientBase, _Closing):
@@ -283,7 +284,7 @@ class Client(ClientBase, _Closing):
 
     async def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once."""
-        await self._runner.wait(self._core.revoke(leases_of(sessions), reason))
+        await self._runner.wait(self._core.revoke(list(map(self._core.lease_of, sessions)), reason))
 
     def lock(
         self, name: Text, *, ttl: float = 10, holder: str | None = None, timeout: float | None = None

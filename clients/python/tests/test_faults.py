@@ -1,0 +1,126 @@
+"""Members that hang or restart, requests that arrive late, a full store, TLS and logins."""
+
+import asyncio
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import BIN, Cluster, free_ports, until
+
+import tenure
+from tenure import Cause, State
+from tenure._member import Member
+
+
+def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
+    with Cluster(tmp_path, 3) as cluster, cluster.client() as client, ThreadPoolExecutor() as pool:
+        with cluster.client() as other:
+            lock = client.session(12).lock("a")
+            watch = other.watch("k")
+            waiter = pool.submit(other.session(600).lock, "a")
+            until(lambda: len(client.get_prefix("a/")) == 2)
+            cluster.pause(cluster.endpoints.index(other._core.cluster.current.endpoint))
+            deadline = lock._lease.deadline
+            until(lambda: lock._lease.deadline > deadline + 1)
+            lock.put("k", "v")
+            lock.release()
+            assert waiter.result().token > lock.token
+            assert next(watch).kv.value == b"v"
+
+
+def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
+    with Cluster(tmp_path) as cluster, cluster.client() as client:
+        cache = client.cache("k", max_age=0.5)
+        session = client.session(3)
+        cluster.pause()
+        assert session.wait_at_risk() and session.remaining <= 1
+        assert session.wait_lost() and session.loss.cause is Cause.UNANSWERED
+        client._core.cluster.timeout = 0.1
+        with pytest.raises(tenure.Unavailable):
+            cache.get("k")
+        client._core.cluster.timeout = 60
+        cluster.resume()
+        until(lambda: session.explain().cause is Cause.EXPIRED)
+        assert session.state is State.LOST and cache.get("k") is None
+
+
+def test_an_unreachable_cluster_is_named():
+    endpoint = f"127.0.0.1:{free_ports(1)[0]}"
+    with tenure.Client(endpoint, timeout=0.1) as client:
+        for call in client.session, lambda: client.put("k", "v"), lambda: client.watch("k"), lambda: client.cache("k"):
+            with pytest.raises(tenure.Unavailable, match=f"Check the endpoints.*{endpoint}"):
+                call()
+
+
+def test_a_write_without_an_answer_is_not_repeated(client, monkeypatch):
+    call = Member.call
+
+    async def lose_answer(member, method, request, kind):
+        response = await call(member, method, request, kind)
+        if request.success and request.success[0].HasField("request_put"):
+            raise tenure.Unavailable("lost")
+        return response
+
+    monkeypatch.setattr(Member, "call", lose_answer)
+    with pytest.raises(tenure.OutcomeUnknown):
+        client.put("k", "v")
+    assert client.get("k").version == 1
+
+
+def test_a_request_that_enters_the_queue_after_the_release_is_undone(client, monkeypatch):
+    session, call, late = client.session(600), Member.call, []
+
+    async def delay_first(*arguments):
+        if not late:
+            late.append(arguments)
+            raise tenure.Unavailable("no answer")
+        return await call(*arguments)
+
+    monkeypatch.setattr(Member, "call", delay_first)
+    session.lock("a").release()
+    assert asyncio.run_coroutine_threadsafe(call(*late[0]), client._runner.loop).result().succeeded
+    until(lambda: client.leader("a") is None)
+
+
+def test_a_full_store_keeps_locks_and_releases_them(tmp_path):
+    with Cluster(tmp_path, flags=["--quota-backend-bytes=1000000"]) as cluster, cluster.client() as client:
+        session = client.session(6)
+        with session.lock("a"):
+            with pytest.raises(tenure.StoreFull, match="alarm disarm"):
+                until(lambda: not client.put("big", bytes(300_000)))
+            with pytest.raises(tenure.StoreFull):
+                session.lock("b")
+            deadline = session._lease.deadline
+            until(lambda: session._lease.deadline > deadline)
+        assert client.leader("a") is None and client.delete("big") == 1
+
+
+def test_a_limited_user_with_tls(tmp_path):
+    subprocess.run([BIN, "cert", "init", "n0=127.0.0.1", "--client", "root"], cwd=tmp_path, check=True)
+    ca, cert, key, own_cert, own_key = (
+        next(tmp_path.rglob(name)) for name in ("ca.pem", "n0.pem", "n0.key", "root.pem", "root.key")
+    )
+    flags = [f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={ca}"]
+    tls = tenure.Tls(ca, own_cert, own_key)
+    with Cluster(tmp_path, 1, flags, "https", [f"--cacert={ca}", f"--cert={own_cert}", f"--key={own_key}"]) as cluster:
+        cluster.cli("user", "add", "root", "--no-password", "--role", "root")
+        cluster.cli("role", "add", "shop")
+        cluster.cli("role", "grant-permission", "shop", "readwrite", "shop/", "--prefix")
+        cluster.cli("user", "add", "shop:secret", "--role", "shop")
+        cluster.cli("auth", "enable")
+        with cluster.client(tls=tls, user="shop", password="wrong") as client, pytest.raises(tenure.LoginFailed):
+            client.session()
+        with cluster.client(1, tls=tenure.Tls(ca)) as client, pytest.raises(tenure.Unavailable, match="TLS"):
+            client.get("shop/k")
+        with cluster.client(tls=tls, user="shop", password="secret") as client:
+            session, watch, cache = client.session(60), client.watch("shop/k"), client.cache("shop/")
+            for call in client.get, client.watch, client.cache, session.lock:
+                with pytest.raises(tenure.PermissionDenied, match="tenure role allow"):
+                    call("other")
+            with session.lock("shop/lock") as lock:
+                # Both make the token of the login invalid.
+                cluster.cli("user", "add", "other:secret")
+                cluster.restart()
+                assert client.get("shop/k") is None
+                lock.put("shop/k", "v")
+            assert next(watch).kv == until(lambda: cache.get("shop/k"))

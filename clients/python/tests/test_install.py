@@ -1,0 +1,46 @@
+"""Installations outside the checkout, and the examples of the page."""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+from conftest import PACKAGE, ROOT, python
+
+
+def run(*command, cwd):
+    subprocess.run(command, cwd=cwd, check=True)
+
+
+@pytest.mark.parametrize("source", ["git", "wheel"])
+def test_it_installs_without_protoc(client, server, tmp_path, source):
+    # A repository of its own has the files of the working tree, also those that are not committed.
+    repository, site = tmp_path / "repository", tmp_path / "site"
+    copy = shutil.copytree(PACKAGE, repository / "clients/python", ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    if source == "git":
+        git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false")
+        for command in ("init", "-q"), ("add", "."), ("commit", "-qm", "test"):
+            run(*git, *command, cwd=repository)
+        target = f"git+{repository.as_uri()}#subdirectory=clients/python"
+    else:
+        run(sys.executable, "-m", "hatchling", "build", "--target", "wheel", cwd=copy)
+        (target,) = (copy / "dist").glob("*.whl")
+    offline = ("--no-index", "--no-deps", "--no-build-isolation", "--no-cache-dir")
+    run(sys.executable, "-m", "pip", "install", "--quiet", *offline, "--target", site, target, cwd=tmp_path)
+    assert (site / "tenure/py.typed").exists() and (site / "tenure/_wire/etcd.pyi").exists()
+    code = """
+import sys
+sys.modules["grpc_tools"] = None
+import tenure
+with tenure.Client(sys.argv[1], timeout=60).lock("a", ttl=60):
+    print(tenure.__file__)
+"""
+    assert python(code, *server.endpoints, path=site).startswith(str(site))
+
+
+def test_the_examples_of_the_page_run(client, server):
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.DOTALL)
+    code = "\n".join(examples).replace("127.0.0.1:2379", server.endpoints[0])
+    expected = re.findall(r"print\(.*\)  # (.*)", code)
+    assert expected and python(code).splitlines() == expected
