@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -171,7 +172,7 @@ func BenchmarkUncontended(b *testing.B) {
 	c, client, ctx := start(b, 1)
 	session := c.session(client)
 	mutex := concurrency.NewMutex(must(concurrency.NewSession(client.Etcd()))(b), "b")
-	var ours, theirs time.Duration
+	var ours, theirs []time.Duration
 	for b.Loop() {
 		began := time.Now()
 		lock, err := session.Lock(ctx, "a")
@@ -182,8 +183,10 @@ func BenchmarkUncontended(b *testing.B) {
 		if err := errors.Join(err, mutex.Lock(ctx), mutex.Unlock(ctx)); err != nil {
 			b.Fatal(err)
 		}
-		ours, theirs = ours+between.Sub(began), theirs+time.Since(between)
+		ours, theirs = append(ours, between.Sub(began)), append(theirs, time.Since(between))
 	}
-	b.ReportMetric(float64(ours.Microseconds())/float64(b.N), "tenure-µs/op")
-	b.ReportMetric(float64(theirs.Microseconds())/float64(b.N), "concurrency-µs/op")
+	for name, times := range map[string][]time.Duration{"tenure": ours, "concurrency": theirs} {
+		slices.Sort(times)
+		b.ReportMetric(float64(times[len(times)/2].Microseconds()), name+"-median-µs")
+	}
 }
