@@ -10,8 +10,16 @@ session = client.session(600)
 """
 
 
-def test_an_exit_without_close_is_silent_and_frees_the_locks(client, server):
-    python(OPEN + "lock, watch, cache = session.lock('a'), client.watch('k'), client.cache('c')", *server.endpoints)
+@pytest.mark.parametrize(
+    "code",
+    [
+        "lock, watch, cache = session.lock('a'), client.watch('k'), client.cache('c')",
+        # Without an open stream, grpcio needs a new thread for the revoke.
+        "client.grant(tenure.LeaseSpec(600, resource='a'))",
+    ],
+)
+def test_an_exit_without_close_is_silent_and_frees_the_locks(client, server, code):
+    python(OPEN + code, *server.endpoints)
     assert client.leader("a") is None
 
 
@@ -64,3 +72,7 @@ assert os.wait()[1] == 0
 lock.put("k", "still held")
 """
     assert python(OPEN + code, *server.endpoints, GRPC_ENABLE_FORK_SUPPORT=support, GRPC_VERBOSITY="error") == output
+
+
+def test_it_works_if_python_lacks_the_constant_of_the_clock(server):
+    python("import time; vars(time).pop('CLOCK_BOOTTIME', None)" + OPEN + "session.check()", *server.endpoints)

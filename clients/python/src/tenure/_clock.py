@@ -4,9 +4,11 @@ import sys
 import time
 
 if sys.platform == "linux":
+    # Builds of Python for old systems, such as those of conda, lack the constant.
+    _BOOTTIME: int = getattr(time, "CLOCK_BOOTTIME", 7)
 
     def now() -> float:
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+        return time.clock_gettime(_BOOTTIME)
 
 elif sys.platform == "darwin":
 
