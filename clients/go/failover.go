@@ -118,7 +118,7 @@ func call[T any](ctx context.Context, c *Client, attempt func(context.Context, *
 // race returns the first answer to a request that is safe to repeat. It asks the current member, and after the head start or an error
 // also all others. Attempts run concurrently, and may outlast the call.
 func race[T any](outer context.Context, c *Client, headStart, timeout time.Duration, attempt func(context.Context, *member) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(outer, timeout)
+	ctx, cancel := context.WithCancel(outer)
 	defer cancel()
 	var (
 		mu      sync.Mutex
@@ -157,7 +157,12 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 			}
 		}
 	})
-	defer time.AfterFunc(headStart, askOthers).Stop()
+	// A request that is answered in time costs only one timer.
+	defer time.AfterFunc(min(headStart, timeout), func() {
+		askOthers()
+		sleep(ctx, timeout-headStart)
+		cancel()
+	}).Stop()
 	persist(first, askOthers)
 
 	mu.Lock()
