@@ -5,6 +5,7 @@ pub(crate) mod election;
 pub(crate) mod local;
 pub(crate) mod queue;
 pub(crate) mod session;
+mod strays;
 pub(crate) mod take;
 
 use std::{fmt, sync::Arc, time::Duration};

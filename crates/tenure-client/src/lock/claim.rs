@@ -17,6 +17,7 @@ use super::{
         number, permits,
     },
     session::Session,
+    strays::deletion,
 };
 use crate::{
     channel::Client,
@@ -91,7 +92,11 @@ impl Claim {
                 .otherwise(Get::key(key).keys_only())
         });
         loop {
-            match self.try_enter(txn.clone()).await {
+            let entered = self.try_enter(txn.clone()).await;
+            if entered.as_ref().is_err_and(ClientError::is_passing) {
+                self.session.expect_strays(&self.names);
+            }
+            match entered {
                 Ok(Some(token)) => {
                     self.token = token;
                     return Ok(self);
@@ -120,8 +125,8 @@ impl Claim {
         {
             return Ok(existing(0));
         }
-        let deletion = self.keys().fold(Txn::new(), |txn, key| txn.then(Delete::key(key)));
-        self.session.client().txn(deletion).await?;
+        let deletions = self.keys().enumerate().filter_map(|(at, key)| Some(deletion(key, existing(at)?)));
+        self.session.client().txn(deletions.fold(Txn::new(), Txn::then)).await?;
         Ok(None)
     }
 
@@ -337,12 +342,7 @@ impl Claim {
 
     /// Deletes those keys that still exist.
     fn deletion(&self) -> Txn {
-        self.keys().fold(Txn::new(), |txn, key| {
-            let created = Compare::create_revision(key.clone());
-            // Without a token, a request that got no answer may have created the key.
-            let is_there = if self.token == 0 { created.greater(0) } else { created.equal(self.token) };
-            txn.then(Txn::new().when(is_there).then(Delete::key(key)))
-        })
+        self.keys().fold(Txn::new(), |txn, key| txn.then(deletion(key, self.token)))
     }
 
     pub(crate) async fn release(mut self) -> Result<(), ClientError> {
@@ -359,6 +359,7 @@ impl Drop for Claim {
         let turns = mem::take(&mut self.turns);
         // Without a runtime, or after the session ended, the keys are deleted with the lease.
         if !turns.is_empty()
+            && self.token != 0
             && let Ok(runtime) = runtime::Handle::try_current()
         {
             let (session, deletion) = (self.session.clone(), self.deletion());

@@ -11,9 +11,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{runtime, time};
 
-use super::local::LocalQueues;
+use super::{
+    local::LocalQueues,
+    strays::{Owner, Strays},
+};
 use crate::{
     channel::{Client, Repeat},
     clock::Deadline,
@@ -33,11 +37,10 @@ const TTL: Duration = Duration::from_secs(10);
 pub struct Session(Arc<Inner>);
 
 struct Inner {
-    client: Client,
+    owner: Arc<Owner>,
     alive: KeepAlive,
     is_detached: AtomicBool,
-    locks: LocalQueues,
-    used_tokens: UsedTokens,
+    strays: Strays,
 }
 
 /// Options for a session; see [`Client::session`].
@@ -135,13 +138,13 @@ impl SessionOptions {
 
     fn hold(self, grant: &AnyGrant) -> Session {
         let alive = self.client.hold_any_while(grant, self.limits, self.check);
-        let locks = LocalQueues::default();
+        let (locks, used_tokens) = Default::default();
+        let owner = Arc::new(Owner { client: self.client, id: alive.id(), locks, used_tokens });
         Session(Arc::new(Inner {
-            client: self.client,
+            owner,
             alive,
             is_detached: AtomicBool::new(false),
-            locks,
-            used_tokens: UsedTokens::default(),
+            strays: Strays::default(),
         }))
     }
 }
@@ -217,7 +220,7 @@ impl Session {
     /// Ends the session for all clones, and releases their locks.
     pub async fn close(self) -> Result<(), ClientError> {
         self.0.is_detached.store(true, Ordering::Relaxed);
-        match self.0.client.send_revoke(self.id(), Repeat::Idempotent).await {
+        match self.client().send_revoke(self.id(), Repeat::Idempotent).await {
             Err(ClientError::LeaseNotFound { .. }) | Ok(_) => Ok(()),
             Err(error) => Err(error),
         }
@@ -230,15 +233,20 @@ impl Session {
     }
 
     pub(crate) fn client(&self) -> &Client {
-        &self.0.client
+        &self.0.owner.client
     }
 
     pub(crate) fn locks(&self) -> &LocalQueues {
-        &self.0.locks
+        &self.0.owner.locks
     }
 
     pub(crate) fn used_tokens(&self) -> &UsedTokens {
-        &self.0.used_tokens
+        &self.0.owner.used_tokens
+    }
+
+    /// A request for claims on these names has got no answer, so it may still be applied at any time.
+    pub(crate) fn expect_strays(&self, names: &[Bytes]) {
+        names.iter().for_each(|name| self.0.strays.expect(&self.0.owner, name));
     }
 }
 
@@ -255,7 +263,7 @@ impl Drop for Inner {
             && self.alive.is_held()
             && let Ok(runtime) = runtime::Handle::try_current()
         {
-            let (client, id) = (self.client.clone(), self.alive.id());
+            let (client, id) = (self.owner.client.clone(), self.alive.id());
             runtime.spawn(async move { client.send_revoke(id, Repeat::Idempotent).await });
         }
     }

@@ -129,8 +129,10 @@ fn the_demo_runs_a_shop_in_which_things_go_wrong() {
     dev.shows("get -p shop/carts/", "shop/carts/");
     dev.shows("cron ls", "inventory@node-");
 
-    let ended = dev.until("lease ls --ended", |table| row(table, "indexer@node-3").contains(&"expired"));
-    dev.shows(&format!("lease explain {}", row(&ended, "indexer@node-3")[0]), "disconnected");
+    // On a busy machine, a lease can also expire before its first renewal.
+    dev.until("lease ls --ended --holder indexer@node-3 -o name", |ids| {
+        ids.lines().any(|id| dev.run(&format!("lease explain {id}")).contains("disconnected"))
+    });
     dev.stop();
 }
 

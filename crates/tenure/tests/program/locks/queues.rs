@@ -1,9 +1,11 @@
 //! Who waits for whom, re-entry and broken locks in the Rust client, with Tenure and with etcd.
 
-use tenure_client::{Delete, LockError, Loss, Txn, claim_key};
+use std::time::Duration;
+
+use tenure_client::{Delete, LockError, Loss, Put, Txn, claim_key};
 
 use super::{open, queued};
-use crate::harness::{Endpoints, Server, block_on, in_time};
+use crate::harness::{Endpoints, Proxy, Server, block_on, eventually, in_time};
 
 #[test]
 fn a_semaphore_waits_for_exclusive_and_shared_holders() {
@@ -137,5 +139,32 @@ fn the_holder_of_a_broken_lock_learns_why_and_keeps_its_other_locks() {
         assert!(client.break_lock(b"a", id, token, "late").await.expect("an answer").is_none());
         assert_eq!(again.break_reason().await.expect("an answer"), None);
         assert!(client.txn(Txn::new().held(&again).held(&b)).await.expect("a txn").succeeded);
+    });
+}
+
+#[test]
+fn a_claim_that_arrives_after_its_release_is_deleted() {
+    let server = Server::start_any();
+    let proxy = Proxy::to(&server.endpoints());
+    block_on(async {
+        let (client, impatient) =
+            (server.client(), proxy.client().with_request_timeout(Duration::from_secs(2)));
+        let open = async || impatient.session("tester").ttl(Duration::from_secs(3600)).open().await.ok();
+        let session = eventually("a session", open).await;
+        proxy.set_paused(true);
+        let acquired = tokio::spawn(session.lock("a").acquire());
+        // When two successive requests have timed out, so has the first one for the claim.
+        for _ in 0..2 {
+            impatient.status().await.expect_err("nothing passes the proxy");
+        }
+        proxy.set_paused(false);
+        drop(in_time("it has the lock", acquired).await.expect("no panic").expect("the lock"));
+        queued(&client, 0).await;
+
+        // This is what a member does that has hung since the first request.
+        client.put(Put::new(claim_key(b"a", session.id()), "").lease(session.id())).await.expect("a put");
+        queued(&client, 0).await;
+        let held = session.lock("a").acquire().await.expect("it is free");
+        assert!(client.txn(Txn::new().held(&held)).await.expect("an answer").succeeded);
     });
 }

@@ -1,0 +1,84 @@
+//! Deletes claims that nobody wants. A member that hangs can apply a request for a claim long after the client has repeated it elsewhere,
+//! and has released the lock. This claim would block its queue for as long as the session lasts.
+
+use std::{
+    collections::HashMap,
+    slice,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use bytes::Bytes;
+use tokio::{task::AbortHandle, time};
+
+use super::{local::LocalQueues, queue::claim_key};
+use crate::{
+    channel::Client,
+    error::ClientError,
+    kv::{Compare, Delete, Get, Txn},
+    lease::LeaseId,
+    used_tokens::UsedTokens,
+    watch::{Filter, Notice, Watch},
+};
+
+/// The pause after an error.
+const PAUSE: time::Duration = time::Duration::from_millis(500);
+
+/// The claims of a session, as far as this process knows them.
+pub(crate) struct Owner {
+    pub(crate) client: Client,
+    pub(crate) id: LeaseId,
+    pub(crate) locks: LocalQueues,
+    pub(crate) used_tokens: UsedTokens,
+}
+
+/// One task for each name that has had a request without an answer. Dropping this value stops them.
+#[derive(Default)]
+pub(crate) struct Strays(Mutex<HashMap<Bytes, AbortHandle>>);
+
+impl Strays {
+    pub(crate) fn expect(&self, owner: &Arc<Owner>, name: &Bytes) {
+        let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        tasks.entry(name.clone()).or_insert_with(|| {
+            let (owner, name) = (Arc::clone(owner), name.clone());
+            let sweep = async move {
+                loop {
+                    if owner.sweep(&name).await.is_err() {
+                        time::sleep(PAUSE).await;
+                    }
+                }
+            };
+            tokio::spawn(sweep).abort_handle()
+        });
+    }
+}
+
+impl Drop for Strays {
+    fn drop(&mut self) {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner).values().for_each(AbortHandle::abort);
+    }
+}
+
+impl Owner {
+    /// Deletes the claim once no task uses it. If there is none, waits for one.
+    async fn sweep(&self, name: &Bytes) -> Result<(), ClientError> {
+        let (key, names) = (claim_key(name, self.id), slice::from_ref(name));
+        let found = self.client.get(Get::key(key.clone()).keys_only()).await?;
+        let Some(token) = found.kvs.first().map(|claim| claim.create_revision) else {
+            let next = found.header.map_or(0, |header| header.revision) + 1;
+            let mut watcher =
+                self.client.watch(Watch::key(key).start_revision(next).without(Filter::Nodelete)).await?;
+            while !matches!(watcher.next().await?, Notice::Events { .. }) {}
+            return Ok(());
+        };
+        let turn = self.locks.turns(names).await;
+        // A task that has used this claim is done, and from now on no other can take it up.
+        self.used_tokens.adopt(names, token);
+        drop(turn);
+        self.client.txn(deletion(key, token)).await.map(drop)
+    }
+}
+
+/// Deletes only the claim with this token. So it does no harm if it is applied late.
+pub(super) fn deletion(key: Bytes, token: i64) -> Txn {
+    Txn::new().when(Compare::create_revision(key.clone()).equal(token)).then(Delete::key(key))
+}
