@@ -10,11 +10,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 )
 
 // Client adds Tenure's calls to a client of etcd, whose endpoints, TLS settings and login it uses.
@@ -73,9 +75,19 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 }
 
 // Connect creates a client of etcd, and calls [New]. With a password, it logs in, and waits for up to DialTimeout (default: 5 s).
+// It logs nothing unless the configuration has a logger.
 func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	if len(config.Endpoints) == 0 {
 		return nil, invalid("set at least one endpoint, such as 127.0.0.1:2379")
+	}
+	for _, endpoint := range config.Endpoints {
+		if !strings.Contains(endpoint, ":") || strings.Contains(endpoint, ",") {
+			return nil, invalid("each endpoint must be one address with its port, such as 127.0.0.1:2379, not %q", endpoint)
+		}
+	}
+	if config.Logger == nil && config.LogConfig == nil {
+		// By default, etcd's client logs each failed attempt.
+		config.Logger = zap.NewNop()
 	}
 	if (config.Username == "") != (config.Password == "") {
 		return nil, invalid("set both Username and Password, or neither")

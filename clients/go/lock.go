@@ -69,6 +69,16 @@ func (l *Lock) Remaining() time.Duration {
 	return l.session.Remaining()
 }
 
+// BreakReason asks the cluster which reason was given to "tenure lock break". It is kept for a minute, and is empty if there is none.
+// This needs the permission to read the prefix NAME.
+func (l *Lock) BreakReason(ctx context.Context) (string, error) {
+	found, err := l.claim.lease.client.Get(ctx, fmt.Sprintf("%s\x00broken %d", l.Name(), l.Token()))
+	if err != nil || len(found.Kvs) == 0 {
+		return "", err
+	}
+	return string(found.Kvs[0].Value), nil
+}
+
 // Reenter returns another handle for the same lock. The lock is released when all handles are unlocked.
 func (l *Lock) Reenter() (*Lock, error) {
 	l.mu.Lock()

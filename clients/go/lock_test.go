@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"os"
+	"os/exec"
 	"slices"
 	"sync"
 	"testing"
@@ -165,6 +167,15 @@ func TestAnObserverMayCancelAndBreak(t *testing.T) {
 		}
 		must(c.session(client).Campaign(ctx, "e", "one"))(t)
 	}
+}
+
+func TestAHolderLearnsWhyItsLockWasBroken(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	lock := must(c.session(client).Lock(ctx, "a"))(t)
+	equal(t, must(lock.BreakReason(ctx))(t), "")
+	ok(t, exec.Command(os.Getenv("TENURE_BIN"), "--endpoints", c.endpoints[0], "lock", "break", "a", "--reason", "it hangs").Run())
+	c.lost(lock.Context(), tenure.ClaimDeleted)
+	equal(t, must(lock.BreakReason(ctx))(t), "it hangs")
 }
 
 // BenchmarkUncontended locks and unlocks with both libraries in turn, so that the load of the machine affects both equally.

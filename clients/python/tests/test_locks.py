@@ -87,6 +87,14 @@ def test_a_block_raises_if_its_lock_was_broken(client, server):
     assert lost.value.loss == Loss(Cause.REVOKED, "why not")
 
 
+@pytest.mark.parametrize("name", ["a", "a/", "a//b"])
+def test_the_loss_has_the_reason_of_a_break(client, server, name):
+    with pytest.raises(tenure.LockLost) as lost, client.session(60).lock(name) as lock:
+        server.cli("lock", "break", name, "--reason", "it hangs")
+        assert lock.wait_lost()
+    assert lost.value.loss == Loss(Cause.UNCLAIMED, "it hangs")
+
+
 def test_the_cluster_refuses_the_writes_of_a_holder_that_has_not_heard_of_its_loss(client, monkeypatch):
     monkeypatch.setattr("tenure._claim.Claim._watch_key", lambda *_: asyncio.sleep(0))
     lock = client.session(60).lock("a")

@@ -23,8 +23,8 @@ def key(value: Text) -> bytes:
 
 def name(value: Text) -> bytes:
     encoded = data("a name", value)
-    if b"" in encoded.removeprefix(b"/").split(b"/") or b"\0" in encoded:
-        raise InvalidArgument(f"the name {value!r} has an empty part or a zero byte. Use one like 'locks/orders'.")
+    if not encoded or b"\0" in encoded:
+        raise InvalidArgument(f"the name {value!r} is empty or has a zero byte. Use one like 'locks/orders'.")
     return encoded
 
 

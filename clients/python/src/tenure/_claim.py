@@ -62,6 +62,12 @@ class Claim(Hold):
         self.end(Loss(Cause.UNCLAIMED))
         return self.error(self.ended or Loss(Cause.UNCLAIMED))
 
+    async def break_reason(self) -> str:
+        """Empty if none was given, or after a minute."""
+        request = etcd.RangeRequest(key=b"%s\0broken %d" % (self.name, self.token))
+        found = await self._cluster.read(request)
+        return found.kvs[0].value.decode(errors="replace") if found.kvs else ""
+
     async def acquire(self, value: bytes, timeout: float) -> None:
         """Waits until this claim holds the lock. After any error or a cancellation, it leaves the queue."""
         end = now() + timeout

@@ -297,6 +297,8 @@ class Core:
                     request = wire.ListRequest(ids=[lease.id], ended=True)
                     for ended in (await self.cluster.call("/tenure.v1.Leases/List", request, wire.ListResponse)).leases:
                         return Loss(_CAUSES.get(ended.end.cause, Cause.ENDED), ended.end.reason or loss.detail)
+                    if isinstance(hold, Entry) and loss.cause is Cause.UNCLAIMED:
+                        return Loss(loss.cause, await hold.claim.break_reason())
         return loss
 
     async def lock(self, lease: Lease, name: Text, value: Text, timeout: float | None) -> Entry:

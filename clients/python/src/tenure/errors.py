@@ -14,7 +14,7 @@ class Cause(enum.Enum):
     REVOKED = "the lease was revoked"
     PARENT_ENDED = "the parent of the lease ended"
     LIFETIME_OVER = "the lifetime of the lease is over"
-    UNCLAIMED = "the key of the claim was deleted"
+    UNCLAIMED = "someone broke the lock, or deleted its key"
     RELEASED = "this program gave it up"
     FORKED = "it belongs to the parent of this forked process"
 
