@@ -52,10 +52,15 @@ func WithRequestTimeout(timeout time.Duration) Option {
 	return func(c *Client) { c.timeout = timeout }
 }
 
-// New uses an existing client of etcd. It does not wait for a connection.
+// New uses an existing client of etcd. It does not wait for a connection. It does not use wrappers around the client's KV, Watcher or
+// Lease, and refuses a KV from etcd's package namespace.
 func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 	if etcd == nil || len(etcd.Endpoints()) == 0 {
 		return nil, invalid("pass a client from clientv3.New")
+	}
+	// The connections to the members would bypass the prefix, so a lock would not exclude a Mutex of the same client.
+	if fmt.Sprintf("%T", etcd.KV) == "*namespace.kvPrefix" {
+		return nil, invalid("a client with a namespace is not supported; pass a plain one, and put the prefix into names and keys")
 	}
 	c := &Client{etcd: etcd, timeout: 5 * time.Second, leases: map[LeaseID]*Lease{}, keepers: map[keeperKey]*keeper{}}
 	for _, option := range options {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/resolver"
 
@@ -181,4 +182,11 @@ func TestALimitedUserWithTLS(t *testing.T) {
 	ok(t, lock.Unlock(ctx))
 	ok(t, must(waiter())(t).Unlock(ctx))
 	ok(t, second.Close())
+}
+
+func TestAClientWithANamespaceIsRefused(t *testing.T) {
+	_, client, _ := start(t, 1)
+	etcd := client.Etcd()
+	etcd.KV = namespace.NewKV(etcd.KV, "app/")
+	fails(t, errOf(tenure.New(etcd)), tenure.ErrInvalid)
 }

@@ -116,6 +116,16 @@ func TestCallsGoToAllHealthyInstances(t *testing.T) {
 	c.until("calls fail", func() bool { return call() != nil })
 }
 
+func TestCallsFailIfTheClientOfTheResolverIsClosed(t *testing.T) {
+	_, client, ctx := start(t, 1)
+	conn := must(grpc.NewClient("tenure:///web", grpc.WithResolvers(client.Resolver()), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+	defer conn.Close()
+	ok(t, client.Close())
+	err := errOf(healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}))
+	ok(t, ctx.Err())
+	equal(t, err != nil && strings.Contains(err.Error(), tenure.ErrClosed.Error()), true)
+}
+
 // addresses is the side of gRPC to which a resolver reports.
 type addresses struct {
 	resolver.ClientConn

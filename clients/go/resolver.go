@@ -46,6 +46,10 @@ func (b resolverBuilder) Build(target resolver.Target, conn resolver.ClientConn,
 				conn.ReportError(err)
 			}
 			if !sleep(ctx, time.Second) {
+				// Without a list or an error, calls would wait forever.
+				if b.client.ctx.Err() != nil && r.last == nil {
+					conn.ReportError(ErrClosed)
+				}
 				return
 			}
 		}

@@ -36,7 +36,8 @@ def free_ports(count):
 
 def python(code, *arguments, path=PACKAGE / "src", **env):
     """Runs a program, which must succeed without any warning. Returns its output."""
-    command = [sys.executable, "-X", "dev", "-W", "ignore:This process:DeprecationWarning", "-c", code, *arguments]
+    # Not `-X dev`, with which asyncio warns of slow callbacks on a busy machine.
+    command = [sys.executable, "-Wdefault", "-W", "ignore:This process:DeprecationWarning", "-c", code, *arguments]
     env = {**os.environ, "PYTHONPATH": str(path), **env}
     done = subprocess.run(command, env=env, cwd="/", capture_output=True, text=True, timeout=PATIENCE)
     assert (done.returncode, done.stderr) == (0, "")

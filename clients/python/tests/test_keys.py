@@ -93,3 +93,11 @@ def test_a_cache_follows_its_prefix(client):
 def test_wrong_arguments(client, call, words):
     with pytest.raises(tenure.InvalidArgument, match=words):
         call(client)
+
+
+def test_a_cache_catches_up_beside_watches_that_start_in_the_future(client):
+    with client.cache("c/") as cache, client.watch("w", start_revision=2**40), client.lock("a", ttl=60) as lock:
+        cache.refresh()
+        assert cache.revision >= lock.token
+        stream = cache._mirror._watches._feed.stream
+    until(lambda: not stream.is_open)

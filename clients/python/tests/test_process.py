@@ -76,3 +76,53 @@ lock.put("k", "still held")
 
 def test_it_works_if_python_lacks_the_constant_of_the_clock(server):
     python("import time; vars(time).pop('CLOCK_BOOTTIME', None)" + OPEN + "session.check()", *server.endpoints)
+
+
+@pytest.mark.parametrize("call", ["lock.release()", "session.close()", "client.close()"])
+def test_a_finalizer_in_the_thread_of_the_client_frees_the_lock(client, server, call):
+    code = f"""
+import gc, threading
+class Owner:
+    def __del__(self):
+        try:
+            client.get("a")
+        except RuntimeError:
+            print("refused in", threading.current_thread().name)
+        {call}
+gc.disable()
+lock, owner = session.lock("a"), Owner()
+owner.cycle = owner
+del owner
+client._runner.post(gc.collect)
+with tenure.Client(sys.argv[1], timeout=60) as other, other.lock("a", ttl=60):
+    print("free")
+"""
+    assert python(OPEN + code, *server.endpoints) == "refused in tenure\nfree\n"
+
+
+def test_a_signal_handler_reads_a_cache_during_a_read(client, server):
+    code = """
+import signal
+client.put("k", "v")
+cache = client.cache("k", max_age=600)
+signal.signal(signal.SIGUSR1, lambda *_: print(cache.get("k").value))
+with cache._mirror._guard:
+    signal.raise_signal(signal.SIGUSR1)
+"""
+    assert python(OPEN + code, *server.endpoints) == "b'v'\n"
+
+
+def test_a_signal_handler_makes_a_call_at_any_point_of_another_call(client, server):
+    code = """
+import signal
+revisions = []
+signal.signal(signal.SIGUSR1, lambda *_: revisions.append(client.put("k", "handler")))
+def interrupt(frame, event, argument):
+    signal.raise_signal(signal.SIGUSR1)
+    return interrupt
+sys.settrace(interrupt)
+client.put("k", "program")
+sys.settrace(None)
+print(len(revisions) > 10)
+"""
+    assert python(OPEN + code, *server.endpoints) == "True\n"

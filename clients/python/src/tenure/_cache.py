@@ -26,19 +26,22 @@ class Mirror:
         self.revision = 0
         # When the last linearizable read was sent whose revision the copy has reached.
         self.confirmed_at = -math.inf
-        self._watches = watches
+        # A stream of its own. A stream reports no progress while any of its watches starts at a future revision,
+        # as that of a lock can until the next write.
+        self._watches = Watches(watches.cluster)
         self._cluster = watches.cluster
         self._span = arguments.span(self.prefix, prefix=True)
         self._keys: dict[bytes, KeyValue] = {}
         self._cluster_id = 0
-        # Readers are in other threads, and must see whole revisions.
-        self._guard = threading.Lock()
+        # Readers are in other threads, and must see whole revisions. A signal handler may read during a read.
+        self._guard = threading.RLock()
         self._moved = asyncio.Event()
         self.is_closed = False
 
     async def open(self) -> "Mirror":
         await self._load()
         self._task = self._cluster.runner.spawn(self._run())
+        self._task.add_done_callback(lambda _: self._watches.close())
         return self
 
     async def close(self) -> None:

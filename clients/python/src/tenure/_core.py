@@ -6,6 +6,7 @@ import contextlib
 import os
 import secrets
 import socket
+import threading
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -149,7 +150,9 @@ class Core:
 
     def close(self) -> None:
         """Revokes all sessions, and ends all threads. Does nothing in a forked process."""
-        if not self.runner.is_forked:
+        if self.runner.is_inside:
+            threading.Thread(target=self.close, name="tenure-close", daemon=False).start()
+        elif not self.runner.is_forked:
             self.runner.stop(self._revoke_all)
             for member in self.cluster.members:
                 member.channel.close()

@@ -52,6 +52,11 @@ class Runner:
     def is_usable(self) -> bool:
         return self._is_open and not self.is_forked
 
+    @property
+    def is_inside(self) -> bool:
+        """The garbage collector can run the program's finalizers in the loop's thread, where nothing may wait."""
+        return threading.current_thread() is self._thread and not self.is_forked
+
     def check(self) -> None:
         if self.is_forked:
             raise Forked(f"this object belongs to the parent of this forked process. Open a new client here. {_FORKS}")
@@ -78,10 +83,17 @@ class Runner:
 
     def block(self, work: Work[T], undo: Undo[T] | None = None) -> T:
         """Waits for work in a thread. If the caller is interrupted, cancels the work or undoes its result."""
+        if self.is_inside:
+            work.close()
+            raise RuntimeError("a finalizer cannot wait for the cluster. In `__del__`, only release or close.")
         job = _Job(self, work, undo)
+        # Waiting on the future would hold its lock at times. If a signal handler then made a call, the loop would hang.
+        done = threading.Lock()
+        done.acquire()
+        job.outcome.add_done_callback(lambda _: done.release())
         try:
             self._submit(job)
-            job.outcome.exception()
+            done.acquire()
         except BaseException:
             self.post(job.abandon)
             raise

@@ -70,6 +70,9 @@ class Lock(LockBase, _Waits):
 
     def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
+        if self._runner.is_inside:
+            self._runner.detach(self._core.release, self._entry)
+            return
         try:
             self._runner.block(self._core.release(self._entry))
         except Closed:
@@ -119,7 +122,9 @@ class Session(SessionBase, _Waits, _Closing):
 
     def close(self, reason: str = "") -> None:
         """Revokes the lease with its keys, locks and children. If no member answers, the lease expires."""
-        if self._runner.is_usable or self._runner.is_forked:
+        if self._runner.is_inside:
+            self._runner.detach(lambda lease: self._core.end(lease, reason), self._lease)
+        elif self._runner.is_usable or self._runner.is_forked:
             self._runner.block(self._core.end(self._lease, reason))
 
 

@@ -1,4 +1,4 @@
-"""Watches. Those of a client share one stream, and each resumes by itself when the stream breaks or moves."""
+"""Watches. They can share a stream, and each resumes by itself when the stream breaks or moves."""
 
 import asyncio
 import itertools
@@ -101,6 +101,10 @@ class Watches:
                 if len(self.cluster.members) > 1:
                     self.cluster.runner.spawn(self._supervise(self._feed))
         return self._feed
+
+    def close(self) -> None:
+        if self._feed:
+            self._feed.stream.close()
 
     async def _supervise(self, feed: _Feed) -> None:
         while feed.stream.is_open and feed.member is self.cluster.current:
