@@ -55,23 +55,33 @@ with client, session, session.lock("a") as lock:
     assert client.get("k").value == b"still held"
 
 
-@pytest.mark.parametrize(("support", "output"), [("1", "own lock\nrefused\n"), ("0", "refused\n")])
-def test_a_forked_child_opens_its_own_client_if_grpcio_supports_it(client, server, support, output):
-    code = """
-lock = session.lock("a")
+@pytest.mark.parametrize("support", ["0", "1"])
+@pytest.mark.parametrize("before", ["", "client.close()"])
+def test_a_forked_child_is_refused_a_client_that_could_hang(server, support, before):
+    code = f"""
+{before}
 if os.fork() == 0:
     try:
-        with tenure.Client(sys.argv[1], timeout=60) as own, own.lock("b", ttl=60):
-            print("own lock", flush=True)
-            own.revoke([session])
+        tenure.Client(sys.argv[1])
     except tenure.Forked as error:
-        assert "GRPC_ENABLE_FORK_SUPPORT=1" in str(error)
-        print("refused", flush=True)
+        print("spawn" in str(error), flush=True)
     os._exit(0)
 assert os.wait()[1] == 0
-lock.put("k", "still held")
 """
-    assert python(OPEN + code, *server.endpoints, GRPC_ENABLE_FORK_SUPPORT=support, GRPC_VERBOSITY="error") == output
+    assert python(OPEN + code, *server.endpoints, GRPC_ENABLE_FORK_SUPPORT=support, GRPC_VERBOSITY="error") == "True\n"
+
+
+def test_workers_that_are_forked_first_open_their_own_clients(client, server):
+    code = """
+import os, sys, tenure
+name = "child" if os.fork() == 0 else "parent"
+with tenure.Client(sys.argv[1], timeout=60) as own, own.lock("a", ttl=60) as lock:
+    lock.put(name, "done")
+if name == "parent":
+    assert os.wait()[1] == 0
+"""
+    python(code, *server.endpoints)
+    assert [client.get(name).value for name in ("child", "parent")] == [b"done", b"done"]
 
 
 def test_it_works_if_python_lacks_the_constant_of_the_clock(server):

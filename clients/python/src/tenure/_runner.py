@@ -15,20 +15,15 @@ T = TypeVar("T")
 Work = Coroutine[Any, Any, T]
 Undo = Callable[[T], Work[object]]
 
-_FORKS = (
-    "If a client is open during a fork, the program must be started with GRPC_ENABLE_FORK_SUPPORT=1. "
-    "Otherwise, fork first, or use the start method 'spawn' of multiprocessing."
-)
-# For each process that has had a client: those that are open. A forked process inherits the entries of its ancestors.
-_OPEN: dict[int, set[int]] = {}
+_FORKS = "Fork before you open a client, or use the start method 'spawn' of multiprocessing."
+# The processes that have had a client. A forked process inherits the entries of its ancestors.
+_USERS: set[int] = set()
 
 
 def check_forks() -> None:
-    """Without its support for forks, grpcio may hang in a child, or share the connections of the parent."""
-    support = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
-    inherited = [clients for pid, clients in list(_OPEN.items()) if pid != os.getpid()]
-    if support not in ("1", "true") and (any(inherited) or (inherited and support)):
-        raise Forked(f"grpcio cannot be used in this forked process. {_FORKS}")
+    """Once grpcio has threads, a child can inherit their locks and hang, even with GRPC_ENABLE_FORK_SUPPORT=1."""
+    if _USERS - {os.getpid()}:
+        raise Forked(f"the parent of this forked process has used grpcio, which may therefore hang here. {_FORKS}")
 
 
 class Runner:
@@ -42,7 +37,7 @@ class Runner:
         self._gate = threading.RLock()
         self._thread = threading.Thread(target=self.loop.run_forever, name="tenure", daemon=True)
         self._thread.start()
-        _OPEN.setdefault(self._pid, set()).add(id(self))
+        _USERS.add(self._pid)
 
     @property
     def is_forked(self) -> bool:
@@ -59,7 +54,7 @@ class Runner:
 
     def check(self) -> None:
         if self.is_forked:
-            raise Forked(f"this object belongs to the parent of this forked process. Open a new client here. {_FORKS}")
+            raise Forked(f"this object belongs to the parent of this forked process. {_FORKS}")
         if not self._is_open:
             raise Closed("the client is closed. Open a new one.")
 
@@ -129,7 +124,6 @@ class Runner:
         self._thread.join()
         with self._gate:
             self.loop.close()
-        _OPEN[self._pid].discard(id(self))
 
     async def _finish(self, last: Callable[[], Work[None]]) -> None:
         try:
