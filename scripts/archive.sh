@@ -49,7 +49,7 @@ host="$(rustc -vV | sed -n 's/^host: //p')"
 lmdb="$(cargo metadata --locked --format-version 1 --filter-platform "$host" | grep -o '"manifest_path":"[^"]*/lmdb-master-sys-[^"]*"' | cut -d'"' -f4)"
 cp "$(dirname "$lmdb")/lmdb/libraries/liblmdb/LICENSE" "$work/$name/LICENSE-LMDB"
 # Take the systemd unit from the documentation.
-sed -n '/^```ini$/,/^```$/{/^```/d;p}' docs/operations.md >"$work/$name/tenure.service"
+sed -n '/^```ini$/,/^```$/{/^```/d;p}' docs/operations/server.md >"$work/$name/tenure.service"
 grep -q '^ExecStart=' "$work/$name/tenure.service"
 # Clients in other languages are generated from the proto files of both APIs. All other proto files are internal.
 mkdir -p "$work/$name/proto/tenure"

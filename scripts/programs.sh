@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the server and the agent with real programs that were written for etcd or Consul, and installs them first.
+# Tests the server, the agent, the package and the files of deploy/ with real programs, and installs them first.
 # compat/README.md lists the suites.
 set -euo pipefail
 
@@ -55,7 +55,10 @@ runs() {
 }
 
 if runs patroni; then provide_patroni; fi
-if runs kubernetes; then provide conda kubernetes-server=1.34.3; fi
+if runs kubernetes chart; then provide conda kubernetes-server=1.34.3; fi
+if runs chart; then provide conda kubernetes-helm=4.2.0 kubernetes-client=1.34.3; fi
+if runs compose; then provide conda docker-compose=5.5.1; fi
+if runs monitoring; then provide conda prometheus=2.34.0; fi
 if runs grpcurl; then provide conda grpcurl=1.9.3; fi
 if runs tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the simulator, with fixed seeds (`ci`) or new ones (`long`). docs/simulator.md explains both.
+# Runs the simulator, with fixed seeds (`ci`) or new ones (`long`). docs/internals/simulator.md explains both.
 set -euo pipefail
 
 usage() {

@@ -1,4 +1,4 @@
-// Installs the module as docs/go.md says, outside the checkout, and runs the examples of that page.
+// Installs the module as docs/guides/go.md says, outside the checkout, and runs the examples of that page.
 
 package tenure_test
 
@@ -37,7 +37,7 @@ func main() {
 
 func TestTheGuideRunsOutsideTheCheckout(t *testing.T) {
 	c, _, _ := start(t, 1)
-	guide := string(must(os.ReadFile("../../docs/go.md"))(t))
+	guide := string(must(os.ReadFile("../../docs/guides/go.md"))(t))
 	blocks := func(language string) (code string) {
 		for _, block := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(guide, -1) {
 			code += block[1]

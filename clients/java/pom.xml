@@ -1,4 +1,4 @@
-<!-- An example to copy: a lock on jetcd, and Tenure's own lease API from generated code. See docs/java.md. -->
+<!-- An example to copy: a lock on jetcd, and Tenure's own lease API from generated code. See docs/guides/java.md. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>example</groupId>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the example and docs/java.md on real servers. It runs only in Tenure's repository; in a copy, use `mvn test`.
+# Tests the example and docs/guides/java.md on real servers. It runs only in Tenure's repository; in a copy, use `mvn test`.
 #
 #   TENURE_BIN=target/debug/tenure clients/java/test.sh [MAVEN OPTIONS]
 set -euo pipefail
@@ -14,7 +14,7 @@ git -C "$repository" init --quiet
 git -C "$repository" add .
 git -C "$repository" -c user.name=test -c user.email=test@example.invalid -c commit.gpgsign=false commit --quiet --message example
 
-export TENURE_BIN TENURE_GIT_URL="file://$repository" TENURE_GUIDE="$PWD/docs/java.md"
+export TENURE_BIN TENURE_GIT_URL="file://$repository" TENURE_GUIDE="$PWD/docs/guides/java.md"
 # The JVMs run too briefly to gain from the optimizing compiler.
 quick="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 export MAVEN_OPTS="${MAVEN_OPTS:-} $quick"

@@ -144,7 +144,7 @@ func TestConfigurationIsReadAsKeys(t *testing.T) {
 	equal(t, []bool{missing == nil, meta.LastIndex > 0}, []bool{true, true})
 }
 
-// docs/integrations.md lists these differences.
+// docs/guides/integrations.md lists these differences.
 func TestOnlyConsulHasWritesSessionsAndFilters(t *testing.T) {
 	client := connect(t)
 	_, write := client.KV().Put(&api.KVPair{Key: "greeting"}, nil)

@@ -1,10 +1,10 @@
-"""The code blocks of docs/integrations.md. Tests run them, so that the page stays correct."""
+"""The code blocks of docs/guides/integrations.md. Tests run them, so that the page stays correct."""
 
 import re
 from collections.abc import Mapping
 from pathlib import Path
 
-PAGE = Path(__file__).parents[2] / "docs" / "integrations.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "integrations.md"
 
 
 def section(heading: str) -> str:

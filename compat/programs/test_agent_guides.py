@@ -10,7 +10,7 @@ from ports import free_port
 from processes import run
 from registry import Agent
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs" / "guides"
 
 # A failed request ends the script. A stream of events is read up to its first line.
 PRELUDE = """

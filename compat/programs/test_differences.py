@@ -1,4 +1,4 @@
-"""The differences from Consul. The docstring of each test is the topic of its row in docs/integrations.md."""
+"""The differences from Consul. The docstring of each test is the topic of its row in docs/guides/integrations.md."""
 
 import re
 import socket

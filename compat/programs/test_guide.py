@@ -1,4 +1,4 @@
-"""The commands of docs/moving-from-etcd.md work, in their order."""
+"""The commands of docs/operations/moving-from-etcd.md work, in their order."""
 
 import re
 import shutil
@@ -10,7 +10,7 @@ from cluster import Cluster, members
 from ports import free_address
 from processes import run
 
-PAGE = Path(__file__).parents[2] / "docs" / "moving-from-etcd.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operations" / "moving-from-etcd.md"
 
 
 @pytest.mark.parametrize("member_count", [1, 3])

@@ -1,9 +1,9 @@
-//! Converts each `rust` code block in `docs/` to a function, for `examples/guides.rs`.
+//! Converts each `rust` code block in `docs/guides/` to a function, for `examples/guides.rs`.
 
 use std::path::Path;
 use std::{env, fs, io};
 
-const DOCS: &str = "../../docs";
+const DOCS: &str = "../../docs/guides";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={DOCS}");

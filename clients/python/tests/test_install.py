@@ -40,7 +40,7 @@ with tenure.Client(sys.argv[1], timeout=60).lock("a", ttl=60):
 
 
 def test_the_examples_of_the_page_run(client, server):
-    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.DOTALL)
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/python.md").read_text(), re.DOTALL)
     code = "\n".join(examples).replace("127.0.0.1:2379", server.endpoints[0])
     expected = re.findall(r"print\(.*\)  # (.*)", code)
     assert expected and python(code).splitlines() == expected

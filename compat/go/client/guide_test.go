@@ -12,13 +12,13 @@ import (
 	"tenure-compat/harness"
 )
 
-// TestGatewayGuide runs the commands of docs/http.md, and compares their output with the page.
+// TestGatewayGuide runs the commands of docs/reference/http.md, and compares their output with the page.
 func TestGatewayGuide(t *testing.T) {
 	if harness.Kind() != "tenure" {
 		t.Skip("the page also shows tenure.v1")
 	}
 	server, _, ctx := own(t, "--bcrypt-cost=4")
-	page := strings.ReplaceAll(string(must(os.ReadFile("../../../docs/http.md"))(t)), "localhost:2379", server.Endpoint)
+	page := strings.ReplaceAll(string(must(os.ReadFile("../../../docs/reference/http.md"))(t)), "localhost:2379", server.Endpoint)
 	// A command with its indented lines, and then its output.
 	steps := regexp.MustCompile("(?m)^\\$ (.*(?:\n .*)*)((?:\n[^$`\n].*)*)").FindAllStringSubmatch(page, -1)
 	equal(t, "commands", len(steps), strings.Count(page, "\n$ "))

@@ -1,7 +1,7 @@
 //! The metrics of the server: those that etcd's dashboards and alerts use, with the same names, and some more.
 //!
 //! There are two sources. Events outside of the replica (disks, sockets, requests) are counted when they happen, with the handles in
-//! [`Metrics`]. What the replica knows is not counted again: a scrape requests its [`Status`]. `docs/metrics.md` lists all metrics, and
+//! [`Metrics`]. What the replica knows is not counted again: a scrape requests its [`Status`]. `docs/reference/metrics.md` lists all metrics, and
 //! those of etcd that Tenure does not have.
 
 use prometheus::core::Collector;

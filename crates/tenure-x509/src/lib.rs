@@ -1,5 +1,5 @@
 //! Certificates and keys, for the server and the client, so that both accept the same ones. webpki validates chains. This crate adds
-//! what etcd accepts or refuses beyond that (`docs/decisions/0024-certificates.md`). It takes DER, and reads no files.
+//! what etcd accepts or refuses beyond that (`docs/internals/decisions/0024-certificates.md`). It takes DER, and reads no files.
 
 mod algorithms;
 mod certificate;

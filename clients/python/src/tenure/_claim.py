@@ -1,4 +1,4 @@
-"""A place in the queue of a lock or an election. See "Claims" in docs/clients.md."""
+"""A place in the queue of a lock or an election. See "Claims" in docs/reference/clients.md."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-//! The part of Consul's HTTP API that service discovery and configuration use. docs/integrations.md lists the differences.
+//! The part of Consul's HTTP API that service discovery and configuration use. docs/guides/integrations.md lists the differences.
 
 pub(super) mod agent;
 pub(super) mod catalog;

@@ -1,4 +1,4 @@
-//! The metrics of an agent. docs/agent.md describes them.
+//! The metrics of an agent. docs/guides/agent.md describes them.
 
 use prometheus::{Gauge, IntCounter, IntCounterVec, Opts, Registry, TextEncoder, core::Collector};
 

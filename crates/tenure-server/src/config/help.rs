@@ -1,4 +1,4 @@
-//! The help texts of the flags: for `--help`, and for docs/configuration.md.
+//! The help texts of the flags: for `--help`, and for docs/reference/configuration.md.
 
 use std::fmt::Write;
 
@@ -44,7 +44,7 @@ pub fn help() -> String {
             }
         }
     }
-    text.push_str("\nFlags of etcd that have no effect (docs/configuration.md has the reasons):\n");
+    text.push_str("\nFlags of etcd that have no effect (docs/reference/configuration.md has the reasons):\n");
     push_names(&mut text, |standing| matches!(standing, Standing::Ignored(_)));
     text.push_str("\nFlags of etcd that are refused, because their feature is not implemented:\n");
     push_names(&mut text, |standing| matches!(standing, Standing::Refused(_)));
@@ -133,7 +133,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// The tables of docs/configuration.md: one for each group of flags that work, and one for each kind of those that do not.
+/// The tables of docs/reference/configuration.md: one for each group of flags that work, and one for each kind of those that do not.
 #[cfg(test)]
 pub(super) fn markdown() -> String {
     let mut text = String::new();

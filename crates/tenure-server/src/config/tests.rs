@@ -904,10 +904,10 @@ fn a_hidden_flag_works_and_is_shown_nowhere() {
     assert!(offers().all(|offer| offer.name != name));
 }
 
-/// The tables of docs/configuration.md are generated from the table of flags. `TENURE_WRITE_DOCS=1` updates them.
+/// The tables of docs/reference/configuration.md are generated from the table of flags. `TENURE_WRITE_DOCS=1` updates them.
 #[test]
 fn the_page_on_configuration_is_up_to_date() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
     let page = fs::read_to_string(path).expect("the page is there");
     let (before, rest) =
         page.split_once("<!-- begin: flags -->\n").expect("the page marks where its tables begin");
@@ -921,7 +921,7 @@ fn the_page_on_configuration_is_up_to_date() {
     } else {
         assert!(
             page == expected,
-            "docs/configuration.md is out of date: run the tests with TENURE_WRITE_DOCS=1"
+            "docs/reference/configuration.md is out of date: run the tests with TENURE_WRITE_DOCS=1"
         );
     }
 }

@@ -93,7 +93,7 @@ fn every_family_of_etcd_is_there_with_its_type_or_left_out_with_a_reason() {
     }
 }
 
-/// Rows of a table in docs/metrics.md. Metrics with the same meaning share a row.
+/// Rows of a table in docs/reference/metrics.md. Metrics with the same meaning share a row.
 fn rows<'a>(metrics: impl Iterator<Item = (&'a str, String)>) -> String {
     let mut rows: Vec<(String, String)> = Vec::new();
     for (name, meaning) in metrics {
@@ -105,10 +105,10 @@ fn rows<'a>(metrics: impl Iterator<Item = (&'a str, String)>) -> String {
     rows.iter().map(|(names, meaning)| format!("| {names} | {meaning} |\n")).collect()
 }
 
-/// The tables of docs/metrics.md are generated from the help texts of the metrics. `TENURE_WRITE_DOCS=1` updates them.
+/// The tables of docs/reference/metrics.md are generated from the help texts of the metrics. `TENURE_WRITE_DOCS=1` updates them.
 #[test]
 fn every_family_is_documented() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
     let page = std::fs::read_to_string(path).expect("the page is there");
     let metrics = Metrics::new(MemberId(1), 1, true);
     metrics.healthcheck.with_label_values(&["livez", "serializable_read"]).set(1.0);
@@ -142,7 +142,10 @@ fn every_family_is_documented() {
     if std::env::var_os("TENURE_WRITE_DOCS").is_some() {
         std::fs::write(path, &expected).expect("the page can be written");
     } else {
-        assert!(page == expected, "docs/metrics.md is out of date: run the tests with TENURE_WRITE_DOCS=1");
+        assert!(
+            page == expected,
+            "docs/reference/metrics.md is out of date: run the tests with TENURE_WRITE_DOCS=1"
+        );
     }
 }
 

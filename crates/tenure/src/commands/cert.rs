@@ -50,7 +50,7 @@ pub fn cert(command: &Cert, out: &mut Out) -> Result<()> {
             if !args.renew {
                 print::note(&format!(
                     "note: start members with --peer-cert-allowed-hostname {MEMBER_HOST}, so that clients cannot act as members. \
-                     docs/securing.md shows how to add a member"
+                     docs/operations/securing.md shows how to add a member"
                 ));
             }
             Ok(())

@@ -38,7 +38,7 @@ impl Shell {
     }
 }
 
-/// The commands are those of docs/securing.md.
+/// The commands are those of docs/operations/securing.md.
 #[test]
 fn ten_commands_start_a_secure_cluster_of_three() {
     let mut shell = Shell::new();

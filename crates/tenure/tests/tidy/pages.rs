@@ -229,7 +229,8 @@ fn decisions(repository: &Repository) -> Complaints {
     let mut complaints = Vec::new();
     let mut numbers = BTreeSet::new();
     for (name, text) in pages(repository) {
-        let Some(page) = name.strip_prefix("docs/decisions/").filter(|page| *page != "README.md") else {
+        let Some(page) = name.strip_prefix("docs/internals/decisions/").filter(|page| *page != "README.md")
+        else {
             continue;
         };
         let (number, _) = page.split_once('-').unwrap_or((page, ""));
@@ -251,14 +252,14 @@ fn decisions_have_a_number_and_their_parts() {
     judge(
         decisions,
         &[
-            &[("docs/decisions/1-a.md", good)],
-            &[("docs/decisions/0001-a.md", good), ("docs/decisions/0001-b.md", good)],
-            &[("docs/decisions/0001-a.md", "# 1. A\n## Decision\n## Context\n")],
+            &[("docs/internals/decisions/1-a.md", good)],
+            &[("docs/internals/decisions/0001-a.md", good), ("docs/internals/decisions/0001-b.md", good)],
+            &[("docs/internals/decisions/0001-a.md", "# 1. A\n## Decision\n## Context\n")],
         ],
         &[
-            ("docs/decisions/README.md", ""),
-            ("docs/decisions/0000-template.md", good),
-            ("docs/decisions/0001-a.md", good),
+            ("docs/internals/decisions/README.md", ""),
+            ("docs/internals/decisions/0000-template.md", good),
+            ("docs/internals/decisions/0001-a.md", good),
         ],
     );
 }

@@ -1,4 +1,4 @@
-// A fair lock on jetcd, by the rules for claims in docs/clients.md. Each lock has a session of its own. So threads exclude each other
+// A fair lock on jetcd, by the rules for claims in docs/reference/clients.md. Each lock has a session of its own. So threads exclude each other
 // like processes, and revoking the lease removes the claim even if the request that creates it is still on its way.
 package example;
 

@@ -1,4 +1,4 @@
-// The program of docs/java.md. Its arguments are the endpoints.
+// The program of docs/guides/java.md. Its arguments are the endpoints.
 package example;
 
 import static java.nio.charset.StandardCharsets.UTF_8;

@@ -1,4 +1,4 @@
-// A lease of tenure.v1 that renews itself, with the deadline of docs/clients.md.
+// A lease of tenure.v1 that renews itself, with the deadline of docs/reference/clients.md.
 package example;
 
 import example.Loss.Cause;

@@ -1,4 +1,4 @@
-// Runs the commands of docs/java.md, and checks that its examples are code of this project. test.sh sets the variables.
+// Runs the commands of docs/guides/java.md, and checks that its examples are code of this project. test.sh sets the variables.
 package example;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
