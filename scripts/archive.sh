@@ -26,6 +26,12 @@ while [ $# -gt 0 ]; do
 	esac
 done
 
+# The tar of macOS cannot write reproducible archives. Homebrew installs GNU tar as gtar.
+tar="$(command -v gtar || echo tar)"
+[[ "$("$tar" --version 2>&1)" == *"GNU tar"* ]] || { echo "error: GNU tar is missing. On macOS: brew install gnu-tar" >&2 && exit 2; }
+sha256=(sha256sum)
+command -v sha256sum >/dev/null || sha256=(shasum -a 256)
+
 mkdir -p "${out:=$(dirname "${BASH_SOURCE[0]}")/../target/archive}"
 out="$(cd "$out" && pwd)"
 program="${TENURE_BIN:+$(realpath "$TENURE_BIN")}"
@@ -43,14 +49,11 @@ trap 'rm -rf "$work"' EXIT
 mkdir "$work/$name"
 
 strip -o "$work/$name/tenure" "$program"
-cp LICENSE README.md "$work/$name/"
+cp LICENSE README.md deploy/systemd/tenure.service "$work/$name/"
 # LMDB's licence must be included in every copy of the program.
 host="$(rustc -vV | sed -n 's/^host: //p')"
 lmdb="$(cargo metadata --locked --format-version 1 --filter-platform "$host" | grep -o '"manifest_path":"[^"]*/lmdb-master-sys-[^"]*"' | cut -d'"' -f4)"
 cp "$(dirname "$lmdb")/lmdb/libraries/liblmdb/LICENSE" "$work/$name/LICENSE-LMDB"
-# Take the systemd unit from the documentation.
-sed -n '/^```ini$/,/^```$/{/^```/d;p}' docs/operations/server.md >"$work/$name/tenure.service"
-grep -q '^ExecStart=' "$work/$name/tenure.service"
 # Clients in other languages are generated from the proto files of both APIs. All other proto files are internal.
 mkdir -p "$work/$name/proto/tenure"
 cp -R crates/tenure-proto/proto/etcd "$work/$name/proto/"
@@ -58,7 +61,7 @@ cp -R crates/tenure-proto/proto/tenure/v1 "$work/$name/proto/tenure/"
 chmod -R u=rwX,go=rX "$work/$name"
 
 archive="$name.tar.gz"
-tar --create --directory "$work" --format=gnu --sort=name --owner=0 --group=0 --numeric-owner \
+"$tar" --create --directory "$work" --format=gnu --sort=name --owner=0 --group=0 --numeric-owner \
 	--mtime="@${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}" "$name" | gzip --no-name --best >"$out/$archive"
-(cd "$out" && sha256sum "$archive" >"$archive.sha256")
-echo "$out/$archive: $(stat -c %s "$out/$archive") bytes"
+(cd "$out" && "${sha256[@]}" "$archive" >"$archive.sha256")
+echo "$out/$archive: $(($(wc -c <"$out/$archive"))) bytes"
