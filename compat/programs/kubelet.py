@@ -1,0 +1,267 @@
+"""A stand-in for the kubelet, the scheduler, the storage driver and DNS. It runs the pods of an API server, and reports their status.
+
+It implements only what the Helm chart uses: one container per pod, HTTP probes, secrets and claims. Services resolve to their pods.
+"""
+
+import base64
+import contextlib
+import os
+import re
+import shlex
+import ssl
+import subprocess
+import threading
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from apiserver import ApiServer
+from containers import Container, Engine, Mount, Sandbox
+from processes import Process
+
+_POLL_SECONDS = 0.3
+_RESTART_SECONDS = 2
+
+
+class Probe:
+    """An HTTP probe, with the period, timeout and threshold of its specification."""
+
+    def __init__(self, container: Any, kind: str, address: str) -> None:
+        self._spec = container.get(kind)
+        self._due = 0.0
+        self._failure_count = 0
+        self.passed = self._spec is None
+        self.failed = False
+        if self._spec:
+            get = self._spec["httpGet"]
+            ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+            self._url = f"{get['scheme'].lower()}://{address}:{ports.get(get['port'], get['port'])}{get['path']}"
+
+    def run_if_due(self) -> None:
+        if not self._spec or time.monotonic() < self._due:
+            return
+        self._due = time.monotonic() + self._spec["periodSeconds"]
+        # The kubelet does not verify certificates either.
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        try:
+            urllib.request.urlopen(self._url, timeout=self._spec["timeoutSeconds"], context=tls).close()
+            self._failure_count, self.passed = 0, True
+        except OSError:
+            self._failure_count += 1
+        self.failed = self._failure_count >= self._spec["failureThreshold"]
+        self.passed = self.passed and not self.failed
+
+
+class Pod:
+    """Runs one pod until it is deleted."""
+
+    def __init__(self, api: ApiServer, engine: Engine, directory: Path, pod: Any) -> None:
+        self._api, self._engine, self._directory = api, engine, directory
+        self.metadata, self.spec = pod["metadata"], pod["spec"]
+        (self._container,) = self.spec["containers"]
+        self._namespace = f"/api/v1/namespaces/{self.metadata['namespace']}"
+        self._path = f"{self._namespace}/pods/{self.metadata['name']}"
+        self._reported: tuple[str, bool] | None = None
+        self.address: str | None = None
+        self.ready = False
+        self.deleted = threading.Event()
+        # One process for each start of the container.
+        self.runs: list[Process] = []
+
+    def run(self) -> None:
+        assert not self.spec["enableServiceLinks"] and "initContainers" not in self.spec and "lifecycle" not in self._container
+        if (mounts := self._wait_for_volumes()) is not None:
+            binding = {"metadata": {"name": self.metadata["name"]}, "target": {"name": "node"}}
+            with _ignore(404, 409):
+                self._api.request("POST", f"{self._path}/binding", binding)
+            sandbox = self._engine.sandbox(self.metadata["name"])
+            self.address = sandbox.address
+            code = self._run_container(sandbox, mounts)
+            while self.spec["restartPolicy"] == "Always" and not self.deleted.wait(_RESTART_SECONDS):
+                code = self._run_container(sandbox, mounts)
+            self.address = None
+            sandbox.holder.kill()
+            self._report("Succeeded" if code == 0 else "Failed", ready=False)
+
+    def remove(self) -> None:
+        with _ignore(404, 409):
+            self._api.request("DELETE", self._path, {"gracePeriodSeconds": 0, "preconditions": {"uid": self.metadata["uid"]}})
+
+    def _run_container(self, sandbox: Sandbox, mounts: list[Mount]) -> int:
+        env = self._env()
+        command = [_expand(word, env) for word in self._container["command"] + self._container.get("args", [])]
+        ids = [self.spec["securityContext"][key] for key in ("runAsUser", "runAsGroup", "fsGroup")]
+        container = self._engine.start(sandbox, command, env, mounts, ids, self._container.get("workingDir", "/"))
+        self.runs.append(container.process)
+        startup, readiness, liveness = (Probe(self._container, f"{x}Probe", sandbox.address) for x in ("startup", "readiness", "liveness"))
+        while not self.deleted.wait(_POLL_SECONDS) and container.process.running() and not (startup.failed or liveness.failed):
+            for probe in (readiness, liveness) if startup.passed else (startup,):
+                probe.run_if_due()
+            if self._offer_exec(container):
+                self._report("Running", ready=startup.passed and readiness.passed)
+        container.terminate()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            container.process.child.wait(self.spec["terminationGracePeriodSeconds"])
+        container.process.kill()
+        self._report("Running", ready=False)
+        return container.process.wait()
+
+    def _offer_exec(self, container: Container) -> bool:
+        """Writes the script that replaces `kubectl exec`. Returns whether the container has started."""
+        if not (prefix := container.exec_prefix()):
+            return False
+        script = self._directory / f"exec-{self.metadata['name']}"
+        draft = self._directory / f"draft-{self.metadata['uid']}"
+        draft.write_text(f'exec {shlex.join(prefix)} "$@"\n')
+        draft.replace(script)
+        return True
+
+    def _report(self, phase: str, ready: bool) -> None:
+        self.ready = ready
+        while self._reported != (phase, ready):
+            pod = self._get("pods", self.metadata["name"])
+            if not pod or pod["metadata"]["uid"] != self.metadata["uid"]:
+                return
+            now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+            pod["status"].update(phase=phase, conditions=[{"type": "Ready", "status": str(ready), "lastTransitionTime": now}])
+            with _ignore(404, 409):
+                self._api.request("PUT", f"{self._path}/status", pod)
+                self._reported = (phase, ready)
+
+    def _env(self) -> dict[str, str]:
+        env: dict[str, str] = {}
+        for variable in self._container.get("env", []):
+            name, source = variable["name"], variable.get("valueFrom", {})
+            if not source:
+                env[name] = _expand(variable["value"], env)
+            elif field := source.get("fieldRef"):
+                env[name] = self.metadata[field["fieldPath"].removeprefix("metadata.")]
+            elif key := source.get("secretKeyRef"):
+                env[name] = base64.b64decode(self._get("secrets", key["name"])["data"][key["key"]]).decode()
+            elif config_map := self._get("configmaps", source["configMapKeyRef"]["name"]):
+                env[name] = config_map["data"][source["configMapKeyRef"]["key"]]
+            else:
+                assert source["configMapKeyRef"]["optional"]
+        return env
+
+    def _wait_for_volumes(self) -> list[Mount] | None:
+        volumes, mounts = self.spec.get("volumes", []), self._container.get("volumeMounts", [])
+        while not self.deleted.is_set():
+            paths = {volume["name"]: path for volume in volumes if (path := self._volume(volume))}
+            if len(paths) == len(volumes):
+                return [Mount(paths[mount["name"]], mount["mountPath"], mount.get("readOnly", False)) for mount in mounts]
+            self.deleted.wait(_POLL_SECONDS)
+        return None
+
+    def _volume(self, volume: Any) -> Path | None:
+        """Returns the directory of a volume, unless its claim or secret is missing."""
+        if claim := volume.get("persistentVolumeClaim"):
+            return self._claim(claim["claimName"])
+        spec = volume.get("secret") or volume["projected"]
+        directory = self._directory / f"{self.metadata['uid']}-{volume['name']}"
+        directory.mkdir(exist_ok=True)
+        self._give_to_group(directory, 0o755)
+        for source in [source["secret"] for source in spec["sources"]] if "sources" in spec else [{"name": spec["secretName"]}]:
+            if not (secret := self._get("secrets", source["name"])):
+                return None
+            for item in source.get("items") or [{"key": key, "path": key} for key in secret["data"]]:
+                (directory / item["path"]).write_bytes(base64.b64decode(secret["data"][item["key"]]))
+                self._give_to_group(directory / item["path"], spec["defaultMode"])
+        return directory
+
+    def _claim(self, name: str) -> Path | None:
+        """Binds a claim when the first pod needs it, as most storage classes do."""
+        claim = self._get("persistentvolumeclaims", name)
+        if not claim or "deletionTimestamp" in claim["metadata"]:
+            return None
+        directory = self._directory / str(claim["metadata"]["uid"])
+        (directory / "lost+found").mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._give_to_group(directory, 0o2775)
+        with _ignore(404, 409):
+            self._api.request("PUT", f"{self._namespace}/persistentvolumeclaims/{name}/status", {**claim, "status": {"phase": "Bound"}})
+            return directory
+        return None
+
+    def _give_to_group(self, path: Path, mode: int) -> None:
+        os.chown(path, 0, self.spec["securityContext"]["fsGroup"])
+        path.chmod(mode)
+
+    def _get(self, kind: str, name: str) -> Any:
+        with _ignore(404):
+            return self._api.request("GET", f"{self._namespace}/{kind}/{name}")
+        return None
+
+
+class Kubelet:
+    def __init__(self, api: ApiServer, engine: Engine, directory: Path) -> None:
+        self._api, self._engine, self.directory = api, engine, directory
+        directory.mkdir()
+        self._pods: dict[str, Pod] = {}
+        self._closed = threading.Event()
+        self._threads = ThreadPoolExecutor(64)
+        self._tasks = [self._threads.submit(self._follow)]
+
+    def pod(self, name: str) -> Pod:
+        """The latest pod with this name."""
+        return [pod for pod in list(self._pods.values()) if pod.metadata["name"] == name][-1]
+
+    def volume(self, namespace: str, claim: str) -> Path:
+        uid: str = self._api.request("GET", f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{claim}")["metadata"]["uid"]
+        return self.directory / uid
+
+    def close(self) -> None:
+        """Stops all pods, and raises the first error of a thread."""
+        self._closed.set()
+        self._tasks[0].exception()
+        for pod in self._pods.values():
+            pod.deleted.set()
+        self._threads.shutdown()
+        for task in self._tasks:
+            task.result()
+
+    def _follow(self) -> None:
+        while not self._closed.wait(_POLL_SECONDS):
+            listed = {pod["metadata"]["uid"]: pod for pod in self._api.items("/api/v1/pods")}
+            for uid, pod in listed.items():
+                if uid not in self._pods:
+                    self._pods[uid] = Pod(self._api, self._engine, self.directory, pod)
+                    self._tasks.append(self._threads.submit(self._run, self._pods[uid]))
+            for uid, pod in self._pods.items():
+                if uid not in listed or "deletionTimestamp" in listed[uid]["metadata"]:
+                    pod.deleted.set()
+            self._engine.publish([host for service in self._api.items("/api/v1/services") for host in self._hosts(service)])
+
+    def _run(self, pod: Pod) -> None:
+        pod.run()
+        pod.deleted.wait()
+        pod.remove()
+
+    def _hosts(self, service: Any) -> list[tuple[str, str]]:
+        name, namespace, spec = service["metadata"]["name"], service["metadata"]["namespace"], service["spec"]
+        hosts = []
+        for pod in self._pods.values():
+            selected = "selector" in spec and spec["selector"].items() <= pod.metadata.get("labels", {}).items()
+            if selected and (address := pod.address) and (pod.ready or spec.get("publishNotReadyAddresses")):
+                hosts.append((address, f"{name}.{namespace}.svc"))
+                if spec["clusterIP"] == "None" and pod.spec.get("subdomain") == name:
+                    hosts.append((address, f"{pod.spec['hostname']}.{name}.{namespace}.svc.cluster.local"))
+        return hosts
+
+
+def _expand(text: str, env: dict[str, str]) -> str:
+    """Replaces $(NAME) and $$ as Kubernetes does. Unknown names stay."""
+    return re.sub(r"\$\$|\$\(([^)]*)\)", lambda found: "$" if found[0] == "$$" else env.get(found[1], found[0]), text)
+
+
+@contextlib.contextmanager
+def _ignore(*statuses: int) -> Iterator[None]:
+    try:
+        yield
+    except urllib.error.HTTPError as error:
+        if error.code not in statuses:
+            raise

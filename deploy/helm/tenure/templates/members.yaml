@@ -1,0 +1,122 @@
+{{- /* The members. They never change the membership themselves, so a restart or an eviction cannot remove one. */}}
+{{- $name := include "tenure.name" . }}
+{{- $member := list . "member" }}
+{{- $client := list . .Values.login }}
+{{- $scheme := include "tenure.scheme" . }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "tenure.metadata" (list . "" "member") | nindent 2 }}
+spec:
+  replicas: {{ .Values.members }}
+  serviceName: {{ $name }}-members
+  # No member is ready until a majority runs.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "tenure.labels" $member | nindent 6 }}
+  template:
+    metadata: {{- include "tenure.podMetadata" $member | nindent 6 }}
+    spec:
+      {{- include "tenure.pod" . | nindent 6 }}
+      {{- if .Values.oneMemberPerNode }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "tenure.labels" $member | nindent 18 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "tenure.labels" $member | nindent 14 }}
+      containers:
+        - name: member
+          {{- include "tenure.container" . | nindent 10 }}
+          {{- if .Values.maintenance }}
+          {{- include "tenure.idle" . | nindent 10 }}
+          {{- else }}
+          command: [tenure, serve]
+          args: {{ toJson .Values.extraArgs }}
+          # A member does not respond while it reads its data.
+          startupProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 900}
+          readinessProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
+          # /livez needs no quorum, so an outage of other members does not restart this one.
+          livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}
+          {{- end }}
+          # The settings are variables, so that commands in `kubectl exec` can use them too.
+          env:
+            - {name: TENURE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: TENURE_DATA_DIR, value: /var/lib/tenure/data}
+            - {name: TENURE_AUTO_COMPACTION_RETENTION, value: {{ quote .Values.retention }}}
+            - {name: TENURE_QUOTA_BACKEND_BYTES, value: {{ mul .Values.quotaMiB 1048576 | quote }}}
+            - {name: TENURE_LISTEN_CLIENT_URLS, value: "{{ $scheme }}://0.0.0.0:2379"}
+            - {name: TENURE_LISTEN_PEER_URLS, value: "{{ $scheme }}://0.0.0.0:2380"}
+            - {name: TENURE_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}
+            - {name: TENURE_ADVERTISE_CLIENT_URLS, value: {{ include "tenure.url" (list . "$(TENURE_NAME)" 2379) | quote }}}
+            - {name: TENURE_INITIAL_ADVERTISE_PEER_URLS, value: {{ include "tenure.url" (list . "$(TENURE_NAME)" 2380) | quote }}}
+            - {name: TENURE_INITIAL_CLUSTER, value: {{ include "tenure.initialCluster" . | quote }}}
+            # "new" until the hook in formed.yaml creates this ConfigMap.
+            - name: TENURE_INITIAL_CLUSTER_STATE
+              valueFrom: {configMapKeyRef: {name: {{ $name }}-formed, key: state, optional: true}}
+            {{- if .Values.tls.secret }}
+            - {name: TENURE_CERT_FILE, value: /etc/tenure/member/tls.crt}
+            - {name: TENURE_KEY_FILE, value: /etc/tenure/member/tls.key}
+            {{- if .Values.tls.requireClientCertificates }}
+            - {name: TENURE_TRUSTED_CA_FILE, value: /etc/tenure/member/ca.crt}
+            {{- end }}
+            - {name: TENURE_PEER_CERT_FILE, value: /etc/tenure/member/tls.crt}
+            - {name: TENURE_PEER_KEY_FILE, value: /etc/tenure/member/tls.key}
+            - {name: TENURE_PEER_TRUSTED_CA_FILE, value: /etc/tenure/member/ca.crt}
+            - {name: TENURE_PEER_CERT_ALLOWED_HOSTNAME, value: {{ quote .Values.tls.memberName }}}
+            {{- end }}
+            {{- include "tenure.clientEnv" $client | nindent 12 }}
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/tenure}
+            {{- if .Values.tls.secret }}
+            - {name: member, mountPath: /etc/tenure/member, readOnly: true}
+            {{- include "tenure.clientMount" $client | nindent 12 }}
+      volumes:
+        - {name: member, secret: {secretName: {{ quote .Values.tls.secret }}, defaultMode: 0440}}
+        {{- include "tenure.clientVolume" $client | nindent 8 }}
+            {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {{- include "tenure.claim" .Values.storage | nindent 8 }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "tenure.metadata" (list . "-members" "member") | nindent 2 }}
+spec:
+  clusterIP: None
+  # Members must find each other before they can be ready.
+  publishNotReadyAddresses: true
+  selector: {{- include "tenure.labels" $member | nindent 4 }}
+  ports:
+    - {name: client, port: 2379}
+    - {name: peer, port: 2380}
+    - {name: metrics, port: 2381}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "tenure.metadata" (list . "" "member") | nindent 2 }}
+spec:
+  selector: {{- include "tenure.labels" $member | nindent 4 }}
+  ports:
+    - {name: client, port: 2379}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "tenure.metadata" (list . "" "member") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  # A member that cannot start does not block the drain of its node.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- include "tenure.labels" $member | nindent 6 }}
