@@ -163,7 +163,7 @@ def keys(plane, prefix, pod="tenure-0"):
 
 
 def voters(plane):
-    return {member["name"]: member["id"] for member in tenure(plane, "member list") if not member["is_learner"]}
+    return {member["name"]: member["id"] for member in tenure(plane, "member list")["members"] if not member["is_learner"]}
 
 
 def wait_for_refusal(kubelet, pod, message):
@@ -215,7 +215,8 @@ class Load:
 def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane, kubelet, release):
     original = voters(plane)
     assert sorted(original) == MEMBERS
-    assert "WARN" not in "".join(line for line in kubelet.pod("tenure-0").runs[0].stderr.open() if "TENURE_" in line or "data" in line)
+    # The server would name variables that it does not know, and the directory if others could change it.
+    assert not re.findall(r"WARN.*(?:TENURE_|/var/lib/tenure).*", kubelet.pod("tenure-0").runs[0].stderr.read_text())
     load = Load(plane, kubelet)
 
     upgrade, restart = blocks("Upgrade and restart")
@@ -367,4 +368,4 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
 
     plane.sh("kubectl delete pvc/data-tenure-0 pod/tenure-0")
     wait_for("a new pod", lambda: not kubelet.pod("tenure-0").deleted.is_set())
-    wait_for_refusal(kubelet, "tenure-0", "existing")
+    wait_for_refusal(kubelet, "tenure-0", "its data is missing")

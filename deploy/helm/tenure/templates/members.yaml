@@ -37,7 +37,22 @@ spec:
           {{- if .Values.maintenance }}
           {{- include "tenure.idle" . | nindent 10 }}
           {{- else }}
+          {{- if eq (int .Values.members) 1 }}
+          # The server refuses the state "existing" without other members, so this script checks the volume instead.
+          command:
+            - sh
+            - -c
+            - |
+              if [ -n "$TENURE_INITIAL_CLUSTER_STATE" ] && [ ! -e "$TENURE_DATA_DIR/identity" ]; then
+                echo "error: the only member was started before, but its data is missing. Restore a backup," \
+                  "or delete the ConfigMap {{ $name }}-formed and run helm upgrade to start an empty cluster" >&2
+                exit 78
+              fi
+              exec tenure serve --initial-cluster-state=new "$@"
+            - sh
+          {{- else }}
           command: [tenure, serve]
+          {{- end }}
           args: {{ toJson .Values.extraArgs }}
           # A member does not respond while it reads its data.
           startupProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 900}
