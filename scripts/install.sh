@@ -6,6 +6,7 @@
 #   scripts/install.sh pip FILE              the Python packages of a file with versions and hashes
 #   scripts/install.sh conda grpcurl=1.9.3   packages of conda-forge
 #   scripts/install.sh debian nginx          a program of Debian or Ubuntu, unless it is on the PATH
+#   scripts/install.sh debian promtool prometheus   the same, from a package with another name
 #
 # The cache is TENURE_COMPAT_CACHE, or .compat in the repository.
 set -euo pipefail
@@ -56,27 +57,29 @@ from_conda() {
 
 # Only unpacks the package and its missing dependencies, because an installation would start the program as a service.
 from_debian() {
-	local tree="$cache/debian-$1" missing package
+	local tree="$cache/debian-$1" missing package program
 	bin="$tree/wrapper"
 	if command -v "$1" >/dev/null; then bin="$(dirname "$(command -v "$1")")"; fi
 	[ ! -x "$bin/$1" ] || return 0
 	command -v apt-get >/dev/null || { echo "error: $1 is missing. Install it, and put it on your PATH." && exit 2; }
 	echo "unpacking $1"
 	[ "$(id -u)" != 0 ] || apt-get update -qq
-	missing="$(apt-get install --simulate --reinstall --no-install-recommends "$1" | awk '$1 == "Inst" { print $2 }')"
+	missing="$(apt-get install --simulate --reinstall --no-install-recommends "${2:-$1}" | awk '$1 == "Inst" { print $2 }')"
 	rm -rf "$tree"
 	mkdir -p "$bin"
 	(cd "$tree" && xargs apt-get download -qq -o APT::Sandbox::User=root <<<"$missing")
 	for package in "$tree"/*.deb; do dpkg-deb --extract "$package" "$tree"; done
+	program="$tree/usr/sbin/$1"
+	[ -x "$program" ] || program="$tree/usr/bin/$1"
 	cat >"$bin/$1" <<-END
 		#!/bin/sh
-		LD_LIBRARY_PATH="$tree/usr/lib/$(uname -m)-linux-gnu" exec "$tree/usr/sbin/$1" "\$@"
+		LD_LIBRARY_PATH="$tree/usr/lib/$(uname -m)-linux-gnu" exec "$program" "\$@"
 	END
 	chmod +x "$bin/$1"
 }
 
 case "${1:-}" in
 go | pip | conda | debian) "from_$1" "${@:2}" >&2 ;;
-*) echo "usage: scripts/install.sh go PROGRAM… | pip FILE | conda PACKAGE=VERSION… | debian PROGRAM" >&2 && exit 2 ;;
+*) echo "usage: scripts/install.sh go PROGRAM… | pip FILE | conda PACKAGE=VERSION… | debian PROGRAM [PACKAGE]" >&2 && exit 2 ;;
 esac
 echo "$bin"
