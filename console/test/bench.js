@@ -1,6 +1,6 @@
 // Measures each page of the console against its performance targets. Run it with `scripts/console.sh bench`, on Linux.
 
-import { readFileSync, readdirSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
@@ -140,8 +140,9 @@ function within(what, promise) {
 
 /** Percent of a core, for each process. */
 async function cpu(...processes) {
-  const threads = ({ pid }) => readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`);
-  const nanoseconds = (process) => threads(process).reduce((sum, file) => sum + parseInt(readFileSync(file, 'utf8')), 0);
+  // User and system time in ticks of 10 ms. Unlike the times of threads, they include threads that have ended.
+  const fields = ({ pid }) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ');
+  const nanoseconds = (process) => fields(process).slice(11, 13).reduce((sum, ticks) => sum + Number(ticks) * 1e7, 0);
   const [before, started] = [processes.map(nanoseconds), now()];
   await pause(seconds * 1000);
   return processes.map((process, place) => (nanoseconds(process) - before[place]) / 1e4 / (now() - started));
