@@ -64,7 +64,7 @@ def test_members_of_both_architectures_form_a_cluster_and_keep_leases_through_a_
 
 def test_tls_and_passwords_work(processes, arm, tmp_path):
     keys = tmp_path / "keys"
-    run(arm, "cert", "init", keys, "--member", "n1=127.0.0.1", "--client", "app")
+    run(arm, "cert", "init", "--dir", keys, "n1=127.0.0.1")
     tls = [f"--cert-file={keys}/n1.pem", f"--key-file={keys}/n1.key"]
     [secure], [plain] = members(1, "https"), members(1)
     member = Member("n1", secure.client_url, plain.peer_url, plain.metrics_url)
@@ -96,4 +96,4 @@ def test_it_reads_data_that_was_written_on_x86(arm, tmp_path, version):
     def keys(export):
         return [line for line in map(json.loads, export.splitlines()) if line["kind"] == "key"]
 
-    assert keys(run(arm, "export", "--data-dir", directory)) == keys(run("tenure", "export", "--data-dir", directory)) != []
+    assert keys(run(arm, "export", directory)) == keys(run("tenure", "export", directory)) != []
