@@ -58,7 +58,10 @@ if runs patroni; then provide_patroni; fi
 if runs kubernetes chart; then provide conda kubernetes-server=1.34.3; fi
 if runs chart; then provide conda kubernetes-helm=4.2.0 kubernetes-client=1.34.3; fi
 if runs compose; then provide conda docker-compose=5.5.1; fi
-if runs monitoring; then provide conda prometheus=2.34.0; fi
+if runs monitoring; then
+	provide conda prometheus=2.34.0
+	provide debian promtool prometheus
+fi
 if runs grpcurl; then provide conda grpcurl=1.9.3; fi
 if runs arm64 tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl

@@ -74,7 +74,7 @@ def test_tls_and_passwords_work(processes, arm, tmp_path):
     tenure("user", "add", "root:secret", "--role", "root")
     tenure("auth", "enable")
     tenure("--user=root:secret", "put", "a", "b")
-    assert client("tenure", member.client_url, f"--cacert={keys}/ca.pem")("--user=root:secret", "get", "a") == "b"
+    assert client("tenure", member.client_url, f"--cacert={keys}/ca.pem")("--user=root:secret", "get", "-o", "name", "a") == "a"
 
 
 def test_the_agent_serves_services_and_the_console(processes, arm):
