@@ -309,7 +309,7 @@ def test_the_agent_serves_the_console_checks_pods_and_keeps_its_instances(plane,
     assert "<html" in curl(plane, kubelet, "/ui/")
     with pytest.raises(subprocess.CalledProcessError) as failure:
         curl(plane, kubelet, "/api/v1/services")
-    assert "401" in failure.value.stderr
+    assert "403" in failure.value.stderr
 
     def healthy():
         return json.loads(curl(plane, kubelet, "/v1/health/service/web?passing", *token))
