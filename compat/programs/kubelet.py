@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any
 
 from apiserver import ApiServer
-from containers import Container, Engine, Mount, Sandbox
 from processes import Process
+from sandboxes import Container, Engine, Mount, Sandbox
 
 _POLL_SECONDS = 0.3
 _RESTART_SECONDS = 2
@@ -117,7 +117,8 @@ class Pod:
             return False
         script = self._directory / f"exec-{self.metadata['name']}"
         draft = self._directory / f"draft-{self.metadata['uid']}"
-        draft.write_text(f'exec {shlex.join(prefix)} "$@"\n')
+        # On a busy machine, commands can take longer than their default timeout.
+        draft.write_text(f'exec {shlex.join(prefix)} env TENURE_COMMAND_TIMEOUT=60s "$@"\n')
         draft.replace(script)
         return True
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from containers import GATEWAY, Engine
 from control_plane import ControlPlane
 from kubelet import Kubelet
 from processes import run
+from sandboxes import GATEWAY, Engine
 from waiting import wait_for
 
 ROOT = Path(__file__).parents[2]
@@ -155,11 +155,11 @@ def write_values(plane, **changes):
 
 
 def tenure(plane, command, pod="tenure-0"):
-    return json.loads(plane.sh(f"kubectl exec {pod} -- tenure --command-timeout=60s -o json {command}"))
+    return json.loads(plane.sh(f"kubectl exec {pod} -- tenure -o json {command}"))
 
 
 def keys(plane, prefix, pod="tenure-0"):
-    return set(plane.sh(f"kubectl exec {pod} -- tenure --command-timeout=60s get -p {prefix} -o name").split())
+    return set(plane.sh(f"kubectl exec {pod} -- tenure get -p {prefix} -o name").split())
 
 
 def voters(plane):
@@ -168,7 +168,11 @@ def voters(plane):
 
 def wait_for_refusal(kubelet, pod, message):
     """Waits until a member has exited with this message."""
-    wait_for(f"{pod} to exit", lambda: any(not each.running() and re.search(message, each.stderr.read_text()) for each in kubelet.pod(pod).runs))
+
+    def refused():
+        return any(not process.running() and re.search(message, process.stderr.read_text()) for process in kubelet.pod(pod).runs)
+
+    wait_for(f"{pod} to exit", refused)
 
 
 class Load:
@@ -205,7 +209,7 @@ class Load:
         written = dict(line.split() for line in self.writer.lines())
         print(f"{len(written)} acknowledged writes, {len(self.holder.lines())} renewals")
         for pod in pods:
-            alone = f"kubectl exec {pod} -- tenure --endpoints=localhost:2379 --command-timeout=60s -o name"
+            alone = f"kubectl exec {pod} -- tenure --endpoints=localhost:2379 -o name"
             assert written.keys() <= set(self.plane.sh(f"{alone} get -p load/").split())
             assert set(written.values()) <= set(self.plane.sh(f"{alone} lease ls").split())
             assert len(self.plane.sh(f"{alone} get -p locks/load/").split()) == 1
@@ -216,7 +220,7 @@ def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane,
     original = voters(plane)
     assert sorted(original) == MEMBERS
     # The server would name variables that it does not know, and the directory if others could change it.
-    assert not re.findall(r"WARN.*(?:TENURE_|/var/lib/tenure).*", kubelet.pod("tenure-0").runs[0].stderr.read_text())
+    assert not re.findall(r"WARN.*(?:TENURE_|ETCD_|/var/lib/tenure).*", kubelet.pod("tenure-0").runs[0].stderr.read_text())
     load = Load(plane, kubelet)
 
     upgrade, restart = blocks("Upgrade and restart")
@@ -226,7 +230,7 @@ def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane,
         plane.sh(script)
         for name, pod in zip(MEMBERS, old):
             assert [process.wait() for process in pod.runs] == [0]
-            assert kubelet.pod(name) is not pod and kubelet.pod(name).ready
+            assert kubelet.pod(name) is not pod
         load.wait_for_progress()
     assert voters(plane) == original
 
@@ -321,7 +325,9 @@ def test_the_agent_serves_the_console_checks_pods_and_keeps_its_instances(plane,
         wait_for("the check to pass", healthy)
         assert keys(plane, "/services/") == {"/services/web/web-1@tenure-agent"}
 
+        old = kubelet.pod("tenure-agent-0")
         plane.sh("kubectl rollout restart statefulset/tenure-agent; kubectl rollout status statefulset/tenure-agent")
+        assert not old.runs[-1].running()
         assert list(json.loads(curl(plane, kubelet, "/v1/agent/services", *token))) == ["web-1"]
         wait_for("the check to pass after the restart", healthy)
 

@@ -1,4 +1,4 @@
-{{- /* The agent, which also serves the console. There is only one, because reports for a check must reach the agent that has the check. */}}
+{{- /* The agent, which also serves the console. There is only one, because an instance must always reach the same agent. */}}
 {{- if .Values.agent.enabled }}
 {{- $name := printf "%s-agent" (include "tenure.name" .) }}
 {{- $labels := include "tenure.labels" (list . "agent") }}

@@ -1,4 +1,4 @@
-"""Runs a command as a container engine would, but with this machine's programs instead of an image. Needs root."""
+"""Runs the containers of pods in namespaces, on a bridge. They get the image's variables, but this machine's programs. Needs root."""
 
 import contextlib
 import os
@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from image import PATH, stages
 from processes import Process, Processes, run
 
 # The address of the tests in the network of the pods.
@@ -107,7 +108,8 @@ class Engine:
     ) -> Container:
         """Starts a command without capabilities on a read-only root. `ids` are its user, its group, and a further group."""
         user, group, further_group = ids
-        variables = [f"{name}={value}" for name, value in {"PATH": "/usr/local/bin:/usr/bin:/bin", **env}.items()]
+        variables = [word for instruction, arguments in stages()[-1] if instruction == "ENV" for word in shlex.split(arguments)]
+        variables += [f"{name}={value}" for name, value in {"PATH": PATH, **env}.items()]
         as_user = ["env", "--ignore-environment", f"--chdir={cwd}", *variables, "setpriv", f"--reuid={user}", f"--regid={group}"]
         as_user += [f"--groups={further_group}", "--no-new-privs", "--bounding-set=-all"]
         script = [*self._mount_root(mounts), ["exec", "chroot", str(self._root), *as_user, *command]]
