@@ -62,7 +62,7 @@ trap 'rm -rf "$work"' EXIT
 # The wheel comes first, because its tools may have to be downloaded, which can fail.
 say "1/4 the wheel"
 python="$("$root/scripts/install.sh" pip "$root/clients/python/requirements.txt")/python3"
-(cd "$root/clients/python" && "$python" -m hatchling build --target wheel --directory "$work" >/dev/null)
+log="$(cd "$root/clients/python" && "$python" -m hatchling build --target wheel --directory "$work" 2>&1)" || { echo "$log" >&2 && exit 1; }
 
 say "2/4 the archive"
 "$root/scripts/archive.sh" --out "$work" >/dev/null
