@@ -62,6 +62,11 @@ if runs monitoring; then
 	provide conda prometheus=2.34.0
 	provide debian promtool prometheus
 fi
+if runs package; then
+	# The tests have no network.
+	"$root/scripts/debian-root.sh" >/dev/null
+	"$install" pip "$root/clients/python/requirements.txt" >/dev/null
+fi
 if runs grpcurl; then provide conda grpcurl=1.9.3; fi
 if runs arm64 tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl

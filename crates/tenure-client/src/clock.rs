@@ -1,26 +1,17 @@
-//! The clock of lease holders. It must run at least as fast as the server's. CLOCK_BOOTTIME also counts the time during which the machine was
-//! suspended. CLOCK_MONOTONIC does not, and so neither do `std::time::Instant` and tokio's timers.
+//! The clock of lease holders. It must run at least as fast as the server's, so it also counts the time during which the machine was
+//! suspended. `std::time::Instant` and tokio's timers do not.
 
 use std::{fmt, time::Duration};
+
+use crate::os;
 
 /// An instant on this machine's boot clock. It has no meaning on other machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(Duration);
 
 impl Moment {
-    #[cfg(target_os = "linux")]
     pub(crate) fn now() -> Moment {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-        // The kernel promises both: the boot clock starts at 0, and nanoseconds stay below a second.
-        Moment(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
-    }
-
-    /// On other systems, the best clock of std. It may stop while the machine is suspended.
-    #[cfg(not(target_os = "linux"))]
-    pub(crate) fn now() -> Moment {
-        use std::{sync::OnceLock, time::Instant};
-        static START: OnceLock<Instant> = OnceLock::new();
-        Moment(START.get_or_init(Instant::now).elapsed())
+        Moment(os::uptime())
     }
 
     pub(crate) fn plus(self, duration: Duration) -> Moment {

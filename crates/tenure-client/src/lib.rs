@@ -57,6 +57,7 @@ mod lease_table;
 mod lease_watch;
 pub mod leases;
 mod lock;
+mod os;
 mod renew;
 mod tls;
 pub mod used_tokens;

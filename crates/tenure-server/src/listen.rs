@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{mpsc, watch};
 
 use crate::config::{Config, ListenUrl};
@@ -306,14 +305,9 @@ impl Drop for Serving {
     }
 }
 
-/// Raises the limit of open files as far as the system allows, as Go does for etcd. Returns how many connections are possible. Fails if
-/// there are too few.
+/// Raises the limit of open files, and returns how many connections are possible. Fails if there are too few.
 fn connections_max(config: &Config) -> anyhow::Result<i64> {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
-    // If this fails, the server can still run, with fewer connections.
-    let limit = if setrlimit(Resource::Nofile, raised).is_ok() { raised } else { limit };
-    let descriptors = limit.current.unwrap_or(u64::MAX);
+    let descriptors = crate::os::raise_descriptor_limit();
     let needed = descriptors_needed(config);
     anyhow::ensure!(
         descriptors >= needed + CONNECTIONS_MIN,

@@ -110,7 +110,7 @@ impl Sink {
         let missing = Arc::new(AtomicU64::new(0));
         let writer = LineWriter { lines, missing: missing.clone() };
         std::thread::Builder::new()
-            .name("log".to_owned())
+            .name("logging".to_owned())
             .spawn(move || {
                 write_lines(output, style, &queue, &missing);
                 let _ = finish.send(());

@@ -7,6 +7,8 @@ use std::path::Path;
 
 use rustix::fs::OFlags;
 
+use crate::os;
+
 /// Options for a file that only its owner can access. Symbolic links are not followed.
 pub(crate) fn private(options: &mut OpenOptions) -> &mut OpenOptions {
     options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
@@ -58,9 +60,9 @@ pub(crate) fn fill(file: &File, bytes: u64) -> io::Result<()> {
 
 /// Allocates disk space for a file. Writes zeros only if the file system cannot allocate without writing.
 pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
-    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
-        Err(error) if !is_full(&error.into()) => fill(file, bytes),
-        allocated => Ok(allocated?),
+    match os::allocate(file, bytes) {
+        Err(error) if !is_full(&error) => fill(file, bytes),
+        allocated => allocated,
     }
 }
 

@@ -16,6 +16,7 @@ pub mod inspect;
 mod load;
 mod log;
 mod options;
+mod os;
 mod reserve;
 mod segments;
 mod storage;

@@ -1,4 +1,4 @@
-//! The LMDB database of the checkpoint. One of two files that may use `unsafe`, which opening LMDB needs.
+//! The LMDB database of the checkpoint. Opening it needs `unsafe`.
 //!
 //! Each commit is one synced transaction. LMDB also has faster modes without syncs, but after a power loss they can lose the whole
 //! file. No client waits for these commits, as the log is synced first.
@@ -9,7 +9,6 @@ pub(crate) mod pages;
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
@@ -26,10 +25,9 @@ use thiserror::Error;
 use crate::files::{
     abort, allocate, free_bytes, ignore_missing, is_broken, is_full, private, private_dir, sync_dir,
 };
+use crate::os;
 
 const FILE: &str = "data.mdb";
-/// This much of the file is removed from memory at once.
-const UNLOADED_BYTES: usize = 4 << 20;
 /// The size of LMDB's lock file with its default number of readers.
 const LOCK_BYTES: u64 = 8192;
 /// The smallest address space that is worth trying.
@@ -104,14 +102,14 @@ impl Store {
         // If a snapshot is being read, a later commit frees the memory.
         if let Ok(mut open) = self.env.try_write() {
             self.reopen(&mut open, || Ok(()));
-            c_library::return_free_memory();
+            os::return_free_memory();
         }
     }
 
     /// Closes the file, runs `meanwhile`, and opens the file again. Any error ends the process, as there would be no open database.
     fn reopen(&self, open: &mut Option<Env>, meanwhile: impl FnOnce() -> io::Result<()>) {
         if let Some(env) = open.take() {
-            self.unload();
+            os::unload(&self.path());
             env.prepare_for_closing().wait();
         }
         if let Err(error) = meanwhile() {
@@ -120,25 +118,6 @@ impl Store {
         match open_env(&self.dir, self.map_bytes, self.sync) {
             Ok(env) => *open = Some(env),
             Err(error) => abort("cannot open it again", &self.path(), &error),
-        }
-    }
-
-    /// Removes the file from the memory of this process in pieces, before it is unmapped. Unmapping a gigabyte at once, after a snapshot
-    /// was read, blocked the main loop for a quarter of a second when it allocated memory.
-    ///
-    /// Call it only while the file is not read or written. It may fail, as the file is unmapped anyway.
-    #[expect(unsafe_code, reason = "only the address of the map says which memory it is")]
-    fn unload(&self) {
-        let Some((start, bytes)) = File::open(self.path()).ok().and_then(|file| mapped(&file)) else {
-            return;
-        };
-        for at in (0..bytes).step_by(UNLOADED_BYTES) {
-            let (from, len) = ((start + at) as *mut _, UNLOADED_BYTES.min(bytes - at));
-            // SAFETY: these addresses are LMDB's map of its file. It is shared and read-only, so later reads get the same bytes
-            // from the file again.
-            if unsafe { rustix::mm::madvise(from, len, rustix::mm::Advice::LinuxDontNeed) }.is_err() {
-                return;
-            }
         }
     }
 
@@ -166,7 +145,9 @@ impl Store {
         let head_is_new = rows.get(&txn, &head_key)?.is_none();
         let row_count = rows.len(&txn)? + u64::from(head_is_new);
         rows.put(&mut txn, &head_key, &merged.head(row_count))?;
-        txn.commit()
+        txn.commit()?;
+        // LMDB syncs the pages of a transaction, and then writes the page that makes them valid with `O_DSYNC`.
+        if self.sync && !os::IS_DSYNC_DURABLE { env.force_sync() } else { Ok(()) }
     }
 
     /// Visits all rows in the order of their keys, from one point in time.
@@ -201,45 +182,6 @@ impl Store {
     fn error(&self, what: &'static str, error: heed::Error) -> StoreError {
         store_error(&self.path(), what, error)
     }
-}
-
-/// LMDB copies pages into memory of the C library, which keeps up to 64 MiB of it for later.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "this function exists in C only")]
-mod c_library {
-    unsafe extern "C" {
-        safe fn malloc_trim(kept_bytes: usize) -> std::ffi::c_int;
-    }
-
-    pub(super) fn return_free_memory() {
-        malloc_trim(0);
-    }
-}
-
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-mod c_library {
-    pub(super) fn return_free_memory() {}
-}
-
-/// The address and size of the read-only memory map of this file.
-fn mapped(file: &File) -> Option<(usize, usize)> {
-    let meta = file.metadata().ok()?;
-    let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
-    maps.lines().find_map(|line| {
-        let mut fields = line.split_ascii_whitespace();
-        let (range, rights, _, device) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
-        let (major, minor) = device.split_once(':')?;
-        let number = |text| u32::from_str_radix(text, 16).ok();
-        let device = rustix::fs::makedev(number(major)?, number(minor)?);
-        let inode: u64 = fields.next()?.parse().ok()?;
-        if rights != "r--s" || (device, inode) != (meta.dev(), meta.ino()) {
-            return None;
-        }
-        let (start, end) = range.split_once('-')?;
-        let address = |text| usize::from_str_radix(text, 16).ok();
-        let (start, end) = (address(start)?, address(end)?);
-        Some((start, (end - start).min(usize::try_from(meta.len()).ok()?)))
-    })
 }
 
 fn database(env: &Env) -> heed::Result<Rows<'_>> {
@@ -349,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_map_of_the_file_is_found_and_what_is_taken_out_of_memory_is_read_again() {
+    fn what_is_taken_out_of_memory_is_read_again() {
         let dir = tempfile::tempdir().expect("a place for temporary files");
         let store = Store::open(dir.path(), 1 << 26, true).expect("it is new");
         let member = Member {
@@ -370,14 +312,9 @@ mod tests {
             rows
         };
         let before = rows();
-        let file = File::open(store.path()).expect("it is there");
-        let (start, bytes) = mapped(&file).expect("LMDB maps it");
-        assert!(start > 0 && bytes as u64 == store.bytes());
-        store.unload();
+        os::unload(&store.path());
         assert_eq!(rows(), before);
         assert!(before.len() >= 3);
-        // This file is not mapped.
-        assert_eq!(mapped(&tempfile::tempfile().expect("a file")), None);
     }
 
     /// By default, LMDB writes to its lock file when a thread that has read ends, even while the file is being closed.

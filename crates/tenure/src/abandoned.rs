@@ -41,7 +41,9 @@ pub async fn starter_ended() {
 async fn seen(file: OwnedFd, events: PollFlags) {
     let (told, seen) = oneshot::channel();
     thread::spawn(move || {
-        if retry_on_intr(|| poll(&mut [PollFd::new(&file, events)], None)).is_ok() {
+        let mut files = [PollFd::new(&file, events)];
+        // macOS cannot poll devices, and reports them as invalid.
+        if retry_on_intr(|| poll(&mut files, None)).is_ok() && !files[0].revents().contains(PollFlags::NVAL) {
             let _ = told.send(());
         }
     });
@@ -51,11 +53,9 @@ async fn seen(file: OwnedFd, events: PollFlags) {
 }
 
 mod starter {
-    use std::fs;
-
     use crate::{
         child::{self, processes::Process},
-        serve::ignores_hangup,
+        os,
     };
 
     /// The processes that represent the script that started this one. A subshell, such as a loop behind a pipe, may end long before
@@ -65,7 +65,7 @@ mod starter {
     pub fn find() -> Option<Vec<Process>> {
         let own = Process::own();
         let parent = Process::read(own.parent)?;
-        let is_nohup = || child::is_nohup() && !ignores_hangup(&parent.id.to_string());
+        let is_nohup = || child::is_nohup() && !os::ignores_hangup(parent.id);
         if own.session == own.id || is_nohup() {
             return None;
         }
@@ -79,10 +79,10 @@ mod starter {
             }
             return Some(older);
         }
-        let program = parent.program()?;
+        let program = os::program(parent.id)?;
         let mut script = parent;
         while let Some(above) = Process::read(script.parent)
-            && above.program().as_ref() == Some(&program)
+            && os::program(above.id).as_ref() == Some(&program)
         {
             script = above;
         }
@@ -90,16 +90,9 @@ mod starter {
     }
 
     impl Process {
-        /// Data that the system passes to a program when it starts, such as random addresses. A subshell has the same data as its
-        /// shell, because it is a fork. Another run of the same shell has different data. `None` if the process has ended or
-        /// belongs to another user.
-        fn program(&self) -> Option<Vec<u8>> {
-            fs::read(format!("/proc/{}/auxv", self.id)).ok().filter(|bytes| !bytes.is_empty())
-        }
-
         /// Only older processes, so that two background commands of a script do not wait for each other.
         fn older_in_group(&self) -> Option<Vec<Process>> {
-            let others = Process::all().filter(|other| other.group == self.group);
+            let others = os::processes().into_iter().filter(|other| other.group == self.group);
             Some(others.filter(|other| other.birth() < self.birth()).collect())
         }
     }

@@ -1,7 +1,6 @@
 //! Starts an agent in this process, within the limit for open files.
 
 use anyhow::{Error, Result};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tenure_agent::serve::{Agent, Settings, StartError};
 use tenure_client::Client;
 
@@ -12,7 +11,7 @@ const CONNECTIONS_PER_4_DESCRIPTORS: u64 = 3;
 
 pub async fn start(client: Client, mut settings: Settings) -> Result<Agent> {
     settings.supervisor = child::supervisor_of_checks();
-    let possible = descriptor_limit().saturating_mul(CONNECTIONS_PER_4_DESCRIPTORS) / 4;
+    let possible = tenure_server::raise_descriptor_limit().saturating_mul(CONNECTIONS_PER_4_DESCRIPTORS) / 4;
     if possible < settings.connection_count_max as u64 {
         tracing::info!(
             "the limit for open files allows only {possible} connections; raise it with `ulimit -n`"
@@ -23,12 +22,4 @@ pub async fn start(client: Client, mut settings: Settings) -> Result<Agent> {
         StartError::Invalid(text) => Failure::Usage(text).into(),
         other => Error::from(other),
     })
-}
-
-/// Raises the limit as far as this process may.
-fn descriptor_limit() -> u64 {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // If it fails, the old limit remains.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -8,6 +8,9 @@
 //! ```
 //!
 //! `tenure` and the supervisor both know the command's deadline. Each kills the command if the other one is killed, or cannot run in time.
+//!
+//! Only Linux lets the supervisor adopt orphans. Other systems find them by their process group. So there, the command shares the group of
+//! the supervisor, unless it needs the terminal.
 
 pub mod args;
 pub mod init;
@@ -21,11 +24,9 @@ mod sys;
 mod witness;
 
 use std::{
-    env,
     ffi::{OsStr, OsString},
     io,
     os::{fd::AsRawFd, unix::net, unix::process::ExitStatusExt},
-    path::Path,
     process::ExitStatus,
     time::Duration,
 };
@@ -33,7 +34,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use rustix::{
     io::{FdFlags, fcntl_setfd},
-    process::{Signal, getpid, set_child_subreaper},
+    process::Signal,
     termios::{OptionalActions, Termios, tcgetattr, tcsetattr},
 };
 use tokio::{
@@ -56,9 +57,8 @@ use self::{
 pub use self::{
     signals::{Signals, die_if_interrupted, die_of, is_nohup, is_stop},
     supervise::supervise,
-    sys::die_with_parent,
 };
-use crate::print;
+use crate::{os, print};
 
 /// How long processes may take to end after SIGTERM, if no lock is held for them.
 const LEFTOVERS_MAX: Duration = Duration::from_secs(10);
@@ -109,12 +109,16 @@ impl Options<'_> {
         let Options { command, leftovers, time_left, mut supervisor } = self;
         ensure!(
             time_left.is_none() || processes::are_visible(),
-            "cannot supervise the command, because /proc does not show this PID namespace; mount /proc"
+            "cannot supervise the command, because {}",
+            os::WHY_INVISIBLE
         );
         // Notes about the command come before its own output.
         let (witnesses, ()) = tokio::join!(Witnesses::start(), print::notes::written());
-        set_child_subreaper(Some(getpid()))?;
+        os::adopt_orphans()?;
 
+        if !os::ADOPTS_ORPHANS && !Process::own().is_in_foreground {
+            supervisor.process_group(0);
+        }
         let terminal = tcgetattr(io::stdin()).ok().filter(|_| Process::own().is_in_foreground);
         let (ours, theirs) = net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
@@ -150,13 +154,7 @@ impl Options<'_> {
 
 /// The command line that health checks put in front of their commands. A check ends when its standard input is closed.
 pub fn supervisor_of_checks() -> Vec<OsString> {
-    vec![own_program(), "supervise".into(), "--kill-leftovers-after-ms=0".into(), "--".into()]
-}
-
-/// The link still works after an upgrade has replaced the file.
-fn own_program() -> OsString {
-    const LINK: &str = "/proc/self/exe";
-    if Path::new(LINK).exists() { LINK.into() } else { env::args_os().next().unwrap_or_default() }
+    vec![os::own_program(), "supervise".into(), "--kill-leftovers-after-ms=0".into(), "--".into()]
 }
 
 /// What happened to a command.
@@ -193,7 +191,7 @@ pub struct Child {
 
 impl Child {
     pub fn options(command: &[OsString], leftovers: Leftovers) -> Options<'_> {
-        Options { command, leftovers, time_left: None, supervisor: process::Command::new(own_program()) }
+        Options { command, leftovers, time_left: None, supervisor: process::Command::new(os::own_program()) }
     }
 
     /// Waits until all processes have ended. Cancel-safe.

@@ -14,7 +14,7 @@ mod lock;
 mod service;
 mod session;
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tenure_client::LeaseId;
@@ -153,6 +153,7 @@ pub enum Command {
     Cert(Cert),
     Version(Version),
     Completion(Completion),
+    Manual(Manual),
     #[command(subcommand)]
     Bench(Bench),
     #[command(hide = true)]
@@ -414,6 +415,16 @@ pub struct Completion {
     /// The shell to generate it for
     #[arg(value_enum)]
     pub shell: clap_complete::Shell,
+}
+
+/// Write a manual page for each command
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure manual ~/.local/share/man/man1 && man tenure-lease-grant")]
+pub struct Manual {
+    /// The directory for the pages. It is created if it is missing
+    pub directory: PathBuf,
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ mod interruptible;
 mod kv;
 mod lease;
 mod lock;
+mod manual;
 mod member;
 mod problem;
 mod program;
@@ -80,6 +81,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
         Command::Snapshot(Snapshot::Convert(args)) => return convert::convert(args, out),
         Command::Version(_) => return program::version(out),
         Command::Completion(completion) => return program::completion(&completion, out),
+        Command::Manual(args) => return manual::write(&args.directory, program::offered()),
         Command::Cert(command) => return cert::cert(&command, out),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
         Command::Compare(args) => return compare::compare(&args, &cli.global, out),
@@ -125,6 +127,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             | Command::Snapshot(_)
             | Command::Version(_)
             | Command::Completion(_)
+            | Command::Manual(_)
             | Command::Cert(_)
             | Command::Compare(_)
             | Command::Bench(_)

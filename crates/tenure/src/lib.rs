@@ -16,6 +16,7 @@ mod global;
 mod hint;
 mod memory;
 mod notify;
+mod os;
 mod pauses;
 mod print;
 mod prompt;

@@ -25,11 +25,3 @@ pub(crate) async fn keep_returning() {
         return_free_memory();
     }
 }
-
-/// Turns off transparent huge pages. The allocator requests pages of 2 MiB, and the system clears a whole page on first use. On virtual
-/// machines, this blocked the replica's loop for up to 250 ms. Such pages also keep freed memory.
-pub(crate) fn want_small_pages() {
-    // If it fails, the program works, but with such pauses.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
-}

@@ -40,8 +40,7 @@ fn send(socket: &OsStr, state: &str) -> io::Result<()> {
 /// A name that starts with `@` is an abstract socket, not a file.
 fn address(socket: &OsStr) -> io::Result<SocketAddr> {
     match socket.as_bytes() {
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
+        [b'@', name @ ..] => crate::os::abstract_socket(name),
         [b'/', ..] => SocketAddr::from_pathname(socket),
         _ => Err(io::Error::new(io::ErrorKind::Unsupported, "it must be an absolute path or start with @")),
     }

@@ -2,15 +2,17 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use crate::os::uptime;
+
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Shorter pauses are common on busy machines and cause no election.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 pub async fn log() -> Infallible {
     loop {
-        let slept_from = boot_time();
+        let slept_from = uptime();
         tokio::time::sleep(INTERVAL).await;
-        if let Some(pause) = pause(boot_time().saturating_sub(slept_from)) {
+        if let Some(pause) = pause(uptime().saturating_sub(slept_from)) {
             tracing::warn!(
                 ?pause,
                 "this process was paused: it was stopped, got no CPU time, or the machine was suspended. If this member was the \
@@ -24,17 +26,6 @@ pub async fn log() -> Infallible {
 fn pause(slept: Duration) -> Option<Duration> {
     let pause = Duration::from_millis(slept.saturating_sub(INTERVAL).as_millis() as u64);
     (pause >= PAUSE_MIN).then_some(pause)
-}
-
-/// On Linux, this includes the time during which the machine was suspended.
-fn boot_time() -> Duration {
-    #[cfg(target_os = "linux")]
-    let clock = rustix::time::ClockId::Boottime;
-    #[cfg(not(target_os = "linux"))]
-    let clock = rustix::time::ClockId::Monotonic;
-    let time = rustix::time::clock_gettime(clock);
-    // The clock starts at 0, and nanoseconds stay below a second.
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 #[cfg(test)]

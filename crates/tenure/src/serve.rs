@@ -65,7 +65,7 @@ pub fn asked_for(args: impl IntoIterator<Item = OsString>) -> Option<(Verb, Vec<
 
 /// Runs a server until it gets a signal.
 pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
-    memory::want_small_pages();
+    crate::os::want_small_pages();
     let args = args.into_iter().map(text).collect::<Result<Vec<_>>>()?;
     let env = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
@@ -230,7 +230,7 @@ impl Signals {
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hangup: (!ignores_hangup("self")).then(|| signal(SignalKind::hangup())).transpose()?,
+            hangup: (!crate::child::is_nohup()).then(|| signal(SignalKind::hangup())).transpose()?,
         })
     }
 
@@ -254,34 +254,9 @@ impl Signals {
     }
 }
 
-/// Whether a process ignores SIGHUP, as under `nohup`. If that is unknown, the answer is yes.
-pub fn ignores_hangup(process: &str) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status"));
-    status.map_or(true, |status| is_hangup_ignored(&status))
-}
-
-/// The signals that a process ignores are bits in its status.
-fn is_hangup_ignored(status: &str) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let bits = ignored.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
-    let hangup = 1 << (SignalKind::hangup().as_raw_value() - 1);
-    bits.is_none_or(|bits| bits & hangup != 0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn whether_a_hangup_is_ignored_stands_in_the_status() {
-        let status =
-            |ignored: &str| format!("Name:\ttenure\nSigBlk:\t0000000000000000\nSigIgn:\t{ignored}\n");
-        assert!(
-            is_hangup_ignored(&status("0000000000000001")) && is_hangup_ignored(&status("ffffffffffffffff"))
-        );
-        assert!(!is_hangup_ignored(&status("0000000000001000")) && !is_hangup_ignored(&status("0")));
-        assert!(is_hangup_ignored("") && is_hangup_ignored(&status("?")), "nobody knows");
-    }
 
     fn words(words: &[&str]) -> Vec<OsString> {
         words.iter().map(OsString::from).collect()

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::frame;
+use crate::os;
 
 /// The shortest interval of the kernel, which counts in seconds.
 const KEEPALIVE: Duration = Duration::from_secs(1);
@@ -23,12 +24,12 @@ pub(super) fn prepare(stream: &TcpStream, dead_after: Duration) -> io::Result<()
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
-    socket.set_tcp_user_timeout(Some(dead_after))
+    os::give_up_after(&socket, dead_after)
 }
 
 /// Limits the unsent data in the kernel's buffer, so that writes are as slow as the link.
 pub(super) fn limit_unsent(stream: &TcpStream, bytes: u32) -> io::Result<()> {
-    SockRef::from(stream).set_tcp_notsent_lowat(bytes)
+    os::limit_unsent(&SockRef::from(stream), bytes)
 }
 
 /// How long a connection may seem alive after its other end has disappeared, if [`prepare`] was called for it. The kernel sends a probe

@@ -9,7 +9,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tenure_client::{ClientChannel, whole_seconds};
 use tenure_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, lease_client::LeaseClient,
@@ -26,7 +25,7 @@ use super::{
     unary::scattered,
 };
 
-/// For the runtime, the standard streams and the files in /proc.
+/// For the runtime, the standard streams and the files that show what servers use.
 const DESCRIPTORS_RESERVED: u64 = 64;
 
 /// What the clients of one server have seen.
@@ -107,10 +106,7 @@ pub async fn run(
 
 /// Raises the limit of open files, which is often 1,024.
 fn allow_connections(count: u64) -> Result<()> {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
-    let limit = if setrlimit(Resource::Nofile, raised).is_ok() { raised } else { limit };
-    let (allowed, needed) = (limit.current.unwrap_or(u64::MAX), count + DESCRIPTORS_RESERVED);
+    let (allowed, needed) = (tenure_server::raise_descriptor_limit(), count + DESCRIPTORS_RESERVED);
     ensure!(
         allowed >= needed,
         "this process may open only {allowed} files, but needs {needed}; raise the limit with `ulimit -n`, or use \

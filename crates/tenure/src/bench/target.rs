@@ -15,10 +15,7 @@ use tenure_proto::leases::leases_client::LeasesClient;
 use tenure_proto::v3lockpb::lock_client::LockClient;
 use tonic::Status;
 
-use super::{
-    args::Shared,
-    process::{self, Usage},
-};
+use super::{args::Shared, process::Usage};
 use crate::{global::Global, print};
 
 /// A range of 1,000 large values does not fit into tonic's default of 4 MiB.
@@ -81,7 +78,7 @@ impl Target {
         let mut found: Vec<u32> = pids.to_vec();
         if found.is_empty() {
             let addresses = client.endpoints().filter_map(address);
-            found = addresses.flat_map(process::listening).collect();
+            found = addresses.flat_map(crate::os::listening).collect();
             found.sort_unstable();
             found.dedup();
         }
@@ -92,7 +89,10 @@ impl Target {
                 endpoints.join(",")
             ));
         }
-        let name = found.first().and_then(|&pid| process::name(pid));
+        let name = found
+            .first()
+            .and_then(|&pid| crate::os::process(pid.cast_signed()))
+            .map(|process| print::shown(&process.name).to_string());
         Ok(Target {
             name: name.unwrap_or_else(|| endpoints.join(",")),
             endpoint: client.endpoints().collect::<Vec<_>>().join(","),

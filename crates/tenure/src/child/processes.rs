@@ -1,35 +1,14 @@
-//! Processes of this machine, as Linux shows them in `/proc`.
+//! Finds the processes of a command, and sends them signals.
 
-use std::{collections::BTreeMap, fmt, fs, os::fd::OwnedFd, path::Path, sync::LazyLock, time::Duration};
+use std::{collections::BTreeMap, fmt, os::fd::OwnedFd, time::Duration};
 
 use rustix::{
     io::{Errno, Result},
-    param::clock_ticks_per_second,
-    process::{
-        Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, pidfd_send_signal,
-        test_kill_process, waitpid,
-    },
+    process::{Pid, Signal, WaitOptions, getpid, kill_process, test_kill_process, waitpid},
 };
 
-use super::protocol::uptime;
-use crate::print::shown;
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Process {
-    pub id: i32,
-    pub parent: i32,
-    pub group: i32,
-    pub session: i32,
-    /// All its threads have ended, but its parent has not asked for its status yet.
-    pub is_zombie: bool,
-    /// A signal has paused it.
-    pub is_stopped: bool,
-    /// Its group gets the signals of its terminal.
-    pub is_in_foreground: bool,
-    name: Vec<u8>,
-    /// `None` if the process cannot be read.
-    started: Option<u64>,
-}
+pub use crate::os::{Process, are_visible};
+use crate::{os, print::shown};
 
 impl Process {
     pub fn own() -> Process {
@@ -43,33 +22,7 @@ impl Process {
 
     /// `None` if there is no such process, or if it is hidden.
     pub fn read(id: i32) -> Option<Process> {
-        Process::parse(id, &fs::read(format!("/proc/{id}/stat")).ok().filter(|_| are_visible())?)
-    }
-
-    fn parse(id: i32, stat: &[u8]) -> Option<Process> {
-        // The name in parentheses may contain any byte. The first field after it is the third field in proc(5).
-        let open = stat.iter().position(|byte| *byte == b'(')?;
-        let close = stat.iter().rposition(|byte| *byte == b')')?;
-        let fields: Vec<&str> = str::from_utf8(&stat[close + 1..]).ok()?.split_whitespace().collect();
-        let field = |place: usize| fields.get(place - 3).copied();
-        let number = |place: usize| field(place)?.parse::<i32>().ok();
-        Some(Process {
-            id,
-            parent: number(4)?,
-            group: number(5)?,
-            session: number(6)?,
-            // The state is that of the first thread only.
-            is_zombie: field(3)? == "Z" && number(20)? <= 1,
-            is_stopped: field(3)? == "T",
-            is_in_foreground: number(8)? == number(5)?,
-            name: stat.get(open + 1..close)?.to_vec(),
-            started: Some(field(22)?.parse().ok()?),
-        })
-    }
-
-    pub fn all() -> impl Iterator<Item = Process> {
-        let entries = fs::read_dir("/proc").into_iter().flatten();
-        entries.filter_map(|entry| Process::read(entry.ok()?.file_name().to_str()?.parse().ok()?))
+        os::process(id)
     }
 
     /// Identifies a process even if IDs are reused. It is greater for younger processes.
@@ -79,9 +32,7 @@ impl Process {
 
     /// Zero if it is unknown.
     pub fn age(&self) -> Duration {
-        let started =
-            self.started.map(|ticks| Duration::from_millis(ticks * 1000 / clock_ticks_per_second()));
-        started.map_or(Duration::ZERO, |started| uptime().saturating_sub(started))
+        self.started.map_or(Duration::ZERO, os::age)
     }
 
     pub fn has_ended(&self) -> bool {
@@ -91,9 +42,9 @@ impl Process {
         }
     }
 
-    /// Fails before Linux 5.3, and in some sandboxes.
+    /// A file that becomes readable when the process ends. Only Linux has it, from version 5.3, and not in all sandboxes.
     pub fn open(&self) -> Result<OwnedFd> {
-        pidfd_open(self.pid()?, PidfdFlags::empty())
+        os::open_process(self.pid()?)
     }
 
     /// It is no error if the process has ended.
@@ -103,7 +54,7 @@ impl Process {
         if Process::read(self.id).is_some_and(|now| self.is_replaced_by(&now)) {
             return Ok(());
         }
-        let sent = match file.and_then(|file| pidfd_send_signal(file, signal)) {
+        let sent = match file.and_then(|file| os::signal_process(&file, signal)) {
             Err(error) if error != Errno::SRCH => kill_process(self.pid()?, signal),
             sent => sent,
         };
@@ -131,29 +82,26 @@ impl fmt::Display for Process {
     }
 }
 
-/// Whether `/proc` is mounted for this PID namespace. Otherwise, its IDs mean other processes, and this module finds none.
-pub fn are_visible() -> bool {
-    static ARE_VISIBLE: LazyLock<bool> = LazyLock::new(|| {
-        fs::read_link("/proc/self").is_ok_and(|id| id == Path::new(&getpid().as_raw_pid().to_string()))
-    });
-    *ARE_VISIBLE
-}
-
+/// The children of a process, with the orphans that it has adopted.
 pub fn children(parent: i32) -> Vec<Process> {
-    Tree::read().children(parent)
+    Tree::of(parent).children(parent)
 }
 
 /// All descendants of a process, including zombies. Parents come first, so that a script is killed before it can start its next line.
 pub fn below(root: i32) -> Vec<Process> {
-    let mut tree = Tree::read();
+    let mut tree = Tree::of(root);
     let children = tree.children(root);
     tree.with_descendants(children)
 }
 
 /// The processes that were below a child of this one, which has ended. Older children and their descendants do not come from it.
 pub fn adopted_from(ended: &Process) -> Vec<Process> {
-    let mut tree = Tree::read();
-    let mut children = tree.children(getpid().as_raw_pid());
+    if !os::ADOPTS_ORPHANS {
+        return below(ended.id).into_iter().filter(|process| !process.is_zombie).collect();
+    }
+    let own = getpid().as_raw_pid();
+    let mut tree = Tree::of(own);
+    let mut children = tree.children(own);
     children.retain(|child| child.birth() > ended.birth());
     tree.with_descendants(children)
 }
@@ -162,22 +110,22 @@ pub fn adopted_from(ended: &Process) -> Vec<Process> {
 enum Tree {
     /// The kernel lists them. This is fast however many processes the machine has, and includes hidden ones.
     Listed,
-    /// All processes by their parent, for kernels without `CONFIG_PROC_CHILDREN`.
+    /// All processes by their parent.
     Scanned(BTreeMap<i32, Vec<Process>>),
 }
 
 impl Tree {
-    fn read() -> Tree {
-        if are_visible() && Path::new("/proc/thread-self/children").exists() {
-            Tree::Listed
-        } else {
-            Tree::scan()
-        }
+    fn of(root: i32) -> Tree {
+        if os::lists_children() { Tree::Listed } else { Tree::scan(root) }
     }
 
-    fn scan() -> Tree {
+    fn scan(root: i32) -> Tree {
+        let mut all = os::processes();
+        if !os::ADOPTS_ORPHANS {
+            adopt_by_group(root, &mut all);
+        }
         let mut children = BTreeMap::<i32, Vec<Process>>::new();
-        for process in Process::all() {
+        for process in all {
             children.entry(process.parent).or_default().push(process);
         }
         Tree::Scanned(children)
@@ -186,13 +134,7 @@ impl Tree {
     fn children(&mut self, parent: i32) -> Vec<Process> {
         match self {
             Tree::Scanned(children) => children.remove(&parent).unwrap_or_default(),
-            Tree::Listed => {
-                let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten();
-                let lists: String = threads
-                    .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("children")).ok())
-                    .collect();
-                lists.split_whitespace().filter_map(|id| id.parse().ok()).map(Process::with_id).collect()
-            }
+            Tree::Listed => os::children(parent).into_iter().map(Process::with_id).collect(),
         }
     }
 
@@ -206,40 +148,59 @@ impl Tree {
     }
 }
 
+/// For systems on which init gets all orphans: makes a supervisor the parent of those that come from its command.
+///
+/// They are in the supervisor's group, or in the foreground of a terminal in that of `tenure`. The second group counts only if `tenure`
+/// leads it. Otherwise, it also has the orphans of other commands of a script.
+fn adopt_by_group(supervisor: i32, all: &mut [Process]) {
+    let sessions: BTreeMap<i32, i32> = all.iter().map(|process| (process.id, process.session)).collect();
+    let root = all.iter().find(|process| process.id == supervisor && process.parent > 1).cloned();
+    for process in all.iter_mut().filter(|process| process.id != supervisor) {
+        let is_orphan = process.parent == 1 || sessions.get(&process.parent) != Some(&process.session);
+        let is_in_job =
+            root.as_ref().is_some_and(|root| process.group == root.parent && process.birth() > root.birth());
+        if is_orphan && (process.group == supervisor || is_in_job) {
+            process.parent = supervisor;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
 
-    fn parse(name: &[u8], state: &str, thread_count: u32) -> Process {
-        let rest = format!(") {state} 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 {thread_count} 0 77 0\n");
-        Process::parse(9, &[b"9 (", name, rest.as_bytes()].concat()).expect("it is complete")
-    }
-
-    #[test]
-    fn a_name_may_contain_any_byte() {
-        for name in [&b"sh"[..], b"", b"a) Z 5 (b", b"line\nbreak", b"cut \xe5\xa4"] {
-            let process = parse(name, "S", 1);
-            assert_eq!((&process.name[..], process.parent, process.birth()), (name, 1, (77, 9)));
-        }
-    }
-
-    #[test]
-    fn a_process_runs_until_its_last_thread_ends() {
-        assert!(!parse(b"java", "Z", 2).is_zombie);
-        assert!(parse(b"java", "Z", 1).is_zombie);
-    }
-
     #[test]
     fn children_are_found_with_and_without_the_lists_of_the_kernel() {
         let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().expect("it runs");
-        for mut tree in [Tree::read(), Tree::scan()] {
+        for mut tree in [Tree::of(Process::own().id), Tree::scan(Process::own().id)] {
             assert!(
                 tree.children(Process::own().id).iter().any(|found| found.id == child.id().cast_signed())
             );
         }
         child.wait().expect("it ends with its input");
+    }
+
+    #[test]
+    fn only_the_orphans_of_the_command_are_adopted_by_their_group() {
+        let adopted = |table: &[(i32, i32, i32, i32)]| {
+            let process =
+                |&(id, parent, group, session)| Process { id, parent, group, session, ..Process::default() };
+            let mut all: Vec<_> = table.iter().map(process).collect();
+            adopt_by_group(30, &mut all);
+            all.iter().filter(|process| process.parent == 30).map(|process| process.id).collect::<Vec<_>>()
+        };
+        let (shell, supervisor) = ((10, 1, 10, 10), (30, 20, 30, 30));
+        // 41 is the child of an orphan, and 42 comes from another command.
+        let script =
+            [shell, (20, 10, 10, 10), (30, 20, 30, 10), (40, 1, 30, 10), (41, 40, 30, 10), (42, 1, 10, 10)];
+        assert_eq!(adopted(&script), [40]);
+        // 25 is older than the supervisor, and 41 is the next command of a pipeline.
+        let job = [shell, (20, 10, 20, 10), (25, 1, 20, 10), supervisor, (40, 1, 20, 10), (41, 10, 20, 10)];
+        assert_eq!(adopted(&job), [40]);
+        let script_in_foreground = [shell, (20, 10, 10, 10), supervisor, (40, 1, 10, 10)];
+        assert_eq!(adopted(&script_in_foreground), [0; 0]);
     }
 
     #[test]

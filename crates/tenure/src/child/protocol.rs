@@ -3,8 +3,9 @@
 
 use std::{io::Write, time::Duration};
 
-use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
+
+use crate::os::uptime;
 
 /// Milliseconds since the machine has started, including the time in which it was suspended. A duration would grow by each delay on its way
 /// to the supervisor.
@@ -20,10 +21,6 @@ impl Deadline {
     pub fn remaining(self) -> Duration {
         Duration::from_millis(self.0).saturating_sub(uptime())
     }
-}
-
-pub fn uptime() -> Duration {
-    clock_gettime(ClockId::Boottime).try_into().expect("this clock starts at zero")
 }
 
 /// Each is sent at most once, as a line of JSON. So they fit into the socket's buffer, and sending never blocks.

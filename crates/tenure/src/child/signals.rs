@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
 use super::{init, processes::Process, sys};
-use crate::{exit, print};
+use crate::{exit, os, print};
 
 /// The signals that a command gets from `tenure`. The others cannot be caught, or are about this process itself, such as SIGPIPE.
 pub(super) fn passed_on() -> impl Iterator<Item = Signal> {
@@ -30,9 +30,8 @@ pub(super) fn passed_on() -> impl Iterator<Item = Signal> {
         Signal::VTALARM,
         Signal::PROF,
         Signal::IO,
-        Signal::POWER,
     ];
-    fatal.into_iter().chain(sys::real_time_signals()).chain(HARMLESS)
+    fatal.into_iter().chain(os::more_signals()).chain(HARMLESS)
 }
 
 /// These end no process.

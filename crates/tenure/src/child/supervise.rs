@@ -1,7 +1,7 @@
 //! The process between `tenure` and a command. It kills the command if `tenure` ends or does not extend the deadline.
 //!
-//! It is a subreaper, so all processes of the command stay below it. They have ended exactly when it has no children. The kernel tells
-//! that even for processes that `/proc` hides.
+//! On Linux, it is a subreaper, so all processes of the command stay below it. They have ended exactly when it has no children. The kernel
+//! tells that even for processes that `/proc` hides.
 
 use std::{
     fs::File,
@@ -20,7 +20,7 @@ use anyhow::{Result, anyhow};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::{Errno, ioctl_fionbio},
-    process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, setsid, wait},
+    process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait},
 };
 
 use super::{
@@ -33,7 +33,7 @@ use super::{
 use crate::{
     duration::show,
     exit::{self, Failure},
-    print,
+    os, print,
 };
 
 /// The exit codes of shells.
@@ -45,7 +45,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(250);
 
 pub fn supervise(args: &Supervise) -> Result<()> {
     print::notes::detach()?;
-    set_child_subreaper(Some(getpid()))?;
+    os::adopt_orphans()?;
     let control = File::from(match args.control {
         Some(number) => sys::take_inherited(number)?,
         None => io::stdin().as_fd().try_clone_to_owned()?,
@@ -149,7 +149,7 @@ impl Supervisor {
                     Report::Exited { status: status.as_raw() }.write(&self.control);
                 }
                 Ok(Some(_)) => {}
-                Err(Errno::CHILD) => return false,
+                Err(Errno::CHILD) => return !os::ADOPTS_ORPHANS && has_orphans(),
                 Ok(None) | Err(_) => return true,
             }
         }
@@ -158,6 +158,8 @@ impl Supervisor {
     /// Returns after a message, the end of a child, or a deadline. It may also return earlier.
     fn sleep(&mut self, until: Option<Deadline>) {
         let left = self.deadline.into_iter().chain(until).map(Deadline::remaining).min();
+        // No signal tells when an orphan ends.
+        let left = if os::ADOPTS_ORPHANS || self.status.is_none() { left } else { left.or(Some(SLEEP_MAX)) };
         let timeout = left.map(|left| left.min(SLEEP_MAX).try_into().expect("it is short"));
         let mut files = [PollFd::new(&self.control, PollFlags::IN), PollFd::new(&self.exits, PollFlags::IN)];
         let _ = poll(&mut files, timeout.as_ref());
@@ -176,4 +178,8 @@ impl Supervisor {
             thread::sleep(pause);
         }
     }
+}
+
+fn has_orphans() -> bool {
+    processes::below(getpid().as_raw_pid()).iter().any(|process| !process.is_zombie)
 }

@@ -8,10 +8,7 @@ use std::{
     ptr,
 };
 
-use rustix::{
-    io::Errno,
-    process::{Signal, getpid, getppid, set_parent_process_death_signal},
-};
+use rustix::process::Signal;
 use tokio::process::Command;
 
 pub fn is_ignored(signal: Signal) -> bool {
@@ -27,19 +24,6 @@ pub fn ignore_in(command: &mut Command, signals: &'static [Signal]) {
                 libc::signal(signal.as_raw(), libc::SIG_IGN);
             }
             Ok(())
-        });
-    }
-}
-
-/// Makes the kernel kill a program when the thread that has started it ends.
-pub fn die_with_parent(command: &mut Command) {
-    let parent = getpid();
-    // SAFETY: these system calls may be made between fork and exec, and nothing is allocated.
-    unsafe {
-        command.pre_exec(move || {
-            set_parent_process_death_signal(Some(Signal::KILL))?;
-            // The parent may have ended before that call.
-            if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
         });
     }
 }
@@ -62,11 +46,6 @@ fn action(signal: Signal) -> libc::sigaction {
         libc::sigaction(signal.as_raw(), ptr::null(), &mut action);
         action
     }
-}
-
-pub fn real_time_signals() -> impl Iterator<Item = Signal> {
-    // SAFETY: this range has only valid signals that libc does not reserve.
-    (libc::SIGRTMIN()..=libc::SIGRTMAX()).map(|number| unsafe { Signal::from_raw_unchecked(number) })
 }
 
 /// Takes a descriptor from the parent process, and hides it from children.

@@ -81,7 +81,7 @@ pub enum Snapshot {
     Convert(Convert),
 }
 
-/// Back up all keys and leases of a running cluster
+/// Back up all keys, leases, users and roles of a running cluster
 ///
 /// The backup is consistent: it shows a single point in time. The file appears under its name only after its SHA-256 was verified and
 /// it was fsynced.

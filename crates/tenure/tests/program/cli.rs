@@ -252,6 +252,31 @@ fn commands_do_not_consume_the_input_of_a_shell_loop() {
 }
 
 #[test]
+fn each_command_has_a_manual_page_with_its_flags_and_examples() {
+    let dir = tempfile::tempdir().expect("a directory");
+    done(tenure(&["manual", "man/man1"]).current_dir(dir.path()).env("TENURE_ENDPOINTS", "secret:1"));
+    let page = |name: &str| {
+        std::fs::read_to_string(dir.path().join(format!("man/man1/{name}.1")))
+            .map(|page| page.replace('\\', ""))
+    };
+    let grant = page("tenure-lease-grant").expect("a page");
+    assert!(
+        grant.contains("--holder") && grant.contains("\n  tenure lease grant ") && !grant.contains("secret"),
+        "{grant}"
+    );
+    assert!(page("tenure-serve").expect("a page").contains("--listen-client-urls"));
+    assert!(page("tenure").expect("a page").contains("tenure-lease(1)"));
+    assert!(page("tenure-supervise").is_err() && page("tenure-help").is_err());
+
+    let refused = output_of(tenure(&["manual", "man/man1/tenure.1"]).current_dir(dir.path()));
+    assert!(
+        stderr(&refused).contains("cannot write the manual pages to man/man1/tenure.1"),
+        "{}",
+        stderr(&refused)
+    );
+}
+
+#[test]
 fn an_archive_contains_the_program_licences_and_protos() {
     let dir = tempfile::tempdir().expect("a directory");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/archive.sh");

@@ -3,8 +3,9 @@
 use crate::repository::Repository;
 use crate::{Complaints, judge};
 
-/// Allowed dependencies between our crates, as in the diagram of ARCHITECTURE.md.
+/// Allowed dependencies between our crates, as in the table of ARCHITECTURE.md.
 const ARROWS: &[(&str, &[&str])] = &[
+    ("protobuf-build", &[]),
     ("tenure-state", &[]),
     ("tenure-proto", &[]),
     ("tenure-replica", &["tenure-state", "tenure-proto"]),

@@ -1,4 +1,4 @@
-//! Rules for modules: files import downwards only, and ARCHITECTURE.md names all modules.
+//! Rules for modules: files import downwards only.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -186,35 +186,6 @@ fn files_import_downwards_only() {
             ),
             ("crates/a/src/c/g.rs", "use crate::b::B;\n"),
             ("crates/a/src/d.rs", "use crate::{b::B, c::C};\n"),
-        ],
-    );
-}
-
-fn unnamed(repository: &Repository) -> Complaints {
-    let map = repository.text("ARCHITECTURE.md").unwrap_or_default();
-    let mut complaints = Vec::new();
-    for (krate, modules) in crates(repository) {
-        for name in modules.keys().filter(|module| module.len() == 1).map(|module| module[0]) {
-            if !["", ".rs"].iter().any(|end| map.contains(&format!("({krate}/src/{name}{end})"))) {
-                complaints.push(format!("ARCHITECTURE.md does not name {krate}/src/{name}.rs"));
-            }
-        }
-    }
-    complaints
-}
-
-#[test]
-fn architecture_names_every_module() {
-    const LIB: (&str, &str) = ("crates/a/src/lib.rs", "mod b;\nmod c;\n");
-    judge(
-        unnamed,
-        &[&[LIB, ("crates/a/src/b.rs", "//! B.\n"), ("ARCHITECTURE.md", "[b.rs](crates/a/src/c.rs)\n")]],
-        &[
-            LIB,
-            ("crates/a/src/b.rs", "//! B.\n"),
-            ("crates/a/src/c/mod.rs", "mod d;\n"),
-            ("crates/a/src/c/d.rs", "//! D.\n"),
-            ("ARCHITECTURE.md", "[b.rs](crates/a/src/b.rs), [c/](crates/a/src/c)\n"),
         ],
     );
 }

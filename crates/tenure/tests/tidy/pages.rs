@@ -1,4 +1,4 @@
-//! Rules for documentation: links, names of code, the changelog and the decisions.
+//! Rules for documentation: links, names of code, translations, the changelog and the decisions.
 
 use std::collections::BTreeSet;
 
@@ -25,17 +25,22 @@ fn prose(text: &str) -> String {
     prose
 }
 
-/// The files of the repository that a page links to, without `#` fragments.
+/// The files of the repository that a page links to.
 fn links(name: &str, text: &str) -> Vec<String> {
+    links_with_anchors(name, text).into_iter().map(|(file, _)| file).collect()
+}
+
+fn links_with_anchors(name: &str, text: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let prose = prose(text);
     for (at, _) in prose.match_indices("](") {
         let target = &prose[at + 2..];
         let target = &target[..target.find(')').unwrap_or(0)];
-        let target = target.split('#').next().unwrap_or_default();
-        if target.is_empty() || target.contains("://") || target.starts_with("mailto:") {
+        if target.contains("://") || target.starts_with("mailto:") {
             continue;
         }
+        let (target, anchor) = target.split_once('#').unwrap_or((target, ""));
+        let target = if target.is_empty() { name.rsplit('/').next().unwrap_or(name) } else { target };
         let mut parts: Vec<&str> = name.split('/').collect();
         parts.pop();
         for part in target.trim_end_matches('/').split('/') {
@@ -47,17 +52,30 @@ fn links(name: &str, text: &str) -> Vec<String> {
                 part => parts.push(part),
             }
         }
-        found.push(parts.join("/"));
+        found.push((parts.join("/"), anchor.to_string()));
     }
     found
+}
+
+/// The anchors that GitHub gives to the headings of a page.
+fn anchors(text: &str) -> Vec<String> {
+    let anchor = |heading: &str| {
+        let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        title.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).collect()
+    };
+    prose(text).lines().filter(|line| line.starts_with('#')).map(anchor).collect()
 }
 
 fn broken_links(repository: &Repository) -> Complaints {
     let mut complaints = Vec::new();
     for (name, text) in pages(repository) {
-        for link in links(name, text) {
+        for (link, anchor) in links_with_anchors(name, text) {
             if !repository.contains(&link) && !repository.has_folder(&link) {
                 complaints.push(format!("{name}: links to {link}, which is not there"));
+            } else if !anchor.is_empty()
+                && !anchors(repository.text(&link).unwrap_or_default()).contains(&anchor)
+            {
+                complaints.push(format!("{name}: links to {link}#{anchor}, which is no heading"));
             }
         }
     }
@@ -70,15 +88,16 @@ fn every_link_leads_somewhere() {
         broken_links,
         &[
             &[("README.md", "[a](docs/a.md)\n")],
+            &[("README.md", "# A\n[b](#b)\n")],
             &[("docs/a.md", "[a](README.md)\n"), ("README.md", "")],
             &[("docs/a.md", "[a](../../README.md#b)\n"), ("README.md", "")],
         ],
         &[
             (
                 "README.md",
-                "[a](docs/a.md#part) [b](https://example.com/c) [c](docs/) [d](#here)\n```\n[e](f)\n```\n",
+                "[a](docs/a.md#part) [b](https://example.com/c) [c](docs/) [d](#here)\n```\n[e](f)\n```\n# Here\n",
             ),
-            ("docs/a.md", "[a](../README.md)\n"),
+            ("docs/a.md", "[a](../README.md)\n## `Part`?\n"),
         ],
     );
 }
@@ -115,6 +134,92 @@ fn every_page_can_be_found() {
             ("docs/b/c.md", ""),
         ],
     );
+}
+
+/// ARCHITECTURE.md links to each top-level folder and each crate.
+fn unexplained_folders(repository: &Repository) -> Complaints {
+    let explained = links("ARCHITECTURE.md", repository.text("ARCHITECTURE.md").unwrap_or_default());
+    let mut folders = BTreeSet::new();
+    for (name, _) in repository.texts().filter(|(name, _)| !name.starts_with('.')) {
+        let depth = if name.starts_with("crates/") { 2 } else { 1 };
+        folders.extend(name.match_indices('/').take(depth).map(|(at, _)| &name[..at]));
+    }
+    let missing = folders.into_iter().filter(|folder| !explained.iter().any(|link| link == folder));
+    missing.map(|folder| format!("ARCHITECTURE.md does not link to {folder}")).collect()
+}
+
+#[test]
+fn architecture_explains_every_folder_and_crate() {
+    let files = |page| [("crates/a/src/b.rs", ""), ("deploy/c/d.yaml", ""), ("ARCHITECTURE.md", page)];
+    judge(
+        unexplained_folders,
+        &[&files("[a](crates) [b](deploy)"), &files("[a](crates) [b](crates/a)")],
+        &files("[a](crates/) [b](crates/a) [c](deploy/)"),
+    );
+}
+
+/// Each English page that has a translation, and that translation.
+const TRANSLATIONS: [(&str, &str); 6] = [
+    ("README.md", "docs/zh/README.md"),
+    ("docs/tutorial.md", "docs/zh/tutorial.md"),
+    ("docs/guides/leases.md", "docs/zh/leases.md"),
+    ("docs/guides/locks.md", "docs/zh/locks.md"),
+    ("docs/guides/services.md", "docs/zh/services.md"),
+    ("docs/guides/config-sets.md", "docs/zh/config-sets.md"),
+];
+
+/// The lines of all code blocks, without comments, which may be translated.
+fn commands(text: &str) -> Vec<&str> {
+    let mut is_fenced = false;
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        if line.trim_start().starts_with("```") {
+            is_fenced = !is_fenced;
+        } else if is_fenced || line.starts_with("    ") {
+            let comment = ["# ", "// "].iter().flat_map(|mark| line.match_indices(mark)).map(|(at, _)| at);
+            let end = comment.filter(|at| *at == 0 || line[..*at].ends_with(' ')).min();
+            lines.push(line[..end.unwrap_or(line.len())].trim_end());
+        }
+    }
+    lines
+}
+
+fn outdated_translations(repository: &Repository) -> Complaints {
+    let mut complaints = Vec::new();
+    for (english, chinese) in TRANSLATIONS {
+        let Some(original) = repository.text(english) else { continue };
+        let translation = repository.text(chinese).unwrap_or_default();
+        let (ours, theirs) = (commands(original), commands(translation));
+        if let Some(at) = (0..ours.len().max(theirs.len())).find(|at| ours.get(*at) != theirs.get(*at)) {
+            complaints.push(format!(
+                "{chinese} has {:?} where {english} has {:?}",
+                theirs.get(at),
+                ours.get(at)
+            ));
+        }
+        if anchors(original).len() != anchors(translation).len() {
+            complaints.push(format!("{chinese} and {english} have different numbers of headings"));
+        }
+    }
+    complaints
+}
+
+#[test]
+fn translations_have_the_commands_of_the_english_pages() {
+    let english = ("README.md", "# A\n\n    tenure dev   # start\n```sh\ncurl http://a/#b\n```\n");
+    let chinese = |text| [english, ("docs/zh/README.md", text)];
+    judge(
+        outdated_translations,
+        &[
+            &[english],
+            &chinese("# 甲\n\n    tenure serve # 启动\n```sh\ncurl http://a/#b\n```\n"),
+            &chinese("# 甲\n\n    tenure dev # 启动\n```sh\ncurl http://a/#c\n```\n"),
+            &chinese("# 甲\n\n    tenure dev # 启动\n"),
+            &chinese("    tenure dev # 启动\n```sh\ncurl http://a/#b\n```\n"),
+        ],
+        &chinese("# 甲\n\n    tenure dev # 启动\n```sh\ncurl http://a/#b\n```\n"),
+    );
+    assert!(TRANSLATIONS.iter().all(|(english, _)| Repository::here().contains(english)));
 }
 
 /// The code that a page names, each with its file: `crates/…/file.rs:symbol`, or a link [`symbol`](…/file.rs).

@@ -15,13 +15,11 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-sim/src/main/clock.rs", "how long the simulator has run"),
     ("crates/tenure/src/bench/clock.rs", "how long a server took to answer"),
     ("crates/tenure/src/child.rs", "when to check the deadline of a command again"),
-    (
-        "crates/tenure/src/child/protocol.rs",
-        "passes the client's deadline to the supervisor, on the same clock",
-    ),
+    ("crates/tenure/src/os/linux.rs", "the client's clock, for the supervisor and for pauses of the process"),
+    ("crates/tenure/src/os/portable.rs", "the same, and the age of processes"),
+    ("crates/tenure-server/src/metrics/process.rs", "CPU time"),
     ("crates/tenure/src/child/relay.rs", "when a signal arrived"),
     ("crates/tenure/src/child/witness.rs", "when a signal reached the process group"),
-    ("crates/tenure/src/pauses.rs", "how long the process was paused"),
     ("crates/tenure-text/src/show.rs", "shows dates from a server, and does not read the clock"),
     ("crates/tenure/src/commands/config/watch/reload.rs", "when to repeat a failed command"),
     ("crates/tenure/src/commands/endpoint.rs", "how long an endpoint took to answer"),
@@ -36,7 +34,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-agent/src/serve/live.rs", "how long a read took"),
     ("crates/tenure-agent/src/services/health.rs", "how long a check has failed"),
     ("crates/tenure-client/src/channel.rs", "how long an endpoint that failed is left alone"),
-    ("crates/tenure-client/src/clock.rs", "the time that a holder counts its lease by"),
+    ("crates/tenure-client/src/os.rs", "the time that a holder counts its lease by"),
     ("crates/tenure-storage/src/checkpoint.rs", "when the next checkpoint is due, and how long one took"),
     ("crates/tenure-server/src/edge/leader.rs", "how long there is no leader"),
     ("crates/tenure-server/src/denied_renewals.rs", "how long ago a renewal was refused, for people"),
@@ -81,6 +79,9 @@ const UNSAFE: &[(&str, &str)] = &[
         "opening a memory map is undefined behaviour if others change the file",
     ),
     ("crates/tenure/src/child/sys.rs", "ignored signals and inherited descriptors have no safe functions"),
+    ("crates/tenure/src/os/linux.rs", "real-time signals and code between fork and exec"),
+    ("crates/tenure/src/os/portable.rs", "the group and session of any process"),
+    ("crates/tenure-storage/src/os/linux.rs", "returning mapped pages and the memory of the C library"),
     ("crates/tenure/src/memory.rs", "the allocator has a function in C to return memory"),
 ];
 
@@ -294,12 +295,40 @@ fn only_a_few_files_read_a_clock() {
         &[
             &[("crates/tenure-server/src/edge/etcd/kv.rs", "fn a() { let now = Instant::now(); }\n")],
             &[("crates/tenure-replica/src/lib.rs", "fn a() { std::time::SystemTime::now(); }\n")],
-            &[("crates/tenure-client/src/clock.rs", "fn a() {}\n")],
+            &[("crates/tenure-client/src/os.rs", "fn a() {}\n")],
         ],
         &[
             ("crates/tenure-server/src/a.rs", "//! Not Instant::now.\n"),
             ("crates/a/tests/b.rs", "fn a() { Instant::now(); }\n"),
         ],
+    );
+}
+
+/// Code for one system is in the module `os`. Syncs go through std, which makes them durable on macOS too.
+fn one_system(repository: &Repository) -> Complaints {
+    let mut complaints = Vec::new();
+    for (name, text) in repository.rust().filter(|(name, _)| !is_test(name) && name.contains("/src/")) {
+        let is_os = name.ends_with("/src/os.rs") || name.contains("/src/os/");
+        let words: &[&str] = if is_os { &[] } else { &["target_os", "\"/proc"] };
+        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+        for word in words.iter().chain(&["::fsync", "::fdatasync"]).filter(|word| code.contains(**word)) {
+            complaints.push(format!("{name}: {word} is not the same on all systems"));
+        }
+    }
+    complaints
+}
+
+#[test]
+fn code_for_one_system_is_in_one_module() {
+    let (read, sync) = ("fn a() { read(\"/proc/stat\") }\n", "fn a() { rustix::fs::fsync(b) }\n");
+    judge(
+        one_system,
+        &[
+            &[("crates/a/src/b.rs", read)],
+            &[("crates/a/src/b.rs", "#[cfg(target_os = \"linux\")]\nfn a() {}\n")],
+            &[("crates/a/src/os/portable.rs", sync)],
+        ],
+        &[("crates/a/src/os/linux.rs", read), ("crates/a/tests/b.rs", read)],
     );
 }
 

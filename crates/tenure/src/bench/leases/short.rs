@@ -94,7 +94,7 @@ impl StallWatcher {
             let stop = Arc::clone(&watcher.stop);
             let thread = thread::Builder::new().name("stalls".to_owned());
             watcher.threads.push(thread.spawn(move || {
-                stay_on(core);
+                crate::os::stay_on(core);
                 watch(&stop)
             })?);
         }
@@ -135,23 +135,6 @@ fn watch(stop: &AtomicBool) -> Stalls {
             return stalls;
         }
     }
-}
-
-/// Keeps this thread on one of the cores that this process may use.
-fn stay_on(core: usize) {
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-        let allowed = sched_getaffinity(None).unwrap_or_default();
-        if let Some(core) = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).nth(core) {
-            let mut only = CpuSet::new();
-            only.set(core);
-            // Without it, the thread may run on any core, and notices fewer stalls.
-            let _ = sched_setaffinity(None, &only);
-        }
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = core;
 }
 
 #[cfg(test)]

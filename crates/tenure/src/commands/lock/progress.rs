@@ -91,6 +91,8 @@ fn present(holder: &Lease) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
     let age_ms = now.saturating_sub(holder.granted_at_unix_ms.cast_unsigned());
     let renewed_ms = holder.ttl_ms.saturating_sub(holder.remaining_ms);
+    // The two times come from different clocks.
+    let age_ms = age_ms.max(renewed_ms);
     let (age, renewed) = (rough(age_ms), rough(renewed_ms));
     format!("held by {who}, whose lease is {age} old and was renewed {renewed} ago")
 }

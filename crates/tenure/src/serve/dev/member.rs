@@ -4,7 +4,7 @@ use std::{
     env,
     fs::{self, File},
     net::Ipv4Addr,
-    os::unix::{fs::MetadataExt, process::ExitStatusExt},
+    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
 };
@@ -15,7 +15,7 @@ use tenure_server::config::{Host, ListenUrl};
 use tokio::process::{Child, Command};
 
 use super::{ports::Ports, settings::Shared};
-use crate::child::{die_with_parent, processes::Process};
+use crate::{child::processes::Process, os};
 
 pub struct Member {
     pub name: String,
@@ -74,7 +74,7 @@ impl Member {
         command.args(["serve", "--config-file"]).arg(self.config_file()).env_remove("NOTIFY_SOCKET");
         // Ctrl-C must reach only `dev`, which stops its clients before the members.
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).process_group(0);
-        die_with_parent(&mut command);
+        os::die_with_parent(&mut command);
         let child = command.spawn().with_context(|| format!("cannot start the member {}", self.name))?;
         self.process = child.id().map(|id| Process::with_id(id.cast_signed()));
         self.child = Some(child);
@@ -133,13 +133,9 @@ impl Member {
 pub fn server_in(data_dir: &Path) -> Option<Process> {
     let lock = data_dir.join("LOCK");
     let process = Process::read(fs::read_to_string(&lock).ok()?.trim().parse().ok()?)?;
-    let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    let lock = identity(&lock)?;
-    let mut descriptors = fs::read_dir(format!("/proc/{}/fd", process.id)).ok()?.flatten();
-    let has_lock = descriptors.any(|descriptor| identity(&descriptor.path()) == Some(lock));
+    let has_lock = os::has_locked(process.id, &lock);
     // Commands such as `tenure check` take the lock too.
-    let words = fs::read(format!("/proc/{}/cmdline", process.id)).ok()?;
-    let is_server = words.split(|byte| *byte == 0).nth(1) == Some(b"serve");
+    let is_server = os::arguments(process.id).get(1).is_some_and(|word| word == b"serve");
     (has_lock && is_server).then_some(process)
 }
 

@@ -95,17 +95,6 @@ fn marker_of(file: &Path) -> PathBuf {
 /// Whether the last process has left a marker, or could not have left one. A file that is mounted into a container outlives its directory.
 fn may_be_pending(file: &Path) -> bool {
     let marker = marker_of(file);
-    File::create_new(&marker).and_then(|_| fs::remove_file(&marker)).is_err() || is_mounted(file)
-}
-
-#[cfg(target_os = "linux")]
-fn is_mounted(file: &Path) -> bool {
-    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
-    statx(CWD, file, AtFlags::empty(), StatxFlags::empty())
-        .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_mounted(_: &Path) -> bool {
-    false
+    File::create_new(&marker).and_then(|_| fs::remove_file(&marker)).is_err()
+        || crate::os::is_mount_point(file)
 }

@@ -1,0 +1,37 @@
+//! Options of sockets on any Unix, and what `sysinfo` tells about this process.
+
+use std::time::Duration;
+use std::{fs, io};
+
+use socket2::{Socket, TcpKeepalive};
+use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
+
+use super::Usage;
+
+/// Closes an idle connection whose probes, one each second, are not acknowledged within this time. A connection with unacknowledged data
+/// ends only when writes to it stall.
+pub(crate) fn give_up_after(socket: &Socket, time: Duration) -> io::Result<()> {
+    // Systems limit the number of probes.
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_retries(time.as_secs().clamp(1, 100) as u32))
+}
+
+/// Limits the kernel's whole buffer, which also has the data that is on its way.
+pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) -> io::Result<()> {
+    socket.set_send_buffer_size(bytes as usize)
+}
+
+pub(crate) fn usage() -> Usage {
+    // Reading the directory uses a descriptor itself, which is not counted.
+    let descriptor_count = fs::read_dir("/dev/fd").ok().map(|all| all.count().saturating_sub(1));
+    let (id, mut system) = (Pid::from_u32(std::process::id()), System::new());
+    let memory = ProcessRefreshKind::nothing().without_tasks().with_memory();
+    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, memory);
+    let process = system.process(id);
+    Usage {
+        descriptor_count,
+        resident_bytes: process.map(|process| process.memory() as f64),
+        virtual_bytes: process.map(|process| process.virtual_memory() as f64),
+        started_unix_seconds: process.map(|process| process.start_time() as f64),
+        network_bytes: None,
+    }
+}
