@@ -41,7 +41,7 @@ const SIGNAL_REPEAT: Duration = Duration::from_millis(200);
 pub enum Verb {
     Serve,
     Dev,
-    /// The program was started under this name.
+    /// The program was started under this name, or as `tenure etcd`.
     Etcd,
 }
 
@@ -54,6 +54,8 @@ pub fn asked_for(args: impl IntoIterator<Item = OsString>) -> Option<(Verb, Vec<
     let verb = |word: &OsString| match word.to_str()? {
         "serve" => Some(Verb::Serve),
         "dev" => Some(Verb::Dev),
+        // For containers whose entry point is `tenure`, and whose command was written for etcd's image.
+        "etcd" => Some(Verb::Etcd),
         _ => None,
     };
     let first = args.next()?;
@@ -269,7 +271,7 @@ mod tests {
             Some((Verb::Serve, words(&["-name", "x"])))
         );
         assert_eq!(asked_for(words(&["tenure", "dev"])), Some((Verb::Dev, Vec::new())));
-        for (name, verb) in [("serve", Verb::Serve), ("dev", Verb::Dev)] {
+        for (name, verb) in [("serve", Verb::Serve), ("dev", Verb::Dev), ("etcd", Verb::Etcd)] {
             assert_eq!(asked_for(words(&["tenure", "help", name])), Some((verb, words(&["--help"]))));
         }
         let others = [
