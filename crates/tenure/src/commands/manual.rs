@@ -22,14 +22,15 @@ fn write_pages(directory: &Path, command: &Command) -> io::Result<()> {
     let mut page = Vec::new();
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;
-    man.render_synopsis_section(&mut page)?;
+    section("SYNOPSIS", command.clone().render_usage().to_string().trim_start_matches("Usage: "))
+        .to_writer(&mut page)?;
     man.render_description_section(&mut page)?;
     if command.has_subcommands() {
         man.render_subcommands_section(&mut page)?;
     }
     man.render_options_section(&mut page)?;
     if let Some(text) = command.get_after_help() {
-        examples(&text.to_string()).to_writer(&mut page)?;
+        section("EXAMPLES", text.to_string().trim_start_matches("Examples:\n")).to_writer(&mut page)?;
     }
     fs::write(directory.join(man.get_filename()), page)?;
     command
@@ -38,11 +39,11 @@ fn write_pages(directory: &Path, command: &Command) -> io::Result<()> {
         .try_for_each(|inner| write_pages(directory, inner))
 }
 
-/// Unlike clap's own section, this one keeps the line breaks.
-fn examples(text: &str) -> Roff {
+/// Unlike clap's own sections, this one keeps the line breaks.
+fn section(title: &str, text: &str) -> Roff {
     let mut roff = Roff::new();
-    roff.control("SH", ["EXAMPLES"]).control("nf", []);
-    for line in text.lines().filter(|line| *line != "Examples:") {
+    roff.control("SH", [title]).control("nf", []);
+    for line in text.lines() {
         roff.text([roman(line)]);
     }
     roff.control("fi", []);
