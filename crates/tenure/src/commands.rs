@@ -81,7 +81,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
         Command::Snapshot(Snapshot::Convert(args)) => return convert::convert(args, out),
         Command::Version(_) => return program::version(out),
         Command::Completion(completion) => return program::completion(&completion, out),
-        Command::Manual(args) => return manual::write(&args.directory, program::offered()),
+        Command::Manual(args) => return manual::write(&args.directory),
         Command::Cert(command) => return cert::cert(&command, out),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
         Command::Compare(args) => return compare::compare(&args, &cli.global, out),

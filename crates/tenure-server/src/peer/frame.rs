@@ -20,7 +20,9 @@ const COPIED_BYTES_MAX: usize = 4 << 10;
 /// The stream is corrupt or has no frames. Nothing after this point can be trusted.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(super) enum FrameError {
-    #[error("it does not use Tenure's peer protocol, but probably HTTP; is it etcd?")]
+    #[error(
+        "it does not use Tenure's peer protocol, but probably HTTP; is it etcd, or does it need an https:// URL?"
+    )]
     Text,
     #[error("a message of {len} bytes exceeds the maximum of {max}")]
     TooLarge { len: usize, max: usize },

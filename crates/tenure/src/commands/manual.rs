@@ -3,14 +3,17 @@
 use std::{fs, io, path::Path};
 
 use anyhow::{Context, Result};
-use clap::Command;
+use clap::{Command, CommandFactory};
 use clap_mangen::{
     Man,
     roff::{Roff, roman},
 };
+use tenure_server::config;
 
-pub fn write(directory: &Path, command: Command) -> Result<()> {
-    let mut command = command.disable_help_subcommand(true);
+use crate::{cli::Cli, serve::dev};
+
+pub fn write(directory: &Path) -> Result<()> {
+    let mut command = Cli::command().disable_help_subcommand(true);
     command.build();
     fs::create_dir_all(directory)
         .and_then(|()| write_pages(directory, &command))
@@ -22,21 +25,29 @@ fn write_pages(directory: &Path, command: &Command) -> io::Result<()> {
     let mut page = Vec::new();
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;
-    section("SYNOPSIS", command.clone().render_usage().to_string().trim_start_matches("Usage: "))
-        .to_writer(&mut page)?;
-    man.render_description_section(&mut page)?;
-    if command.has_subcommands() {
-        man.render_subcommands_section(&mut page)?;
-    }
-    man.render_options_section(&mut page)?;
-    if let Some(text) = command.get_after_help() {
-        section("EXAMPLES", text.to_string().trim_start_matches("Examples:\n")).to_writer(&mut page)?;
+    // clap does not know the flags of servers.
+    match command.get_display_name() {
+        Some("tenure-serve") => section("DESCRIPTION", &config::help()).to_writer(&mut page)?,
+        Some("tenure-dev") => section("DESCRIPTION", dev::HELP).to_writer(&mut page)?,
+        _ => describe(&man, command, &mut page)?,
     }
     fs::write(directory.join(man.get_filename()), page)?;
     command
         .get_subcommands()
         .filter(|inner| !inner.is_hide_set())
         .try_for_each(|inner| write_pages(directory, inner))
+}
+
+fn describe(man: &Man, command: &Command, page: &mut Vec<u8>) -> io::Result<()> {
+    let usage = command.clone().render_usage().to_string();
+    section("SYNOPSIS", usage.trim_start_matches("Usage: ")).to_writer(page)?;
+    man.render_description_section(page)?;
+    if command.has_subcommands() {
+        man.render_subcommands_section(page)?;
+    }
+    man.render_options_section(page)?;
+    let Some(examples) = command.get_after_help() else { return Ok(()) };
+    section("EXAMPLES", examples.to_string().trim_start_matches("Examples:\n")).to_writer(page)
 }
 
 /// Unlike clap's own sections, this one keeps the line breaks.

@@ -70,8 +70,8 @@ fn with_files(script: &str) -> String {
     better
 }
 
-/// The command line for shell completion and manual pages. Servers take etcd's flags, which clap does not know, and none of the client's options.
-pub fn offered() -> Command {
+/// The command line for shell completion. Servers take etcd's flags, which clap does not know, and none of the client's options.
+fn offered() -> Command {
     let command = Cli::command();
     let globals: Vec<Arg> = command
         .get_arguments()
@@ -113,7 +113,7 @@ fn server(name: &'static str, verb: &Command) -> Command {
         }
     });
     let about = verb.get_about().cloned().unwrap_or_default();
-    Command::new(name).about(about).after_help(verb.get_after_help().cloned().unwrap_or_default()).args(flags)
+    Command::new(name).about(about).args(flags)
 }
 
 #[cfg(test)]

@@ -264,7 +264,11 @@ fn each_command_has_a_manual_page_with_its_flags_and_examples() {
         grant.contains("--holder") && grant.contains("\n  tenure lease grant ") && !grant.contains("secret"),
         "{grant}"
     );
-    assert!(page("tenure-serve").expect("a page").contains("--listen-client-urls"));
+    let serve = page("tenure-serve").expect("a page");
+    assert!(
+        serve.contains("--lease-grace") && serve.contains("750ms") && !serve.contains("--endpoints"),
+        "{serve}"
+    );
     assert!(page("tenure").expect("a page").contains("tenure-lease(1)"));
     assert!(page("tenure-supervise").is_err() && page("tenure-help").is_err());
 

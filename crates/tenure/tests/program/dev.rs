@@ -222,7 +222,8 @@ fn the_printed_commands_kill_and_restart_a_member_while_the_agent_and_the_demo_c
 
 #[test]
 fn members_end_with_dev_even_if_they_are_paused_or_it_is_killed() {
-    for signal in [Signal::INT, Signal::KILL] {
+    // Only Linux ends the children of a process that is killed.
+    for signal in [Signal::INT].into_iter().chain((!cfg!(feature = "portable")).then_some(Signal::KILL)) {
         let mut dev = Dev::start(&["--members=2", "--no-agent"]);
         let members = dev.members();
         assert!(members.len() == 2 && members.iter().all(|member| is_alive(member.id)));

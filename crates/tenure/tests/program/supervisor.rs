@@ -14,11 +14,14 @@ use crate::harness::{Endpoints, Process, Signal, TENURE, is_alive, program, wait
 /// The TTL is long enough for a very busy machine.
 const LOCK: &str = "lock run a --ttl 1m";
 
+/// Lets a process leave its group, if the system can still track it then.
+const SETSID: &str = if cfg!(feature = "portable") { "" } else { "setsid" };
+
 /// `WRAPPER tenure WORDS -- sh -c SCRIPT` in its own process group, as a shell starts a job.
 fn job(server: &impl Endpoints, wrapper: &[&str], words: &str, script: &str) -> Command {
     let mut command = program("env", wrapper);
     command.args([TENURE, "--endpoints", &server.endpoints()]).args(words.split(' '));
-    command.args(["--", "sh", "-c", script]).process_group(0);
+    command.args(["--", "sh", "-c", script]).env("SETSID", SETSID).process_group(0);
     command
 }
 

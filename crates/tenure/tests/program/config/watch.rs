@@ -108,6 +108,7 @@ fn the_command_waits_until_the_file_can_be_written() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable", ignore = "only Linux tells that a file of the same disk is mounted")]
 fn a_mounted_file_is_written_in_place_and_loaded_at_each_start() {
     if !succeeds(&["unshare", "--mount", "true"]) {
         return left_out("it needs a mount namespace");

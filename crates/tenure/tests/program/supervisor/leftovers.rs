@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::process::ExitStatusExt};
 
-use super::{LOCK, job, printed_id, signal_group, status, wait_for_end};
+use super::{LOCK, SETSID, job, printed_id, signal_group, status, wait_for_end};
 use crate::harness::{Endpoints, Process, Server, Signal, is_alive, send_signal, wait_for};
 
 /// A start script that prints the ID of its background process.
@@ -38,7 +38,8 @@ fn a_daemon_that_a_reload_has_started_keeps_running() {
     server.done(&["config", "set", "shop", "workers", "4"]);
     let mut tenure = Process::start(job(&server, &[], "config watch shop", "sleep 600 >&- 2>&- & echo $!"));
     let daemon = printed_id(&tenure);
-    wait_for("tenure adopts it", || status(daemon, "PPid") == tenure.id().to_string());
+    let adopter = if cfg!(feature = "portable") { 1 } else { tenure.id() };
+    wait_for("it is adopted", || status(daemon, "PPid") == adopter.to_string());
     tenure.signal(Signal::TERM);
     assert_eq!(tenure.wait().signal(), Some(Signal::TERM.as_raw()));
     assert!(is_alive(daemon));
@@ -55,7 +56,7 @@ fn all_processes_of_a_check_end_with_it() {
         ("loses-tenure", "wait,timeout=10m", true),
     ] {
         let file = server.file(name);
-        let check = format!("command=setsid sleep 600 & echo $! >>{}; sleep 0.1; {rest}", file.display());
+        let check = format!("command={SETSID} sleep 600 & echo $! >>{}; sleep 0.1; {rest}", file.display());
         let mut tenure = server.spawn(&["service", "register", name, "--check", &check]);
         let worker =
             wait_for("the check runs", || fs::read_to_string(&file).ok()?.lines().next()?.parse().ok());

@@ -10,7 +10,7 @@ use crate::harness::{
 
 /// Prints the IDs of the supervisor and of a worker. The worker has its own session, has lost its parent, and ignores SIGTERM.
 const DAEMON: &str =
-    r#"echo $PPID; (setsid sh -c 'trap "" TERM; echo $$; exec "${SLEEP:-sleep}" 600' &); exec sleep 600"#;
+    r#"echo $PPID; ($SETSID sh -c 'trap "" TERM; echo $$; exec "${SLEEP:-sleep}" 600' &); exec sleep 600"#;
 
 struct Holder {
     tenure: Process,
