@@ -50,10 +50,7 @@ mkdir "$work/$name"
 
 strip -o "$work/$name/tenure" "$program"
 cp LICENSE README.md deploy/systemd/tenure.service "$work/$name/"
-# LMDB's licence must be included in every copy of the program.
-host="$(rustc -vV | sed -n 's/^host: //p')"
-lmdb="$(cargo metadata --locked --format-version 1 --filter-platform "$host" | grep -o '"manifest_path":"[^"]*/lmdb-master-sys-[^"]*"' | cut -d'"' -f4)"
-cp "$(dirname "$lmdb")/lmdb/libraries/liblmdb/LICENSE" "$work/$name/LICENSE-LMDB"
+scripts/licenses.sh "$work/$name"
 # Clients in other languages are generated from the proto files of both APIs. All other proto files are internal.
 mkdir -p "$work/$name/proto/tenure"
 cp -R crates/tenure-proto/proto/etcd "$work/$name/proto/"

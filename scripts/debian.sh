@@ -79,6 +79,7 @@ add_services() {
 
 add_documents() {
 	cat "$root/deploy/debian/copyright" LICENSE-LMDB | put "$doc/copyright"
+	put "$doc/THIRD-PARTY-LICENSES" <THIRD-PARTY-LICENSES
 	compress <README.md | put "$doc/README.md.gz"
 	compress <"$root/CHANGELOG.md" | put "$doc/changelog.gz"
 	cat >debian/changelog <<-END

@@ -17,7 +17,6 @@ from processes import Process, Processes, Word, run
 
 REPOSITORY = Path(__file__).parents[2]
 CONTAINERFILE = REPOSITORY / "deploy" / "Containerfile"
-CARGO_HOME = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 # The mounts exist only in the mount namespace of one process.
@@ -82,13 +81,12 @@ class Image:
         source = self._build_root / dict(stage)["WORKDIR"].lstrip("/")
         copy_context(source)
         (self._build_root / "etc").symlink_to("/etc")
-        cargo_home = _cargo_home(self._build_root)
         for command in (arguments for instruction, arguments in stage if instruction == "RUN"):
             if command.startswith("cargo build --locked --profile dist --bin tenure "):
                 (source / "target/dist").mkdir(parents=True)
                 (source / "target/dist/tenure").symlink_to(program.resolve(strict=True))
             else:
-                run("env", "-C", source, f"CARGO_HOME={cargo_home}", "sh", "-c", command)
+                run("env", "-C", source, "sh", "-c", command)
 
     def _create_base(self) -> None:
         for name in ("dev", "etc", "local/bin", "proc", "usr", "var/lib"):
@@ -104,16 +102,6 @@ class Image:
         self.path(directory).mkdir(parents=True, exist_ok=True)
         for source in sources:
             shutil.copy(self._build_root / source.lstrip("/"), self.path(directory))
-
-
-def _cargo_home(directory: Path) -> Path:
-    """A Cargo home with only the locked version of LMDB, as after the first build."""
-    version = run("cargo", "pkgid", "--offline", f"--manifest-path={REPOSITORY}/Cargo.toml", "lmdb-master-sys").split("@")[-1].strip()
-    package = next(CARGO_HOME.glob(f"registry/src/*/lmdb-master-sys-{version}"))
-    link = directory / "cargo" / package.relative_to(CARGO_HOME)
-    link.parent.mkdir(parents=True)
-    link.symlink_to(package)
-    return directory / "cargo"
 
 
 class Network:

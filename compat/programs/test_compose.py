@@ -57,6 +57,7 @@ def test_the_image_has_licences_and_cas_and_a_user_who_is_not_root(image, networ
     assert container.exec("id") == "uid=10001(tenure) gid=10001(tenure) groups=10001(tenure)\n"
     assert "Apache License" in container.exec("cat", "/usr/local/share/doc/tenure/LICENSE")
     assert "OpenLDAP Public License" in container.exec("cat", "/usr/local/share/doc/tenure/LICENSE-LMDB")
+    assert "Tokio Contributors" in container.exec("cat", "/usr/local/share/doc/tenure/THIRD-PARTY-LICENSES")
     assert "BEGIN CERTIFICATE" in container.exec("cat", "/etc/ssl/certs/ca-certificates.crt")
 
 

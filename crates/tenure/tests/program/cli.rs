@@ -296,7 +296,10 @@ fn an_archive_contains_the_program_licences_and_protos() {
     let folder = listed.lines().next().expect("a folder");
     let names: Vec<_> = listed.lines().filter_map(|line| line.strip_prefix(folder)).collect();
     let (protos, others): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| name.starts_with("proto/"));
-    assert_eq!(others, ["", "LICENSE", "LICENSE-LMDB", "README.md", "tenure", "tenure.service"]);
+    assert_eq!(
+        others,
+        ["", "LICENSE", "LICENSE-LMDB", "README.md", "THIRD-PARTY-LICENSES", "tenure", "tenure.service"]
+    );
     assert!(protos.contains(&"proto/tenure/v1/leases.proto"), "{protos:?}");
     assert!(protos.contains(&"proto/etcd/header.proto"), "leases.proto imports it: {protos:?}");
     done(program(dir.path().join(folder).join("tenure"), &["version"]));
