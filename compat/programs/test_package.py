@@ -5,6 +5,8 @@ import os
 import re
 import shutil
 import subprocess
+import tarfile
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -92,6 +94,22 @@ def test_the_checksums_cover_all_files(release):
     assert sorted(file.name for file in release.iterdir()) == sorted([*files, "SHA256SUMS"])
 
 
+def test_the_archive_and_the_wheel_have_their_licences(release):
+    with tarfile.open(one(release, "*.tar.gz")) as archive:
+        notices = archive.extractfile(f"{archive.getnames()[0]}/THIRD-PARTY-LICENSES").read().decode()
+    tree = run("env", "--chdir", ROOT, "cargo", "tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=none", "--color=never")
+    linked = {crate for crate in re.findall(r"^(\S+) v(\S+)", tree, re.MULTILINE) if not (ROOT / "crates" / crate[0]).exists()}
+    assert set(re.findall(r"^(\S+) (\d\S*): ", notices.partition("\n=====")[0], re.MULTILINE)) == linked
+    # MIT, BSD, ISC, and a C library inside a crate.
+    for holder in "Tokio Contributors", "Isis Agora Lovecruft", "Brian Smith", "Microsoft Corporation, Daan Leijen":
+        assert re.search(f"Copyright .*{holder}", notices)
+    assert "/registry/src/" not in notices
+
+    with zipfile.ZipFile(one(release, "*.whl")) as wheel:
+        (name,) = (name for name in wheel.namelist() if name.endswith(".dist-info/licenses/LICENSE"))
+        assert wheel.read(name) == (ROOT / "LICENSE").read_bytes()
+
+
 def test_a_user_without_privileges_builds_the_same_bytes(release, program, tmp_path):
     # This user has no capabilities, but owns our files, so it can use the same tools.
     user = ("unshare", "--map-user=1000", "--map-group=1000", "sh", "-c", 'umask 077 && exec "$@"', "sh")
@@ -120,8 +138,9 @@ def test_missing_tools_are_named_before_the_build(tmp_path):
         (["debian.sh", "/nowhere"], {}, "/nowhere is not a file"),
         (["debian.sh", __file__], {}, "is not an archive of Tenure"),
         (["debian.sh", "--revision", "two", __file__], {}, "--revision must be a positive number"),
+        (["licenses.sh", "/nowhere"], {}, "usage: scripts/licenses.sh"),
     ],
-    ids=["flag", "program", "time", "directory", "no archive", "missing archive", "wrong archive", "revision"],
+    ids=["flag", "program", "time", "directory", "no archive", "missing archive", "wrong archive", "revision", "licences"],
 )
 def test_wrong_usage_is_refused(command, variables, message):
     result = script(*command, **variables)
@@ -169,6 +188,20 @@ def test_systemd_restarts_after_a_crash_but_not_after_a_wrong_setting(machine):
         assert machine.attempt(f"systemctl restart {unit}").returncode != 0
         wait_for("the failure", lambda: machine.unit(unit, "ActiveState") == "failed")
         assert (machine.unit(unit, "ExecMainStatus"), machine.unit(unit, "NRestarts")) == ("2", "0")
+
+
+def test_the_services_start_when_their_address_appears_late(machine):
+    follow(machine, "Debian package")
+    machine.run("""
+        echo TENURE_LISTEN_CLIENT_URLS=http://192.0.2.1:2379 >> /etc/tenure/server.env
+        printf 'TENURE_AGENT_LISTEN=192.0.2.1:8500\\nAGENT_FLAGS=--allow-plain-http\\n' >> /etc/tenure/agent.env
+        systemctl start --no-block tenure tenure-agent
+    """)
+    for unit in UNITS:
+        # By default, systemd gives up after five starts.
+        wait_for("more restarts", lambda: int(machine.unit(unit, "NRestarts")) > 6)
+    machine.connect("ip", "address", "add", "192.0.2.1/32", "dev", "lo")
+    wait_for("both services", lambda: states(machine) == ["active", "active"])
 
 
 def test_the_data_survives_an_upgrade_a_removal_and_a_purge(machine, release, tmp_path):
@@ -254,6 +287,7 @@ def test_it_has_manual_pages_completions_and_licences(machine):
     follow(machine, "Debian package")
     assert machine.run("dpkg --verify tenure") == ""
     assert "OpenLDAP Public License" in machine.run("cat /usr/share/doc/tenure/copyright")
+    assert "Tokio Contributors" in machine.run("cat /usr/share/doc/tenure/THIRD-PARTY-LICENSES")
     assert "--holder" in machine.run("man tenure-lease-grant")
     assert "--auto-compaction-retention" in machine.run("man tenure-serve")
 
