@@ -72,6 +72,13 @@ def test_a_server_is_reachable_stops_on_sigterm_and_keeps_its_data(image, networ
     assert "hello" in network.run_on_host("tenure", endpoints, "get", "greeting")
 
 
+def test_another_user_can_run_commands_but_cannot_read_the_data(image, network, monkeypatch):
+    server = serving(Container(image, network, "server"))
+    monkeypatch.setitem(image.settings, "USER", "1000680000:0")
+    Container(image, network, "client").exec("tenure", f"--endpoints={network.addresses['server']}:2379", "put", "greeting", "hello")
+    assert server.volume.stat().st_mode & 0o777 == 0o700
+
+
 def test_etcdutl_reads_a_backup(image, network):
     container = serving(Container(image, network, "server", ["etcd"]))
     assert container.exec("etcd", "--version").startswith("etcd Version: 3.")

@@ -24,8 +24,6 @@ spec:
       containers:
         - name: wait
           {{- include "tenure.container" . | nindent 10 }}
-          # Only user 10001 may enter the image's working directory.
-          workingDir: /
           command: [sh, -c, "trap 'exit 1' TERM; until tenure endpoint health; do sleep 2; done"]
           env: {{- include "tenure.clientEnv" $client | nindent 12 }}
           resources:
