@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import socket
 import subprocess
 import urllib.error
@@ -107,6 +108,26 @@ def test_release_names_that_kubernetes_would_refuse_are_refused(release):
     with pytest.raises(subprocess.CalledProcessError) as failure:
         render(full_values(), release=release)
     assert "choose another release name" in failure.value.stderr
+
+
+@pytest.mark.parametrize("name", ["locks", "no"])
+def test_a_long_release_can_have_a_short_name(name):
+    objects = filter(None, yaml.safe_load_all(render({**full_values(), "fullnameOverride": name}, release="x" * 53)))
+    assert {found["metadata"]["name"].split("-")[0] for found in objects} == {name}
+
+
+def test_two_clusters_of_a_parent_chart_share_no_names_and_no_pods(tmp_path):
+    aliases = ["locks", "sessions"]
+    shutil.copytree(CHART, tmp_path / "charts" / "tenure")
+    dependencies = [{"name": "tenure", "version": "*", "alias": alias} for alias in aliases]
+    (tmp_path / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}))
+    rendered = run("helm", "template", "shop", tmp_path, "--values=-", stdin=json.dumps(dict.fromkeys(aliases, full_values())))
+    objects = list(filter(None, yaml.safe_load_all(rendered)))
+    assert len({(found["kind"], found["metadata"]["name"]) for found in objects}) == len(objects)
+    pods = {found["metadata"]["name"]: found["spec"]["template"]["metadata"] for found in objects if found["kind"] == "StatefulSet"}
+    services = {found["metadata"]["name"]: found["spec"]["selector"] for found in objects if found["kind"] == "Service"}
+    for name in ("shop-locks", "shop-sessions"):
+        assert [owner for owner, pod in pods.items() if services[name].items() <= pod["labels"].items()] == [name]
 
 
 @pytest.fixture
@@ -353,7 +374,7 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
     run(*source, "--user=root:secret", "snapshot", "save", plane.directory / "tenure.backup")
 
     login = {"passwordSecret": "root"}
-    agent = {"enabled": True, "tokenSecret": "tokens", "allowPlainHttp": True, "dns": True, "login": login}
+    agent = {"enabled": True, "tokenSecret": "tokens", "allowPlainHttp": True, "dns": True, "ipv6": True, "login": login}
     write_values(plane, members=1, tls={}, login=login, agent=agent)
     tokens = " ".join(f"--from-literal {name}={name * 16}" for name in ("admin", "read", "app", "sessions"))
     plane.sh(f"kubectl create secret generic tokens {tokens}")
@@ -371,6 +392,8 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
     address = kubelet.pod("tenure-agent-0").address
     request = ["curl", "--silent", "--fail", "--resolve", f"tenure-agent:8500:{address}", "--header", f"Tenure-Token: {'read' * 16}"]
     assert "greeting" in wait_for("the agent to read keys", lambda: run(*request, "http://tenure-agent:8500/api/v1/keys"))
+    for pod, port in ("tenure-0", 2379), ("tenure-0", 2381), ("tenure-agent-0", 8500), ("tenure-agent-0", 8600):
+        plane.sh(f"kubectl exec {pod} -- bash -c ': < /dev/tcp/::1/{port}'")
 
     plane.sh("kubectl delete pvc/data-tenure-0 pod/tenure-0")
     wait_for("a new pod", lambda: not kubelet.pod("tenure-0").deleted.is_set())

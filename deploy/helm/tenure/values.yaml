@@ -9,6 +9,9 @@ image:
   # Names of secrets.
   pullSecrets: []
 
+# Replaces the name of the release in the names of all objects. Do not change it after the installation.
+fullnameOverride: ""
+
 # 1, 3, 5 or 7. To change it after the installation, follow "Change the number of members" in the docs.
 members: 3
 # Set it to false for a trial on fewer nodes than members.
@@ -76,6 +79,8 @@ agent:
     passwordSecret: ""
   # The networks to which health checks may connect, such as that of your pods.
   checkNetworks: []
+  # Also listens on IPv6, which is required if pods have no IPv4 address. Members do this by themselves.
+  ipv6: false
   # Serves DNS on port 8600. DNS has no authentication.
   dns: false
   # How long instances stay healthy while the agent is down. A new pod should start within two thirds of this time.

@@ -1,12 +1,14 @@
 {{/* The names, labels and addresses of a release. */}}
 
+{{/* If a parent chart gives this one an alias, that is .Chart.Name. So a release can have several clusters. */}}
 {{- define "tenure.name" -}}
-{{ contains "tenure" .Release.Name | ternary .Release.Name (printf "%s-tenure" .Release.Name) }}
+{{- $usual := contains .Chart.Name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) -}}
+{{ .Values.fullnameOverride | default $usual }}
 {{- end }}
 
 {{/* Takes (list $ COMPONENT). The labels contain no version, because selectors and claim templates cannot change. */}}
 {{- define "tenure.labels" -}}
-app.kubernetes.io/name: tenure
+app.kubernetes.io/name: {{ (first .).Chart.Name | quote }}
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
@@ -14,7 +16,7 @@ app.kubernetes.io/component: {{ last . }}
 {{/* Takes (list $ SUFFIX COMPONENT). */}}
 {{- define "tenure.metadata" -}}
 {{- $ := first . -}}
-name: {{ include "tenure.name" $ }}{{ index . 1 }}
+name: "{{ include "tenure.name" $ }}{{ index . 1 }}"
 namespace: {{ $.Release.Namespace | quote }}
 labels: {{- include "tenure.labels" (list $ (last .)) | nindent 2 }}
 {{- end }}

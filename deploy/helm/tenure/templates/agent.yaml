@@ -5,6 +5,7 @@
 {{- $client := list . .Values.agent.login }}
 {{- $agent := .Values.agent }}
 {{- $scheme := empty $agent.tlsSecret | ternary "http" "https" }}
+{{- $everywhere := empty $agent.ipv6 | ternary "0.0.0.0" "[::]" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "tenure.metadata" (list . "-agent" "agent") | nindent 2 }}
@@ -26,7 +27,7 @@ spec:
           args:
             - --node={{ $name }}
             - --state-dir=/var/lib/tenure/agent
-            - --listen=0.0.0.0:8500
+            - --listen={{ $everywhere }}:8500
             - --ttl={{ $agent.ttl }}
             {{- range list "admin" "read" "app" "sessions" }}
             - --{{ . }}-token-file=/etc/tenure/tokens/{{ . }}
@@ -42,7 +43,7 @@ spec:
             - --allow-host={{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
             {{- end }}
             {{- if $agent.dns }}
-            - --dns=0.0.0.0:8600
+            - --dns={{ $everywhere }}:8600
             - --allow-remote-dns
             {{- else }}
             - --dns=off

@@ -31,7 +31,7 @@ template:
             sync .
             printf '%s\n' "$NAME"_*.backup | head -n "-$KEEP" | xargs -r rm -v
         env:
-          - {name: NAME, value: {{ include "tenure.name" . }}}
+          - {name: NAME, value: {{ include "tenure.name" . | quote }}}
           - {name: KEEP, value: {{ int .Values.backup.keep | quote }}}
           {{- include "tenure.clientEnv" $client | nindent 10 }}
         resources: {{ toJson .Values.backup.resources }}

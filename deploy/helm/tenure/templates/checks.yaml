@@ -1,7 +1,8 @@
 {{- /* Refuses values that are missing or do not fit together. values.schema.json checks each value on its own. */}}
 {{- $name := include "tenure.name" . }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" $name) }}
-  {{- fail (printf "choose another release name: %q must start with a letter, and have at most 40 characters and no dots" $name) }}
+  {{- $rule := "must start with a letter, and have at most 40 lowercase letters, digits and hyphens" }}
+  {{- fail (printf "choose another release name or fullnameOverride: %q %s" $name $rule) }}
 {{- end }}
 {{- if not .Values.image.repository }}
   {{- fail "set image.repository: no image is published, so build deploy/Containerfile and push it to your registry" }}
