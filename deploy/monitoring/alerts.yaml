@@ -4,12 +4,16 @@
 groups:
   - name: tenure-cluster
     rules:
+      # With service discovery, targets can disappear instead of failing, such as pods that cannot be scheduled.
       - alert: TenureScrapeFailing
-        expr: up{job=~".*tenure.*"} == 0 or absent(up{job=~".*tenure.*"})
+        expr: |
+          up{job=~".*tenure.*"} == 0
+            or (max by (job) (max_over_time(up{job=~".*tenure.*"}[1h])) unless on (job) up)
+            or absent(up{job=~".*tenure.*"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'Prometheus gets no metrics from {{ or $labels.instance "any job whose name contains tenure" }}.'
+          summary: 'Prometheus gets no metrics from {{ or $labels.instance $labels.job "any job whose name contains tenure" }}.'
           remedy: docs/operations/monitoring.md#tenurescrapefailing
 
       - alert: TenureNoLeader

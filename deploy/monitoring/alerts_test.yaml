@@ -19,6 +19,22 @@ tests:
               summary: Prometheus gets no metrics from a.
               remedy: docs/operations/monitoring.md#tenurescrapefailing
 
+  - name: all targets of one cluster disappear, and a pod of another gets a new address
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tenure-locks", instance="a"}', values: 1 1 stale}
+      - {series: 'up{job="tenure", instance="b"}', values: 1 1 stale}
+      - {series: 'up{job="tenure", instance="c"}', values: _ _ _ 1x10}
+    alert_rule_test:
+      - {alertname: TenureScrapeFailing, eval_time: 6m, exp_alerts: []}
+      - alertname: TenureScrapeFailing
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure-locks}
+            exp_annotations:
+              summary: Prometheus gets no metrics from tenure-locks.
+              remedy: docs/operations/monitoring.md#tenurescrapefailing
+
   - name: no job has the right name
     interval: 1m
     input_series:
