@@ -14,9 +14,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Completes when standard output has lost its reader, even if nothing is being printed. Returns the error that the next write would
 /// return. Files and open terminals never lose their reader.
 pub async fn reader_gone() -> io::Error {
-    // poll always reports errors and hang-ups.
+    // Linux reports errors and hang-ups by itself, but macOS must be asked.
     match dup(io::stdout()) {
-        Ok(stdout) => seen(stdout, PollFlags::empty()).await,
+        Ok(stdout) => seen(stdout, PollFlags::HUP).await,
         Err(_) => pending().await,
     }
     io::ErrorKind::BrokenPipe.into()
@@ -42,8 +42,10 @@ async fn seen(file: OwnedFd, events: PollFlags) {
     let (told, seen) = oneshot::channel();
     thread::spawn(move || {
         let mut files = [PollFd::new(&file, events)];
-        // macOS cannot poll devices, and reports them as invalid.
-        if retry_on_intr(|| poll(&mut files, None)).is_ok() && !files[0].revents().contains(PollFlags::NVAL) {
+        // macOS reports devices as invalid, and may return without an event for files.
+        if retry_on_intr(|| poll(&mut files, None)).is_ok()
+            && files[0].revents().intersects(events | PollFlags::HUP | PollFlags::ERR)
+        {
             let _ = told.send(());
         }
     });

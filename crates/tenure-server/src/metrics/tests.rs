@@ -69,6 +69,7 @@ fn types(scraped: &str) -> BTreeMap<&str, &str> {
 }
 
 #[test]
+#[cfg_attr(feature = "portable", ignore = "only Linux has the metrics of the network")]
 fn every_family_of_etcd_is_there_with_its_type_or_left_out_with_a_reason() {
     let metrics = touched();
     let scraped = scrape(&metrics);
@@ -107,6 +108,7 @@ fn rows<'a>(metrics: impl Iterator<Item = (&'a str, String)>) -> String {
 
 /// The tables of docs/reference/metrics.md are generated from the help texts of the metrics. `TENURE_WRITE_DOCS=1` updates them.
 #[test]
+#[cfg_attr(feature = "portable", ignore = "only Linux has the metrics of the network")]
 fn every_family_is_documented() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
     let page = std::fs::read_to_string(path).expect("the page is there");

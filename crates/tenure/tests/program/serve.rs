@@ -166,15 +166,12 @@ fn sighup_stops_a_server_except_under_nohup() {
 /// Simulates a service manager such as systemd with `Type=notify`. systemd uses an abstract socket, others use a file.
 #[test]
 fn the_service_manager_is_told_when_it_serves_and_when_it_stops() {
-    #[cfg(target_os = "linux")]
-    use std::os::unix::net::SocketAddr;
-    use std::os::unix::net::UnixDatagram;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
 
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("notify");
     let mut managers = vec![(UnixDatagram::bind(&file).expect("a socket"), file.display().to_string())];
-    #[cfg(target_os = "linux")]
-    {
+    if !cfg!(feature = "portable") {
         let name = format!("tenure-test-{}", std::process::id());
         let address = <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(&name);
         let address = address.expect("a name");
@@ -204,8 +201,8 @@ fn the_service_manager_is_told_when_it_serves_and_when_it_stops() {
 
 /// The system clears a huge page completely when it is first used, which blocks the server's loop. Systems without the
 /// setting have no such line in the status.
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(feature = "portable", ignore = "only Linux has the setting")]
 fn a_server_takes_no_huge_pages() {
     let running = Dev::start(&[]);
     let status = std::fs::read_to_string(format!("/proc/{}/status", running.process.id())).expect("it runs");

@@ -31,8 +31,9 @@ const ERROR: i32 = 1;
 const LEASE_LOST: i32 = 75;
 
 macro_rules! situations {
-    ($($name:ident: $setup:expr, $situation:expr;)*) => {$(
+    ($($(#[$attribute:meta])* $name:ident: $setup:expr, $situation:expr;)*) => {$(
         #[test]
+        $(#[$attribute])*
         fn $name() {
             Table::run($setup, $situation);
         }
@@ -56,6 +57,7 @@ situations! {
     output_is_blocked_without_a_quorum:   THREE_MEMBERS, |table| table.with_blocked_output(lose_quorum);
     output_is_blocked_at_sigterm:         LONG_TTL,      |table| table.with_blocked_output(send(Signal::TERM, To::Process));
     sigterm:                              LONG_TTL,      send(Signal::TERM, To::Process);
+    #[cfg_attr(feature = "portable", ignore = "the child of the command is in the group, and would end")]
     sigterm_to_the_group:                 LONG_TTL,      send(Signal::TERM, To::Group);
     sigint:                               LONG_TTL,      send(Signal::INT, To::Process);
     sigint_to_the_group:                  LONG_TTL,      send(Signal::INT, To::Group);

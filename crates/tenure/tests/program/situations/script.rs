@@ -20,11 +20,14 @@ pub struct Script {
 impl Script {
     pub fn write(dir: &Path) -> Script {
         let recorded = RECORDED.map(|signal| signal.as_raw().to_string()).join(" ");
+        // Only Linux can track a process that leaves the group. Elsewhere, it ignores the group's signals instead.
+        let apart =
+            if cfg!(feature = "portable") { "env --ignore-signal --default-signal=TERM" } else { "setsid" };
         let text = format!(
             r#"exec > /dev/null 2>&1
             for number in {recorded}; do trap "echo $number >> signals" $number; done
             trap 'exit {EXIT_CODE}' ALRM
-            setsid sh -c 'echo $PPID $$ >> processes; exec sleep 600' &
+            {apart} sh -c 'echo $PPID $$ >> processes; exec sleep 600' &
             while kill -0 $!; do wait; done
             trap "" TERM
             exec sleep 600"#

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::process::ExitStatusExt};
 
-use super::{LOCK, SETSID, job, printed_id, signal_group, status, wait_for_end};
+use super::{LOCK, SETSID, children, job, printed_id, signal_group, status, wait_for_end};
 use crate::harness::{Endpoints, Process, Server, Signal, is_alive, send_signal, wait_for};
 
 /// A start script that prints the ID of its background process.
@@ -38,8 +38,8 @@ fn a_daemon_that_a_reload_has_started_keeps_running() {
     server.done(&["config", "set", "shop", "workers", "4"]);
     let mut tenure = Process::start(job(&server, &[], "config watch shop", "sleep 600 >&- 2>&- & echo $!"));
     let daemon = printed_id(&tenure);
-    let adopter = if cfg!(feature = "portable") { 1 } else { tenure.id() };
-    wait_for("it is adopted", || status(daemon, "PPid") == adopter.to_string());
+    // On Linux, tenure adopts the daemon.
+    wait_for("the supervisor has ended", || children(tenure.id()).iter().all(|child| *child == daemon));
     tenure.signal(Signal::TERM);
     assert_eq!(tenure.wait().signal(), Some(Signal::TERM.as_raw()));
     assert!(is_alive(daemon));
