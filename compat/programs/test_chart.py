@@ -25,9 +25,9 @@ MEMBERS = ["tenure-0", "tenure-1", "tenure-2"]
 SMALL_FILES = ["--wal-segment-bytes=8388608", "--ballast-bytes=0"]
 
 
-def blocks(heading):
-    """The code blocks of the page between this heading and the next."""
-    section = re.split(r"^##+ ", re.split(f"^##+ {heading}\n", PAGE.read_text(), flags=re.M)[1], flags=re.M)[0]
+def blocks(heading, page=PAGE):
+    """The code blocks of a page between this heading and the next."""
+    section = re.split(r"^##+ ", re.split(f"^##+ {heading}\n", page.read_text(), flags=re.M)[1], flags=re.M)[0]
     return re.findall(r"^```\w+\n(.*?)^```$", section, re.M | re.S)
 
 
@@ -35,6 +35,11 @@ def full_values():
     return yaml.safe_load(blocks("Install")[1])
 
 
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+AFFINITY = {
+    "nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": [{"key": "ssd", "operator": "Exists"}]}]}},
+    "podAntiAffinity": {REQUIRED: [{"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "database"}}}]},
+}
 FORMS = {
     "default": {"image": {"repository": "tenure"}},
     "documented": full_values(),
@@ -43,12 +48,16 @@ FORMS = {
         "image": {"repository": "tenure", "tag": "1@sha256:" + "0" * 64, "pullSecrets": ["registry"]},
         "members": 7,
         "quotaMiB": 8192,
-        "storage": {"className": "fast"},
+        "retention": "1d12h",
+        "resources": {"limits": {"memory": "25Gi"}},
+        "storage": {"size": "32Gi", "className": "fast"},
         "tls": {"secret": "members", "requireClientCertificates": False},
         "login": {"passwordSecret": "root"},
-        "backup": {"enabled": True, "existingClaim": "nfs"},
+        "backup": {"enabled": True, "existingClaim": "nfs", "schedule": "@daily"},
         "agent": {"enabled": True, "tokenSecret": "tokens", "allowPlainHttp": True, "dns": True, "extraArgs": ["--grace=1m"]},
         "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": 1000680000},
+        "affinity": AFFINITY,
+        "podLabels": {"team": "shop"},
         "podAnnotations": {"example.com/team": "shop"},
         "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"key": "dedicated", "operator": "Exists"}],
@@ -59,6 +68,11 @@ FORMS = {
 
 def render(values, *flags, release="tenure"):
     return run("helm", "template", release, CHART, "--values=-", *flags, stdin=json.dumps(values))
+
+
+def rendered(values, *flags):
+    """The objects by their kind and name."""
+    return {(found["kind"], found["metadata"]["name"]): found for found in yaml.safe_load_all(render(values, *flags)) if found}
 
 
 @pytest.mark.parametrize("form", FORMS)
@@ -80,6 +94,16 @@ def test_an_upgrade_without_changes_renders_the_same_objects():
     "setting, message",
     [
         ("image.repository=", "set image.repository"),
+        ("image.repository=registry/tenure:0.1.0", "to image.tag"),
+        ("image.repository=tenure@sha256:00", "to image.tag"),
+        ("quotaMiB=8192", "raise resources.limits.memory to 25600Mi"),
+        ("resources.limits.memory=1G", "a memory limit of 1G is too low"),
+        ("resources.limits.memory=2048m", "a memory limit of 2048m is too low"),
+        ("storage.size=100Mi", "raise storage.size"),
+        ("quotaMiB=8192,resources.limits.memory=25Gi", "a volume of 8Gi cannot hold"),
+        ("backup.schedule=hourly", "/backup/schedule"),
+        (r"podLabels.app\.kubernetes\.io/name=shop", "remove app.kubernetes.io/name from podLabels"),
+        ("affinity.nodeAfinity.x=1", "'nodeAfinity' not allowed"),
         ("members=2", "'/members': value must be one of 1, 3, 5, 7"),
         ("members=0", "'/members': value must be one of 1, 3, 5, 7"),
         ("replicaCount=3", "'replicaCount' not allowed"),
@@ -103,6 +127,59 @@ def test_bad_values_are_refused(setting, message):
     assert message in failure.value.stderr
 
 
+@pytest.mark.parametrize("limit", ["1Gi", "1.5Gi", "1100M", "2e9", 2**31, None])
+def test_memory_limits_can_have_any_form(limit):
+    members = rendered({**full_values(), "resources": {"limits": {"memory": limit}}})["StatefulSet", "tenure"]
+    assert members["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"].get("memory") == limit
+
+
+def test_a_registry_can_have_a_port():
+    assert 'image: "registry:5000/tenure:1"' in render({"image": {"repository": "registry:5000/tenure", "tag": "1"}})
+
+
+@pytest.mark.parametrize("maintenance, kinds", [(False, {"StatefulSet", "CronJob", "Job"}), (True, {"StatefulSet", "Pod"})])
+def test_all_pods_and_no_selectors_get_the_pod_labels(maintenance, kinds):
+    objects = rendered({**full_values(), "maintenance": maintenance, "podLabels": {"team": "shop"}})
+    assert {kind for (kind, _), found in objects.items() if "shop" in json.dumps(found)} == kinds
+    for (kind, _), found in objects.items():
+        if kind in kinds:
+            spec = found["spec"].get("jobTemplate", found)["spec"]
+            assert spec.get("template", found)["metadata"]["labels"]["team"] == "shop"
+            assert "shop" not in json.dumps(spec.get("selector"))
+
+
+def test_only_idle_members_have_the_label_for_maintenance():
+    for maintenance, expected in (False, []), (True, [("StatefulSet", "tenure")]):
+        objects = rendered({**full_values(), "maintenance": maintenance})
+        assert [key for key, found in objects.items() if "tenure-maintenance" in json.dumps(found)] == expected
+
+
+def test_an_affinity_keeps_the_rule_of_one_member_per_node():
+    def affinity(**values):
+        return rendered({**full_values(), **values})["StatefulSet", "tenure"]["spec"]["template"]["spec"].get("affinity")
+
+    (own,) = affinity()["podAntiAffinity"][REQUIRED]
+    assert own["topologyKey"] == "kubernetes.io/hostname" and own["labelSelector"]["matchLabels"]["app.kubernetes.io/component"] == "member"
+    assert affinity(affinity=AFFINITY) == {**AFFINITY, "podAntiAffinity": {REQUIRED: [*AFFINITY["podAntiAffinity"][REQUIRED], own]}}
+    assert affinity(affinity=AFFINITY, oneMemberPerNode=False) == AFFINITY
+    assert affinity(oneMemberPerNode=False) is None
+
+
+def test_the_two_steps_of_helm_template_render_each_object_once():
+    first, second = (rendered(full_values(), flag) for flag in ("--no-hooks", "--show-only=templates/formed.yaml"))
+    assert ("ConfigMap", "tenure-formed") in second.keys() - first.keys()
+    assert first | second == rendered(full_values()) and not first.keys() & second.keys()
+
+
+def test_the_examples_for_monitoring_match_the_objects():
+    monitor, (rule,) = map(yaml.safe_load, blocks("On Kubernetes", PAGE.with_name("monitoring.md")))
+    objects = rendered(full_values())
+    pods = [found["spec"]["template"] for (kind, _), found in objects.items() if kind in ("StatefulSet", "Job")]
+    (pod,) = (pod for pod in pods if monitor["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items())
+    assert {"name": monitor["spec"]["podMetricsEndpoints"][0]["port"], "containerPort": 2381} in pod["spec"]["containers"][0]["ports"]
+    assert set(re.findall(r'cronjob="(.*?)"', rule["expr"])) == {name for kind, name in objects if kind == "CronJob"}
+
+
 @pytest.mark.parametrize("release", ["1st", "a.b", "x" * 34])
 def test_release_names_that_kubernetes_would_refuse_are_refused(release):
     with pytest.raises(subprocess.CalledProcessError) as failure:
@@ -121,8 +198,8 @@ def test_two_clusters_of_a_parent_chart_share_no_names_and_no_pods(tmp_path):
     shutil.copytree(CHART, tmp_path / "charts" / "tenure")
     dependencies = [{"name": "tenure", "version": "*", "alias": alias} for alias in aliases]
     (tmp_path / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}))
-    rendered = run("helm", "template", "shop", tmp_path, "--values=-", stdin=json.dumps(dict.fromkeys(aliases, full_values())))
-    objects = list(filter(None, yaml.safe_load_all(rendered)))
+    manifests = run("helm", "template", "shop", tmp_path, "--values=-", stdin=json.dumps(dict.fromkeys(aliases, full_values())))
+    objects = list(filter(None, yaml.safe_load_all(manifests)))
     assert len({(found["kind"], found["metadata"]["name"]) for found in objects}) == len(objects)
     pods = {found["metadata"]["name"]: found["spec"]["template"]["metadata"] for found in objects if found["kind"] == "StatefulSet"}
     services = {found["metadata"]["name"]: found["spec"]["selector"] for found in objects if found["kind"] == "Service"}
@@ -147,6 +224,31 @@ def test_the_api_server_accepts_all_forms_as_restricted(plane):
     with pytest.raises(subprocess.CalledProcessError) as failure:
         apply(render(full_values()).replace("runAsNonRoot: true", "runAsNonRoot: false"))
     assert "would violate PodSecurity" in failure.value.stderr
+
+
+def test_upgrades_that_would_stop_the_cluster_are_refused(plane):
+    def upgrade(flags):
+        plane.sh(f"helm upgrade --install tenure deploy/helm/tenure --no-hooks --set image.repository=tenure {flags}")
+
+    def refusal(flags):
+        with pytest.raises(subprocess.CalledProcessError) as failure:
+            upgrade(flags)
+        return failure.value.stderr
+
+    write_values(plane)
+    upgrade("-f values.yaml")
+    assert "peer URLs from https://" in refusal("")
+    assert "changing the peer URLs" in refusal("-f values.yaml --set clusterDomain=example.com")
+    assert "set shrinkFrom=3" in refusal("-f values.yaml --set members=1")
+    assert "set shrinkFrom=3" in refusal("-f values.yaml --set members=1,shrinkFrom=5")
+    assert plane.sh("kubectl get statefulset tenure -o jsonpath={.metadata.generation}") == "1"
+    upgrade("-f values.yaml --set members=1,shrinkFrom=3")
+
+    # The size of an existing claim counts, not storage.size.
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Gi"}}}
+    plane.api.request("POST", "/api/v1/namespaces/default/persistentvolumeclaims", {"metadata": {"name": "data-tenure-0"}, "spec": spec})
+    upgrade("-f values.yaml --set quotaMiB=8192,resources.limits.memory=64Gi")
+    assert "expand the members' claims" in refusal("-f values.yaml --set quotaMiB=16384,resources.limits.memory=64Gi")
 
 
 @pytest.fixture
@@ -323,15 +425,33 @@ def test_backups_are_pruned_and_restore_a_cluster_that_lost_two_volumes(plane, k
     wait_for("the agent to use the new cluster", lambda: curl(plane, kubelet, "/health"))
 
 
-def curl(plane, kubelet, path, *options):
+def test_a_restore_adds_tls(plane, kubelet):
+    plane.sh(blocks("Install")[0])
+    write_values(plane, tls={}, login={}, agent={})
+    plane.sh(blocks("Install")[2])
+    tenure(plane, "put shop/before x")
+    plane.sh("kubectl wait job -l app.kubernetes.io/component=backup --for condition=complete --timeout 10m")
+    plane.sh(*blocks("Backups"))
+
+    write_values(plane, agent={})
+    with pytest.raises(subprocess.CalledProcessError) as failure:
+        plane.sh(blocks("Upgrade and restart")[0])
+    assert "#add-tls-later" in failure.value.stderr
+    plane.sh("".join(blocks("Restore a backup")))
+    assert plane.sh("kubectl exec tenure-0 -- tenure -o json member list").count("https://") == 2 * len(MEMBERS)
+    assert keys(plane, "shop/") == {"shop/before"}
+
+
+def curl(plane, kubelet, path, *options, host="tenure-agent.tenure.svc"):
     address = kubelet.pod("tenure-agent-0").address
-    trust = ["--cacert", plane.directory / "certs" / "ca.pem", "--resolve", f"tenure-agent.tenure.svc:8500:{address}"]
-    return run("curl", "--silent", "--show-error", "--fail", *trust, *options, f"https://tenure-agent.tenure.svc:8500{path}")
+    trust = ["--cacert", plane.directory / "certs" / "ca.pem", "--resolve", f"{host}:8500:{address}"]
+    return run("curl", "--silent", "--show-error", "--fail", *trust, *options, f"https://{host}:8500{path}")
 
 
 def test_the_agent_serves_the_console_checks_pods_and_keeps_its_instances(plane, kubelet, release):
     token = ["--header", "Tenure-Token: " + plane.sh(*blocks("The agent"))]
-    assert "<html" in curl(plane, kubelet, "/ui/")
+    for host in ("tenure-agent", "tenure-agent.tenure", "tenure-agent.tenure.svc.cluster.local"):
+        assert "<html" in curl(plane, kubelet, "/ui/", host=host)
     with pytest.raises(subprocess.CalledProcessError) as failure:
         curl(plane, kubelet, "/api/v1/services")
     assert "403" in failure.value.stderr

@@ -1,7 +1,7 @@
 # All settings of the chart, with their defaults. docs/operations/kubernetes.md explains how to use them.
 
 image:
-  # Required. Build deploy/Containerfile, and push the image to your registry.
+  # Required. Build deploy/Containerfile, and push the image to your registry. Write its name without a tag.
   repository: ""
   # If empty, the appVersion of the chart. To pin a digest, write TAG@sha256:DIGEST.
   tag: ""
@@ -14,11 +14,16 @@ fullnameOverride: ""
 
 # 1, 3, 5 or 7. To change it after the installation, follow "Change the number of members" in the docs.
 members: 3
+# An upgrade can lower `members` only if this is the old number. It confirms that you have removed the other members from the cluster.
+shrinkFrom: 0
 # Set it to false for a trial on fewer nodes than members.
 oneMemberPerNode: true
-# How long the history of keys is kept.
+# The affinity of the members' pods. The rule for oneMemberPerNode is added to it.
+affinity: {}
+# How long the history of keys is kept, such as 30m, 1h or 7d.
 retention: 1h
 # The limit for keys, leases and history. Members need up to three times as much memory, plus 1 GiB for requests and responses.
+# The chart refuses a memory limit below twice the quota, and a volume below the quota plus 256 MiB.
 quotaMiB: 512
 # More flags of `tenure serve`, such as --log-format=json. They override the chart's settings.
 extraArgs: []
@@ -36,6 +41,7 @@ maintenance: false
 
 tls:
   # A secret with tls.crt, tls.key and ca.crt. If it is set, members use TLS for clients and for each other.
+  # To set or unset it after the installation, follow "Add TLS later" in the docs.
   secret: ""
   # Only certificates with this host name can act as members.
   memberName: member.tenure.invalid
@@ -51,7 +57,7 @@ login:
 
 backup:
   enabled: false
-  # In UTC.
+  # In cron format and UTC.
   schedule: "17 * * * *"
   # The number of backups to keep. The volume needs space for one more.
   keep: 24
@@ -98,6 +104,7 @@ agent:
 clusterDomain: cluster.local
 # Set the IDs to null if your platform assigns them.
 podSecurityContext: {runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

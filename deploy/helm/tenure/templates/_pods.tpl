@@ -3,6 +3,11 @@
 {{/* Takes (list $ COMPONENT). */}}
 {{- define "tenure.podMetadata" -}}
 labels: {{- include "tenure.labels" . | nindent 2 }}
+  {{- with (first .).Values.podLabels }}{{ toYaml . | nindent 2 }}{{ end }}
+  {{- /* With this label, the steps of a restore delete only the pods that still have to be replaced. */}}
+  {{- if and (first .).Values.maintenance (eq (last .) "member") }}
+  tenure-maintenance: "true"
+  {{- end }}
 annotations: {{ toJson (first .).Values.podAnnotations }}
 {{- end }}
 

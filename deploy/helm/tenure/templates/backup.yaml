@@ -59,8 +59,9 @@ spec: {{- include "tenure.claim" .Values.backup.storage | nindent 2 }}
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "tenure.metadata" (list . "-backups" "backup") | nindent 2 }}
-  annotations: {{ toJson .Values.podAnnotations }}
+  name: "{{ include "tenure.name" . }}-backups"
+  namespace: {{ quote .Release.Namespace }}
+  {{- include "tenure.podMetadata" (list . "backup") | nindent 2 }}
 spec:
   {{- include "tenure.pod" . | nindent 2 }}
   containers:

@@ -3,6 +3,14 @@
 {{- $member := list . "member" }}
 {{- $client := list . .Values.login }}
 {{- $scheme := include "tenure.scheme" . }}
+{{- $affinity := .Values.affinity | default dict | deepCopy }}
+{{- if .Values.oneMemberPerNode }}
+  {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+  {{- $selector := dict "matchLabels" (include "tenure.labels" $member | fromYaml) }}
+  {{- $rule := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
+  {{- $rules := append (dig "podAntiAffinity" $required list $affinity) $rule }}
+  {{- $affinity = mergeOverwrite $affinity (dict "podAntiAffinity" (dict $required $rules)) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "tenure.metadata" (list . "" "member") | nindent 2 }}
@@ -17,13 +25,8 @@ spec:
     metadata: {{- include "tenure.podMetadata" $member | nindent 6 }}
     spec:
       {{- include "tenure.pod" . | nindent 6 }}
-      {{- if .Values.oneMemberPerNode }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "tenure.labels" $member | nindent 18 }}
+      {{- with $affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
