@@ -31,7 +31,7 @@ compare() {
 }
 
 git archive "$commit" | describe old
-tar --create Cargo.toml Cargo.lock crates examples | describe new
+tar --create Cargo.toml Cargo.lock console/src crates examples | describe new
 
 status=0
 for crate in "${crates[@]}"; do
