@@ -323,7 +323,8 @@ impl World {
                 self.history.removed.push((id, self.h));
             }
             self.retire(id);
-        } else if matches!(why, Halt::LostLog { .. }) && self.member(id).lost {
+        } else if matches!(why, Halt::LostLog { .. } | Halt::Diverged) && self.member(id).lost {
+            // A member that founded the cluster alone leads again after it has lost its disk, and so has a history of its own.
             self.retire(id);
         } else {
             self.history.findings.push(Finding::Halted { member: id, why });
