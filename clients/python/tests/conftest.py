@@ -1,5 +1,6 @@
 """Real servers on free ports, and clients for them."""
 
+import itertools
 import os
 import signal
 import socket
@@ -26,12 +27,20 @@ def until(condition):
     return found
 
 
+# Linux gives higher ports to outgoing connections, which could take one before its server starts.
+PORTS = itertools.count(20000 + os.getpid() % 20 * 600)
+
+
+def is_free(port):
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
+
+
 def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
+    return list(itertools.islice(filter(is_free, PORTS), count))
 
 
 def python(code, *arguments, path=PACKAGE / "src", **env):

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -544,12 +543,7 @@ func TestAuthCertificate(t *testing.T) {
 	harness.OneMember(t, "all members would listen on the same port")
 	ca := newAuthority(t)
 	ca.pair("server", 2)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := listener.Addr().String()
-	listener.Close()
+	address := harness.FreeAddress()
 	_, root, ctx := withUsers(t, []permission{{readWrite, "a", ""}},
 		"--listen-client-urls={client},https://"+address, "--cert-file="+ca.path("server.pem"),
 		"--key-file="+ca.path("server.key"), "--trusted-ca-file="+ca.path("ca.pem"), "--client-cert-auth")

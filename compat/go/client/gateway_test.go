@@ -195,9 +195,7 @@ func TestGatewayCertificate(t *testing.T) {
 	harness.OneMember(t, "all members would listen on the same port")
 	ca := newAuthority(t)
 	ca.pair("server", 2)
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))(t)
-	endpoint := "https://" + listener.Addr().String()
-	listener.Close()
+	endpoint := "https://" + harness.FreeAddress()
 	withUsers(t, []permission{{readWrite, "a", ""}},
 		"--listen-client-urls={client},"+endpoint, "--cert-file="+ca.path("server.pem"),
 		"--key-file="+ca.path("server.key"), "--trusted-ca-file="+ca.path("ca.pem"), "--client-cert-auth")

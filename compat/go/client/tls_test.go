@@ -123,12 +123,7 @@ func TestTLS(t *testing.T) {
 	good, revoked := ca.pair("good", 3), ca.pair("revoked", 4)
 	stranger := newAuthority(t).pair("stranger", 5)
 	ca.revoke("crl.der", 4)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := listener.Addr().String()
-	listener.Close()
+	address := harness.FreeAddress()
 	harness.StartServer(t,
 		"--listen-client-urls={client},https://"+address, "--cert-file="+ca.path("server.pem"),
 		"--key-file="+ca.path("server.key"), "--trusted-ca-file="+ca.path("ca.pem"), "--client-cert-auth",

@@ -18,7 +18,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -133,11 +132,7 @@ func newMember(name string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	client, peer, err := freePorts()
-	if err != nil {
-		return nil, err
-	}
-	return &Server{Name: name, Endpoint: "http://" + client, Peer: "http://" + peer, dir: dir}, nil
+	return &Server{Name: name, Endpoint: "http://" + FreeAddress(), Peer: "http://" + FreeAddress(), dir: dir}, nil
 }
 
 // prepare builds the command line of a member for a cluster with these members.
@@ -158,20 +153,6 @@ func (s *Server) prepare(members []*Server, state string, flags []string) {
 	for _, word := range append(strings.Fields(os.Getenv("COMPAT_SERVER_CMD")), flags...) {
 		s.args = append(s.args, fill.Replace(word))
 	}
-}
-
-func freePorts() (string, string, error) {
-	a, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", "", err
-	}
-	defer a.Close()
-	b, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", "", err
-	}
-	defer b.Close()
-	return a.Addr().String(), b.Addr().String(), nil
 }
 
 // start runs the process and waits until it is healthy.
