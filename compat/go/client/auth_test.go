@@ -573,7 +573,7 @@ func TestAuthCertificate(t *testing.T) {
 	must(cert.Put(ctx, "a", "1", clientv3.WithLease(lease)))(t)
 	equal(t, "event", story(events(t, watch, 1)), "C a=1@2 ")
 	must(cert.KeepAliveOnce(ctx, lease))(t)
-	_, err = cert.Get(ctx, "b")
+	_, err := cert.Get(ctx, "b")
 	refusedBy(t, "another key", err)
 	_, err = cert.UserList(ctx)
 	refusedBy(t, "user list", err)
