@@ -148,7 +148,12 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         // Other tests start children, which share the socket from fork until exec.
-        assert!(listening(address).contains(&std::process::id()));
+        let started = std::time::Instant::now();
+        let mut found = listening(address);
+        while found.len() > 1 && started.elapsed() < Duration::from_secs(30) {
+            found = listening(address);
+        }
+        assert_eq!(found, [std::process::id()]);
         let elsewhere = SocketAddr::new(Ipv4Addr::new(192, 0, 2, 1).into(), address.port());
         assert!(listening(elsewhere).is_empty());
     }

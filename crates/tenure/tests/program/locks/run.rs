@@ -173,15 +173,13 @@ fn a_command_ends_before_the_ttl_if_nobody_renews_the_lease() {
     let (mut stopped, process) = holding(&server, "wait", &["--ttl", "3s"]);
     stopped.signal(Signal::STOP);
     // The next holder finds that the process has ended.
-    server.done(&[
-        "lock",
-        "run",
-        "a",
-        "--",
-        "sh",
-        "-c",
-        &format!("! grep -s '^State:.[^ZX]' /proc/{process}/status"),
-    ]);
+    let has_ended = if cfg!(feature = "portable") {
+        // Only init can reap an orphan, and may be late.
+        format!("! grep -s '^State:.[^ZX]' /proc/{process}/status")
+    } else {
+        format!("test ! -e /proc/{process}")
+    };
+    server.done(&["lock", "run", "a", "--", "sh", "-c", &has_ended]);
     stopped.signal(Signal::CONT);
     assert_ne!(stopped.wait().code(), Some(0));
 }

@@ -38,7 +38,8 @@ fn a_daemon_that_a_reload_has_started_keeps_running() {
     server.done(&["config", "set", "shop", "workers", "4"]);
     let mut tenure = Process::start(job(&server, &[], "config watch shop", "sleep 600 >&- 2>&- & echo $!"));
     let daemon = printed_id(&tenure);
-    // On Linux, tenure adopts the daemon.
+    let adopter = if cfg!(feature = "portable") { 1 } else { tenure.id() };
+    wait_for("it is adopted", || status(daemon, "PPid") == adopter.to_string());
     wait_for("the supervisor has ended", || children(tenure.id()).iter().all(|child| *child == daemon));
     tenure.signal(Signal::TERM);
     assert_eq!(tenure.wait().signal(), Some(Signal::TERM.as_raw()));
