@@ -60,11 +60,13 @@ mod tests {
         let mut child =
             Command::new("cat").arg("-u").process_group(0).stdin(Stdio::piped()).spawn().expect("it runs");
         let id = child.id().cast_signed();
+        // It is 0 if the session's leader is outside this PID namespace.
+        let session = process(std::process::id().cast_signed()).expect("it is running").session;
         let in_table = portable::processes().into_iter().find(|process| process.id == id);
         for found in [process(id), portable::process(id), in_table] {
             let found = found.expect("it is running");
             assert_eq!((found.parent.cast_unsigned(), found.group), (std::process::id(), id));
-            assert_eq!(found.session, rustix::process::getsid(None).expect("a session").as_raw_pid());
+            assert_eq!(found.session, session);
             assert!(!found.is_zombie && !found.is_stopped && !found.is_in_foreground);
         }
         let own = std::process::id();

@@ -109,14 +109,14 @@ pub fn adopted_from(ended: &Process) -> Vec<Process> {
 /// Finds the children of processes.
 enum Tree {
     /// The kernel lists them. This is fast however many processes the machine has, and includes hidden ones.
-    Listed,
+    Listed(fn(i32) -> Vec<i32>),
     /// All processes by their parent.
     Scanned(BTreeMap<i32, Vec<Process>>),
 }
 
 impl Tree {
     fn of(root: i32) -> Tree {
-        if os::lists_children() { Tree::Listed } else { Tree::scan(root) }
+        os::child_lister().map_or_else(|| Tree::scan(root), Tree::Listed)
     }
 
     fn scan(root: i32) -> Tree {
@@ -134,7 +134,7 @@ impl Tree {
     fn children(&mut self, parent: i32) -> Vec<Process> {
         match self {
             Tree::Scanned(children) => children.remove(&parent).unwrap_or_default(),
-            Tree::Listed => os::children(parent).into_iter().map(Process::with_id).collect(),
+            Tree::Listed(children) => children(parent).into_iter().map(Process::with_id).collect(),
         }
     }
 

@@ -78,12 +78,12 @@ pub fn processes() -> Vec<Process> {
     entries.filter_map(|entry| process(entry.ok()?.file_name().to_str()?.parse().ok()?)).collect()
 }
 
-/// Whether [`children`] works. It needs a kernel with `CONFIG_PROC_CHILDREN`.
-pub fn lists_children() -> bool {
-    are_visible() && Path::new("/proc/thread-self/children").exists()
+/// A function that lists the children of a process without a scan of all processes. It needs a kernel with `CONFIG_PROC_CHILDREN`.
+pub fn child_lister() -> Option<fn(i32) -> Vec<i32>> {
+    (are_visible() && Path::new("/proc/thread-self/children").exists()).then_some(children)
 }
 
-pub fn children(parent: i32) -> Vec<i32> {
+fn children(parent: i32) -> Vec<i32> {
     let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten();
     let lists: String =
         threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("children")).ok()).collect();

@@ -81,12 +81,8 @@ fn describe(found: &sysinfo::Process, foreground: Option<i32>) -> Process {
     }
 }
 
-pub fn lists_children() -> bool {
-    false
-}
-
-pub fn children(parent: i32) -> Vec<i32> {
-    processes().iter().filter(|process| process.parent == parent).map(|process| process.id).collect()
+pub fn child_lister() -> Option<fn(i32) -> Vec<i32>> {
+    None
 }
 
 /// Start times are whole seconds of Unix time, so this may be a second too short.
