@@ -57,7 +57,7 @@ pub struct WatchConfig {
     pub credit_floor: u64,
     /// A watch with progress notifications gets one after this time without events.
     pub progress_interval: Nanos,
-    /// The approximate number of events that one turn reads from history. Must be at most 1,000, as otherwise a response could contain more
+    /// The approximate number of changes that one turn reads from history. Must be at most 1,000, as otherwise a response could contain more
     /// revisions than one of etcd.
     pub replay_limit: usize,
 }

@@ -184,9 +184,15 @@ impl State {
         self.evaluate(txn)
     }
 
-    /// About `limit` events from revision `from` on, in whole revisions. Fails if `from` is below the compact revision.
-    pub fn replay(&self, from: Revision, limit: usize) -> Result<Replay, Refusal> {
-        self.mvcc.replay(from, limit)
+    /// Reads about `limit` changes from revision `from` on, in whole revisions, and returns the events of the wanted keys. Fails if `from`
+    /// is below the compact revision.
+    pub fn replay(
+        &self,
+        from: Revision,
+        limit: usize,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Replay, Refusal> {
+        self.mvcc.replay(from, limit, is_wanted)
     }
 
     /// Whether an entry is unfinished. The state has no digest and no fingerprint then.

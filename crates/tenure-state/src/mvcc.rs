@@ -285,24 +285,32 @@ impl Mvcc {
         page
     }
 
-    pub fn replay(&self, from: Revision, limit: usize) -> Result<Replay, Refusal> {
+    pub fn replay(
+        &self,
+        from: Revision,
+        limit: usize,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Replay, Refusal> {
         if from < self.compacted {
             return Err(Refusal::Compacted);
         }
         let mut replay = Replay::default();
         let mut running = from;
-        for record in self.history.from(RevisionAt { main: from, sub: 0 }) {
+        for (looks, record) in self.history.from(RevisionAt { main: from, sub: 0 }).enumerate() {
             if record.at.main > self.revision {
                 break;
             }
             if record.at.main > running {
-                if replay.events.len() >= limit.max(1) {
+                if looks >= limit.max(1) {
                     replay.next = Some(record.at.main);
                     break;
                 }
                 running = record.at.main;
             }
-            replay.events.push(Event { record: Arc::clone(record), prev: self.prev_of(record) });
+            // An event needs a search in the index, which costs much more than skipping a record.
+            if is_wanted(&record.key) {
+                replay.events.push(Event { record: Arc::clone(record), prev: self.prev_of(record) });
+            }
         }
         Ok(replay)
     }

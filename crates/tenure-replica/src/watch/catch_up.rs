@@ -50,7 +50,7 @@ impl Hub {
         };
         let Some((from, _)) = place.copied() else { return };
         let part = state
-            .replay(from, self.config.replay_limit)
+            .replay(from, self.config.replay_limit, |key| self.groups.has_unsynced(key))
             .expect("whoever needs what was compacted is not behind any more");
         let end = part.next.unwrap_or(self.revision.next());
         assert!(end > from, "a part of history without a revision");

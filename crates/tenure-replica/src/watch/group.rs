@@ -87,6 +87,16 @@ impl Groups {
         }
     }
 
+    /// Whether a watcher of this key is not synced, and so may need its history.
+    pub(super) fn has_unsynced(&self, key: &[u8]) -> bool {
+        let mut found = false;
+        self.index.matches(key, |group| {
+            let group = &self.groups[group];
+            found |= group.watchers as usize > group.synced.len();
+        });
+        found
+    }
+
     /// Which events the selected groups get, sorted by group and then by the order of events.
     pub(super) fn hits(&self, events: &[Event], want: impl Fn(&Group) -> bool) -> Vec<Hit> {
         let mut hits = Vec::new();

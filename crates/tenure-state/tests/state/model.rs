@@ -159,7 +159,8 @@ fn apply_sliced(state: &mut State, entry: &Entry, model: &Model) -> Applied {
                     assert!(state.lease(*id).is_some());
                     assert_eq!(state.lease_keys(*id), model.lease_keys(*id));
                 }
-                let replay = state.replay(Revision(model.revision() + 1), 10).expect("the future is empty");
+                let replay =
+                    state.replay(Revision(model.revision() + 1), 10, |_| true).expect("the future is empty");
                 assert!(replay.events.is_empty());
                 progress = state.resume();
             }
@@ -438,7 +439,7 @@ fn compare_past(state: &State, model: &Model) {
     for revision in 1..=model.revision() {
         let read = state.range(&everything(revision));
         let page = state.range_page(&everything(0).range, None, Revision(revision), 1000);
-        let replay = state.replay(Revision(revision), usize::MAX);
+        let replay = state.replay(Revision(revision), usize::MAX, |_| true);
         if revision < model.compacted {
             assert_eq!(read, Err(Refusal::Compacted));
             assert_eq!(replay.map(|_| ()), Err(Refusal::Compacted));
@@ -465,7 +466,11 @@ fn compare_past(state: &State, model: &Model) {
 fn compare_pages(state: &State, model: &Model, revision: i64, event_count: usize) {
     let (mut from, mut count) = (Some(Revision(revision)), 0);
     while let Some(next) = from {
-        let part = state.replay(next, 1).expect("it may be told");
+        let part = state.replay(next, 1, |_| true).expect("it may be told");
+        let is_odd = |key: &[u8]| key.last().is_some_and(|byte| byte % 2 == 1);
+        let some = state.replay(next, 1, is_odd).expect("it may be told");
+        assert!(some.events.iter().eq(part.events.iter().filter(|event| is_odd(&event.record.key))));
+        assert_eq!(some.next, part.next, "skipped changes count towards the limit");
         let first = part.events.first().map(|event| event.record.at.main);
         assert!(part.events.iter().all(|event| Some(event.record.at.main) == first), "one revision a part");
         count += part.events.len();

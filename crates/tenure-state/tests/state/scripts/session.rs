@@ -180,7 +180,7 @@ impl Session {
             "members" => self.state.members().map(print::member).collect(),
             "replay" => {
                 let from = Revision(language::number(&words.next()?)?);
-                answer(self.state.replay(from, usize::MAX), |replay| {
+                answer(self.state.replay(from, usize::MAX, |_| true), |replay| {
                     replay.events.iter().map(print::event).collect()
                 })
             }
