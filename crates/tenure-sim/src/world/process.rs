@@ -323,12 +323,20 @@ impl World {
                 self.history.removed.push((id, self.h));
             }
             self.retire(id);
-        } else if matches!(why, Halt::LostLog { .. } | Halt::Diverged) && self.member(id).lost {
-            // A member that founded the cluster alone leads again after it has lost its disk, and so has a history of its own.
+        } else if self.member(id).lost && self.follows_from_lost_disk(&why) {
             self.retire(id);
         } else {
             self.history.findings.push(Finding::Halted { member: id, why });
             self.end_at = self.h;
+        }
+    }
+
+    fn follows_from_lost_disk(&self, why: &Halt) -> bool {
+        match why {
+            Halt::LostLog { .. } => true,
+            // A member that founded the cluster alone leads again, and so has a history of its own.
+            Halt::Diverged => self.members.values().filter(|member| !member.first.is_empty()).count() == 1,
+            _ => false,
         }
     }
 }
