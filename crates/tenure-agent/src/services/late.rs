@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, future::pending, mem, time::Duration};
 
 use tenure_client::{
-    Client, ClientError, LeaseUpdate,
+    Cache, Client, ClientError, LeaseUpdate,
     leases::{Lease, ListRequest, State},
 };
 use tokio::{sync::watch, time::sleep};
@@ -11,12 +11,15 @@ use tokio::{sync::watch, time::sleep};
 use super::lease::rows;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const FORGET_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Late {
     ids: BTreeSet<i64>,
     /// How `ids` differs from its state at the last [`Late::take_changed`].
     changed: BTreeSet<i64>,
+    /// The part of `ids` that has ended. The deletion of their keys may arrive later, and until then the instances must not look healthy.
+    ended: BTreeSet<i64>,
 }
 
 impl Late {
@@ -38,9 +41,27 @@ impl Late {
         is_change
     }
 
-    fn replace(&mut self, ids: &BTreeSet<i64>) {
-        for id in &self.ids ^ ids {
-            self.set(id, ids.contains(&id));
+    /// Returns whether this is a change.
+    fn update(&mut self, lease: &Lease) -> bool {
+        if matches!(lease.state(), State::Expired | State::Revoked) {
+            self.ended.extend(self.ids.get(&lease.id));
+            return false;
+        }
+        self.ended.remove(&lease.id);
+        self.set(lease.id, is_late(lease))
+    }
+
+    fn replace(&mut self, live: &[Lease]) {
+        self.ended.clone_from(&self.ids);
+        for lease in live {
+            self.update(lease);
+        }
+    }
+
+    fn forget_ended(&mut self, with_keys: &BTreeSet<i64>) {
+        for id in &self.ended - with_keys {
+            self.ended.remove(&id);
+            self.set(id, false);
         }
     }
 }
@@ -62,11 +83,11 @@ pub(super) async fn follow(client: Client, prefix: String, late: watch::Sender<L
     loop {
         match follower.next().await {
             Ok(LeaseUpdate { leases, is_complete: true, .. }) => {
-                late.send_modify(|late| late.replace(&late_ones(leases)));
+                late.send_modify(|late| late.replace(&leases));
             }
             Ok(LeaseUpdate { leases, .. }) => {
                 for lease in &leases {
-                    late.send_if_modified(|late| late.set(lease.id, is_late(lease)));
+                    late.send_if_modified(|late| late.update(lease));
                 }
             }
             Err(error) if error.needs_upgrade() => pending().await,
@@ -75,6 +96,23 @@ pub(super) async fn follow(client: Client, prefix: String, late: watch::Sender<L
                 tracing::debug!(%error, "the late leases are listed again");
                 sleep(RETRY_PAUSE).await;
             }
+        }
+    }
+}
+
+/// Removes leases that have ended, once the copy of the instances has none of their keys.
+pub(super) async fn keep_forgetting(instances: Cache, prefix: String, late: watch::Sender<Late>) {
+    loop {
+        sleep(FORGET_EVERY).await;
+        if !late.borrow().ended.is_empty()
+            && let Ok(keys) = instances.list(&prefix).await
+        {
+            let with_keys = keys.value.iter().map(|key| key.lease).collect();
+            // No instance changes.
+            late.send_if_modified(|late| {
+                late.forget_ended(&with_keys);
+                false
+            });
         }
     }
 }
@@ -91,13 +129,39 @@ fn is_late(lease: &Lease) -> bool {
 mod tests {
     use super::*;
 
+    fn lease(id: i64, state: State) -> Lease {
+        Lease { id, state: state.into(), ..Lease::default() }
+    }
+
     #[test]
     fn changes_that_cancel_each_other_are_not_kept() {
         let mut late = Late::default();
-        late.replace(&[1, 2].into());
+        late.replace(&[lease(1, State::Late), lease(2, State::Late)]);
         assert_eq!(late.take_changed(), [1, 2].into());
         late.set(3, true);
-        late.replace(&[2, 4].into());
+        late.replace(&[
+            lease(1, State::Active),
+            lease(2, State::Late),
+            lease(3, State::Active),
+            lease(4, State::Late),
+        ]);
         assert_eq!(late.take_changed(), [1, 4].into());
+    }
+
+    #[test]
+    fn a_lease_that_has_ended_stays_late_until_its_keys_are_gone() {
+        let mut late = Late::default();
+        late.replace(&[1, 2, 3].map(|id| lease(id, State::Late)));
+        late.update(&lease(1, State::Expired));
+        late.update(&lease(4, State::Revoked));
+        assert_eq!(late.ids, [1, 2, 3].into());
+        // After a reconnection, the end of lease 2 shows only in its absence.
+        late.replace(&[lease(3, State::Late)]);
+        assert_eq!(late.ids, [1, 2, 3].into());
+        late.forget_ended(&[2].into());
+        assert_eq!(late.ids, [2, 3].into());
+        // The ID is granted again.
+        late.update(&lease(2, State::Active));
+        assert_eq!((late.ids, late.ended), ([3].into(), [].into()));
     }
 }

@@ -71,11 +71,13 @@ impl Follower {
         let prefixes = Prefixes::of(service);
         let cache =
             async |prefix: &String| client.cache(prefix.clone()).max_stale(Duration::MAX).open().await;
+        // Before the keys, because a late lease that ended in between would look healthy.
+        let (late, late_seen) = watch::channel(late::list(client, &prefixes.instances).await?);
         let instances = cache(&prefixes.instances).await?;
         let maintenance = cache(&prefixes.maintenance).await?;
-        let (late, late_seen) = watch::channel(late::list(client, &prefixes.instances).await?);
         let mut task = JoinSet::new();
         task.spawn(late::follow(client.clone(), prefixes.instances.clone(), late.clone()));
+        task.spawn(late::keep_forgetting(instances.clone(), prefixes.instances.clone(), late.clone()));
         let mut follower = Follower {
             prefixes,
             instances,
