@@ -134,7 +134,7 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 			if winner == nil && isAnswer {
 				winner, value, lastErr = m, v, err
 				cancel()
-			} else if winner == nil && ctx.Err() == nil {
+			} else if winner == nil && !hasEnded(ctx) {
 				lastErr = fmt.Errorf("%s: %w", m.endpoint, err)
 			}
 			mu.Unlock()
@@ -183,6 +183,12 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 		return value, fmt.Errorf("%w: no answer from %v within %v", ErrUnavailable, c.etcd.Endpoints(), timeout)
 	}
 	return value, fmt.Errorf("%w: %v", ErrUnavailable, lastErr)
+}
+
+// hasEnded also notices a deadline whose timer has not fired yet. gRPC refuses requests from the deadline on.
+func hasEnded(ctx context.Context) bool {
+	deadline, has := ctx.Deadline()
+	return ctx.Err() != nil || has && time.Until(deadline) <= 0
 }
 
 // isUnanswered says whether the request may not have reached the cluster, or its answer was lost.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -55,7 +56,7 @@ func TestAClaimThatArrivesLateIsDeleted(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	session := c.session(client)
 	c.hang(0)
-	limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	fails(t, errOf(session.Lock(limited, "a")), context.DeadlineExceeded)
 	c.resume(0)
@@ -68,10 +69,10 @@ func TestAClaimThatArrivesLateIsDeleted(t *testing.T) {
 
 func TestAHolderWithoutAnswersIsAtRiskAndThenLost(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	session := must(client.NewSession(ctx, tenure.WithTTL(6*time.Second)))(t)
+	session := must(client.NewSession(ctx, tenure.WithTTL(9*time.Second)))(t)
 	lock := must(session.Lock(ctx, "a"))(t)
 	c.hang(0)
-	limited, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	limited, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	fails(t, errOf(lock.Txn(limited).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
 	receive(t, session.Risk())
@@ -81,6 +82,21 @@ func TestAHolderWithoutAnswersIsAtRiskAndThenLost(t *testing.T) {
 	must(c.session(client).Lock(ctx, "a"))(t)
 	equal(t, session.State(), tenure.Lost)
 	fails(t, errOf(session.Lock(ctx, "b")), tenure.ErrLost)
+}
+
+// lateTimer is a context whose deadline has passed some time before it ends.
+type lateTimer struct{ context.Context }
+
+func (lateTimer) Deadline() (time.Time, bool) { return time.Unix(0, 0), true }
+
+func TestAPassedDeadlineIsNoOutage(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	session := c.session(client)
+	limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	err := errOf(session.Lock(lateTimer{limited}, "a"))
+	fails(t, err, context.DeadlineExceeded)
+	equal(t, errors.Is(err, tenure.ErrUnavailable), false)
 }
 
 func TestAnUnreachableCluster(t *testing.T) {

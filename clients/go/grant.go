@@ -9,10 +9,10 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -181,7 +181,8 @@ func (c *Client) held(id LeaseID) *Lease {
 func refused(spec Spec, refusal *tenurepb.Refusal) error {
 	err := status.Error(codes.Code(refusal.Code), refusal.Message)
 	switch {
-	case refusal.HeldBy != nil, spec.OnlyIfFree && code(err) == codes.FailedPrecondition && !is(err, rpctypes.ErrLeaseExist):
+	// HeldBy is missing if the holder has just ended, or is a key without a lease.
+	case code(err) == codes.FailedPrecondition && strings.HasPrefix(refusal.Message, "resource "):
 		return &LockedError{Name: spec.Resource, Holder: refusal.HeldBy.GetHolder()}
 	case code(err) == codes.NotFound && spec.Parent != 0:
 		return &LostError{Lease: spec.Parent, Loss: LeaseEnded, Detail: err}

@@ -70,6 +70,20 @@ func TestResourcesHaveOneHolder(t *testing.T) {
 	c.lost(second.Context(), tenure.ClaimDeleted)
 }
 
+func TestOnlyAHeldResourceIsReportedAsLocked(t *testing.T) {
+	_, client, ctx := start(t, 1)
+	spec := tenure.Spec{TTL: time.Minute, Resource: "r", OnlyIfFree: true}
+	must(client.Etcd().Put(ctx, "r/1", "a holder without a lease"))(t)
+	fails(t, errOf(client.Grant(ctx, spec)), tenure.ErrLocked)
+
+	spec.Resource = "free"
+	for range 65 {
+		spec.Parent = must(client.Grant(ctx, tenure.Spec{TTL: time.Minute, Parent: spec.Parent}))(t).ID()
+	}
+	tooDeep := errOf(client.Grant(ctx, spec))
+	equal(t, tooDeep != nil && !errors.Is(tooDeep, tenure.ErrLocked), true)
+}
+
 func TestCachesAreNeverTooOld(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	must(client.Etcd().Put(ctx, "c/1", "one"))(t)

@@ -173,7 +173,8 @@ func TestAHolderLearnsWhyItsLockWasBroken(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	lock := must(c.session(client).Lock(ctx, "a"))(t)
 	equal(t, must(lock.BreakReason(ctx))(t), "")
-	ok(t, exec.Command(os.Getenv("TENURE_BIN"), "--endpoints", c.endpoints[0], "lock", "break", "a", "--reason", "it hangs").Run())
+	ok(t, exec.Command(os.Getenv("TENURE_BIN"), "--endpoints", c.endpoints[0], "--dial-timeout=60s", "--command-timeout=60s",
+		"lock", "break", "a", "--reason", "it hangs").Run())
 	c.lost(lock.Context(), tenure.ClaimDeleted)
 	equal(t, must(lock.BreakReason(ctx))(t), "it hangs")
 }

@@ -16,4 +16,6 @@ trap 'rm -rf "$generated"' EXIT
 ./generate.sh "$generated"
 diff -ru tenurepb "$generated/tenurepb" || { echo "error: run clients/go/generate.sh" >&2 && exit 1; }
 
+# The test of the guide installs the library from this machine's downloads. It needs more go.mod files than a build does.
+go mod graph >/dev/null
 go test -race -count 1 -parallel 4 "$@" .

@@ -1,15 +1,14 @@
 """Real servers on free ports, and clients for them."""
 
-import itertools
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
 from pathlib import Path
 
 import pytest
+from ports import free_address
 
 import tenure
 
@@ -27,22 +26,6 @@ def until(condition):
     return found
 
 
-# Linux gives higher ports to outgoing connections, which could take one before its server starts.
-PORTS = itertools.count(20000 + os.getpid() % 20 * 600)
-
-
-def is_free(port):
-    try:
-        socket.create_server(("127.0.0.1", port)).close()
-    except OSError:
-        return False
-    return True
-
-
-def free_ports(count):
-    return list(itertools.islice(filter(is_free, PORTS), count))
-
-
 def python(code, *arguments, path=PACKAGE / "src", **env):
     """Runs a program, which must succeed without any warning. Returns its output."""
     # Not `-X dev`, with which asyncio warns of slow callbacks on a busy machine.
@@ -55,16 +38,16 @@ def python(code, *arguments, path=PACKAGE / "src", **env):
 
 class Cluster:
     def __init__(self, folder, size=1, flags=(), scheme="http", cli_flags=()):
-        ports = free_ports(2 * size)
-        self.endpoints = [f"127.0.0.1:{port}" for port in ports[:size]]
+        self.endpoints = [free_address() for _ in range(size)]
         self.cli_flags = list(cli_flags)
-        peers = [f"http://127.0.0.1:{port}" for port in ports[size:]]
+        peers = [f"http://{free_address()}" for _ in range(size)]
         everyone = ",".join(f"n{at}={peer}" for at, peer in enumerate(peers))
         self.commands = [
             [
                 *(BIN, "serve", f"--name=n{at}", f"--data-dir={folder}/n{at}", f"--initial-cluster={everyone}"),
                 *(f"--listen-client-urls={scheme}://{self.endpoints[at]}", f"--listen-peer-urls={peer}"),
                 *(f"--initial-advertise-peer-urls={peer}", "--unsafe-no-fsync", "--bcrypt-cost=4", "--log-level=error"),
+                *("--wal-segment-bytes=8388608", "--ballast-bytes=0"),
                 *flags,
             ]
             for at, peer in enumerate(peers)
@@ -85,7 +68,8 @@ class Cluster:
             member.wait()
 
     def cli(self, *arguments, check=True):
-        command = [BIN, "--endpoints", ",".join(self.endpoints), *self.cli_flags, *arguments]
+        patience = [f"--dial-timeout={PATIENCE}s", f"--command-timeout={PATIENCE}s"]
+        command = [BIN, "--endpoints", ",".join(self.endpoints), *patience, *self.cli_flags, *arguments]
         done = subprocess.run(command, capture_output=True, text=True)
         assert not check or done.returncode == 0, done.stderr
         return done
@@ -113,7 +97,8 @@ def server(tmp_path_factory):
 
 
 @pytest.fixture
-def client(server, caplog):
+def client(server, caplog, monkeypatch):
+    monkeypatch.setattr("tenure._core.COURTESY", PATIENCE)
     with server.client() as client:
         client.delete("", prefix=True)
         yield client

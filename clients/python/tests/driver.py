@@ -67,7 +67,10 @@ class Driver:
                 emit("risk")
                 while session.state is tenure.State.AT_RISK:
                     session.wait_lost(0.05)
-            if (loss := session.explain()) and loss.cause is not Cause.RELEASED:
+            # The cause is missing if the cluster is slow to answer.
+            while (loss := session.explain()) and loss.cause is Cause.ENDED:
+                time.sleep(0.1)
+            if loss and loss.cause is not Cause.RELEASED:
                 reason = loss.detail if loss.cause is Cause.REVOKED else ""
                 emit("lost", cause=CAUSES.get(loss.cause, "unknown"), reason=reason)
 

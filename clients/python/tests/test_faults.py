@@ -3,12 +3,15 @@
 import asyncio
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
-from conftest import BIN, Cluster, free_ports, until
+from conftest import BIN, Cluster, until
+from ports import free_address
 
 import tenure
 from tenure import Cause, State
+from tenure._claim import Claim
 from tenure._member import Member
 
 
@@ -44,8 +47,19 @@ def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
         assert session.state is State.LOST and cache.get("k") is None
 
 
+@pytest.mark.parametrize(("count", "ttl", "interval"), [(1, 4.5, 1.5), (2, 4.5, 0.6), (2, 3, 0.2), (2, 60, 20)])
+def test_renewals_leave_time_for_a_failover(monkeypatch, count, ttl, interval):
+    with tenure.Client([free_address() for _ in range(count)]) as client:
+        renewer = client._core._renewer
+        with monkeypatch.context() as patch:
+            patch.setattr(client._runner.loop, "call_later", lambda *_: None)
+            renewer._schedule([SimpleNamespace(cluster_id=1)], 100, ttl)
+        ((_, due),) = renewer._due
+        assert 0.84 * interval < due - 100 < 1.001 * interval
+
+
 def test_an_unreachable_cluster_is_named():
-    endpoint = f"127.0.0.1:{free_ports(1)[0]}"
+    endpoint = free_address()
     with tenure.Client(endpoint, timeout=0.1) as client:
         for call in client.session, lambda: client.put("k", "v"), lambda: client.watch("k"), lambda: client.cache("k"):
             with pytest.raises(tenure.Unavailable, match=f"Check the endpoints.*{endpoint}"):
@@ -80,6 +94,31 @@ def test_a_request_that_enters_the_queue_after_the_release_is_undone(client, mon
     session.lock("a").release()
     assert asyncio.run_coroutine_threadsafe(call(*late[0]), client._runner.loop).result().succeeded
     until(lambda: client.leader("a") is None)
+    # The search for such keys goes on, and is no reason for a timeout.
+    for _ in range(20):
+        session.lock("a", timeout=0).release()
+
+
+def test_a_read_without_an_answer_does_not_hide_that_the_lock_was_broken(client, monkeypatch):
+    call, delete, lost = Member.call, Claim._delete, []
+
+    async def lose_first(*arguments):
+        if not lost:
+            lost.append(arguments)
+            raise tenure.Unavailable("no answer")
+        return await call(*arguments)
+
+    async def read_and_delete(claim, token):
+        await claim._send(claim._guarded([]))
+        return await delete(claim, token)
+
+    monkeypatch.setattr(Claim, "_watch_key", lambda *_: asyncio.sleep(0))
+    lock = client.session(600).lock("a")
+    client.delete(lock.key)
+    monkeypatch.setattr(Member, "call", lose_first)
+    monkeypatch.setattr(Claim, "_delete", read_and_delete)
+    with pytest.raises(tenure.LockLost):
+        lock.release()
 
 
 def test_a_full_store_keeps_locks_and_releases_them(tmp_path):

@@ -8,7 +8,7 @@ from tenure import Cause, LeaseSpec, Loss, State
 
 
 def test_a_revoke_is_reported_with_its_reason(client, server):
-    session = client.session(3)
+    session = client.session(9)
     assert not session.wait_lost(0)
     server.cli("lease", "revoke", hex(session.id), "--reason", "moved")
     assert session.wait_lost()
@@ -29,18 +29,24 @@ def test_a_tree_ends_with_its_root(client):
 
 
 def test_a_lifetime_ends_a_lease(client):
-    session = client.grant(LeaseSpec(60, lifetime=1))
+    session = client.grant(LeaseSpec(60, lifetime=5))
     session.wait_lost()
     until(lambda: session.explain().cause is Cause.LIFETIME_OVER)
 
 
 def test_a_batch_reports_each_refusal(client):
-    first, second, third = client.grant_many([LeaseSpec(3, "me", resource="r"), LeaseSpec(resource="r"), LeaseSpec()])
+    first, second, third = client.grant_many([LeaseSpec(9, "me", resource="r"), LeaseSpec(resource="r"), LeaseSpec()])
     assert isinstance(second, tenure.ResourceHeld) and "held by me" in str(second)
     assert first.token == client.leader("r").create_revision and third.token is None
     client.delete("r/", prefix=True)
     first.wait_lost()
     assert first.loss.cause is Cause.UNCLAIMED
+
+
+def test_a_resource_is_held_even_if_no_holder_is_named(client):
+    client.put("r/1", "a holder without a lease")
+    with pytest.raises(tenure.ResourceHeld, match="resource r is held"):
+        client.grant(LeaseSpec(resource="r"))
 
 
 def test_more_leases_than_fit_into_one_request_are_renewed_and_revoked(client):

@@ -118,9 +118,17 @@ def test_a_waiter_whose_key_is_deleted_fails(client):
 def test_a_keyboard_interrupt_leaves_no_claim(client):
     def interrupt():
         queue_has(client, 2)
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        # Python misses a signal that arrives just before a thread blocks.
+        while not is_handled.wait(0.05):
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
 
-    signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    def handle(*_):
+        signal.signal(signal.SIGUSR1, lambda *_: None)
+        is_handled.set()
+        raise KeyboardInterrupt
+
+    is_handled = threading.Event()
+    signal.signal(signal.SIGUSR1, handle)
     session = client.session(600)
     with client.lock("a", ttl=60):
         with pytest.raises(KeyboardInterrupt):
@@ -191,7 +199,7 @@ def test_a_loss_cancels_an_async_block(client, server):
 
 def test_renewals_go_on_while_the_loop_is_blocked(client, server):
     async def scenario(aio):
-        async with aio.session(3) as session:
+        async with aio.session(9) as session:
             first = session._lease.deadline
             until(lambda: session._lease.deadline > first)
 

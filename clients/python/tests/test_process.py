@@ -5,6 +5,7 @@ from conftest import python
 
 OPEN = """
 import os, sys, tenure
+tenure._core.COURTESY = 60
 client = tenure.Client(sys.argv[1], timeout=60)
 session = client.session(600)
 """

@@ -24,6 +24,8 @@ _TURNS: "weakref.WeakValueDictionary[tuple[Lease, bytes], Turn]" = weakref.WeakV
 
 class Turn(asyncio.Lock):
     is_swept = False
+    # Callers that hold the lock or wait for it. Others take the turn only to delete the key.
+    contender_count = 0
 
 
 def is_in_queue(name: bytes, claim: etcd.KeyValue) -> bool:
@@ -52,7 +54,7 @@ class Claim(Hold):
         self._watches = watches
         self._cluster = watches.cluster
         self._turn = _TURNS.setdefault((lease, name), Turn())
-        # Requests that were sent and not answered. A member that hangs may apply them at any time.
+        # Writes that were sent and not answered. A member that hangs may apply them at any time.
         self._stray_count = 0
 
     def error(self, loss: Loss) -> LockLost:
@@ -72,10 +74,12 @@ class Claim(Hold):
         """Waits until this claim holds the lock. After any error or a cancellation, it leaves the queue."""
         end = now() + timeout
         has_turn = False
+        turn_end = end if self._turn.contender_count else max(end, now() + self._cluster.timeout)
+        self._turn.contender_count += 1
 
         async def queue() -> None:
             nonlocal has_turn
-            async with self._timeout_at(end):
+            async with self._timeout_at(turn_end):
                 has_turn = await self._turn.acquire()
             revision = await self._queue(value, end)
             self._cluster.runner.spawn(self._watch_key(revision))
@@ -89,7 +93,9 @@ class Claim(Hold):
             if loss := self.loss():
                 raise self.error(loss)
         except BaseException as error:
-            if has_turn:
+            if not has_turn:
+                self._turn.contender_count -= 1
+            else:
                 leaving = self.leave()
                 if isinstance(error, LockTimeout):
                     await asyncio.wait([leaving], timeout=self._cluster.timeout)
@@ -187,16 +193,17 @@ class Claim(Hold):
 
     async def _send(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
         """Sends a transaction that is safe to repeat."""
+        writes = int(not kv.only_reads(request))
 
         async def attempt(member: Member) -> etcd.TxnResponse:
-            self._stray_count += 1
+            self._stray_count += writes
             try:
                 response = await member.call(TXN, request, etcd.TxnResponse)
             except TenureError as error:
                 if isinstance(error, NotSent) or not isinstance(error, Unavailable):
-                    self._stray_count -= 1
+                    self._stray_count -= writes
                 raise
-            self._stray_count -= 1
+            self._stray_count -= writes
             check_cluster(member, response.header.cluster_id, self.lease.cluster_id)
             return response
 
@@ -205,6 +212,7 @@ class Claim(Hold):
     def leave(self) -> asyncio.Task[bool]:
         """Starts to delete the key. The task returns false if someone else has deleted it."""
         self.end(Loss(Cause.RELEASED))
+        self._turn.contender_count -= 1
         task = self._cluster.runner.spawn(self._leave())
         task.add_done_callback(ignore)
         return task

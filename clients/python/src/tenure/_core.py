@@ -30,7 +30,6 @@ from .errors import (
     LeaseLost,
     LeaseNotFound,
     Loss,
-    ResourceHeld,
     TenureError,
     Unavailable,
 )
@@ -240,10 +239,7 @@ class Core:
         sent_at, response = await self.cluster.race(attempt, HEAD_START, self.cluster.timeout)
         results: list[Lease | TenureError] = []
         for (spec, _), result in zip(batch, response.results, strict=True):
-            if result.refusal.HasField("held_by"):
-                holder = result.refusal.held_by.holder or f"the lease {result.refusal.held_by.id:x}"
-                results.append(ResourceHeld(f"{spec.resource!r} is held by {holder}. To wait for it, use `lock`."))
-            elif result.HasField("refusal"):
+            if result.HasField("refusal"):
                 results.append(refusal(result.refusal.code, result.refusal.message))
             elif result.lease.state == wire.STATE_UNSPECIFIED:
                 results.append(LeaseNotFound("the lease ended before its grant was answered. Use a longer ttl."))

@@ -92,6 +92,8 @@ def connect(endpoint: str, tls: Tls | None) -> grpc.Channel:
 
 def refusal(code: int, message: str) -> errors.TenureError:
     """The error for a refusal with this gRPC status code."""
+    if code == _Code.FAILED_PRECONDITION.value[0] and message.startswith("resource "):
+        return errors.ResourceHeld(f"{message}. To wait for it, use `lock`.")
     for words, kind, advice in _ADVICE:
         if words in message:
             return kind(f"{message}. {advice}")

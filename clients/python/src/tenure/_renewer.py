@@ -83,6 +83,9 @@ class Renewer:
 
     def _schedule(self, leases: list[Lease], sent_at: float, remaining: float) -> None:
         interval = max(remaining / 3, INTERVAL_MIN)
+        # It takes 1.5 to 2.4 s to replace a leader that hangs. That should end before the lease is at risk.
+        if 2 * interval >= 1.5 and len(self._cluster.members) > 1:
+            interval = min(interval, max(2 * interval - 2.4, 0.2))
         # Rounded, so that leases with similar times share their slots.
         width = float(f"{3 * interval:.2g}") / 3 / SLOTS
         due = (sent_at + interval + self._phase) // width * width - self._phase
@@ -93,6 +96,9 @@ class Renewer:
         self._due[slot] += leases
 
     def _start(self, slot: tuple[int, float]) -> None:
+        # The loop may stop before a new task has started.
+        if not self._cluster.runner.is_usable:
+            return
         leases = sorted(self._due.pop(slot), key=_ID)
         for at in range(0, len(leases), BATCH_MAX):
             self._cluster.runner.spawn(self._renew(leases[at : at + BATCH_MAX]))
