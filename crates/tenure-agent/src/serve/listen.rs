@@ -39,7 +39,7 @@ const IDLE_MAX: Duration = Duration::from_secs(120);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a closed connection is still read. Unread data would reset it, and the client would lose the response.
-const LINGER_MAX: Duration = Duration::from_secs(1);
+const LINGER_MAX: Duration = Duration::from_secs(5);
 
 /// This many connections above the limit are told so, each within this time. Further ones are closed at once.
 const REFUSALS_MAX: usize = 64;

@@ -12,13 +12,35 @@ mod operators;
 mod services;
 mod sessions;
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
 use crate::harness::{Agent, wait_for};
 
-/// Registers an instance, which must succeed.
+/// Registers an instance, which must succeed. The agent answers after 2 s even if the instance is not listed yet. This function then waits.
 #[track_caller]
 fn register(agent: &Agent, registration: Value) {
+    let started = Instant::now();
+    submit(agent, registration.clone());
+    if started.elapsed() >= Duration::from_secs(2) {
+        let mut fields = registration.as_object().expect("an object").iter();
+        let name = fields.clone().find(|(key, _)| key.eq_ignore_ascii_case("name")).expect("a name").1;
+        let id = fields.find(|(key, _)| key.eq_ignore_ascii_case("id")).map_or(name, |(_, id)| id);
+        let path = name
+            .as_str()
+            .expect("a text")
+            .bytes()
+            .map(|byte| format!("%{byte:02x}"))
+            .collect::<Vec<_>>()
+            .concat();
+        wait_for("the instance is listed", || ids(agent, &path).iter().any(|listed| id == listed));
+    }
+}
+
+/// Registers an instance that the cluster cannot accept now.
+#[track_caller]
+fn submit(agent: &Agent, registration: Value) {
     agent.put("/v1/agent/service/register", registration).ok();
 }
 

@@ -12,7 +12,7 @@ use tenure_client::{Pem, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::register;
-use crate::harness::{Agent, Endpoints, Reply, Request, Server, block_on, free_address};
+use crate::harness::{Agent, Endpoints, Reply, Request, Server, block_on, free_address, wait_for};
 
 /// Each route of the OpenAPI file as a method and a path, with what it needs. A unit test checks that the file is complete.
 fn routes(agent: &Agent) -> Vec<(String, String, String)> {
@@ -54,7 +54,11 @@ fn each_route_accepts_only_its_tokens() {
         {
             let token =
                 if caller == "unknown" { "0123456789abcdefghijkl".to_owned() } else { agent.token(caller) };
-            let reply = agent.anonymous(&method, &path).header(header, &token).send();
+            // Some routes wait for the cluster for only a second.
+            let reply = wait_for(&format!("{method} {path} is available"), || {
+                Some(agent.anonymous(&method, &path).header(header, &token).send())
+                    .filter(|reply| reply.status != 503)
+            });
             assert_eq!(
                 reply.status != 403,
                 accepted.contains(&caller),

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{ids, register, wait_for_ids, with_ttl};
+use super::{ids, register, submit, wait_for_ids, with_ttl};
 use crate::harness::{Agent, Endpoints, SMALL_QUOTA, Server, Signal, fill_store, free_store, wait_for};
 
 fn keys(server: &Server) -> Value {
@@ -74,7 +74,7 @@ fn during_an_outage_reads_come_from_the_last_copy_and_registrations_wait() {
     server.kill();
     let newcomer = Agent::launch(&server, &["--node=b"]);
     newcomer.get("/v1/health/service/web").fails(503, "cannot connect");
-    register(&newcomer, with_ttl("2"));
+    submit(&newcomer, with_ttl("2"));
 
     for path in ["/v1/health/service/web?passing", "/v1/kv/config/shop/workers"] {
         let old = wait_for("the copy is old", || {
@@ -123,7 +123,7 @@ fn a_full_store_refuses_writes_and_keeps_reads() {
     fill_store(&server);
     agent.put("/api/v1/config/shop", json!({"a": 1})).fails(507, "space exceeded");
     agent.request("POST", "/api/v1/sessions").send().fails(507, "space exceeded");
-    register(&agent, with_ttl("2"));
+    submit(&agent, with_ttl("2"));
     agent.process.stderr.wait_for("space exceeded");
     assert_eq!(ids(&agent, "web?passing"), ["1"]);
     free_store(&server);

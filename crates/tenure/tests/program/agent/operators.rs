@@ -155,12 +155,19 @@ fn jobs_and_sets_come_in_pages_and_by_prefix() {
 fn the_leader_moves_and_a_backup_is_complete() {
     let cluster = Cluster::start(3, &[]);
     let agent = Agent::start(&cluster.admin(), &[]);
-    let name = agent.get("/api/v1/cluster").json()["members"][0]["name"].clone();
+    // The route waits for only a second.
+    let first = || {
+        wait_for("the members are listed", || {
+            let reply = Some(agent.get("/api/v1/cluster")).filter(|reply| reply.status == 200)?;
+            Some(reply.json()["members"][0].clone())
+        })
+    };
+    let name = first()["name"].clone();
     let moved = wait_for("the leadership moves", || {
         Some(agent.put("/api/v1/cluster/leader", json!({"member": name}))).filter(|reply| reply.status == 200)
     });
     let to = moved.json()["to"].clone();
-    assert_eq!(agent.get("/api/v1/cluster").json()["members"][0]["id"], to);
+    assert_eq!(first()["id"], to);
     agent.put("/api/v1/cluster/leader", json!({"member": "other"})).fails(404, "field member");
 
     let file = cluster.file("backup");

@@ -255,6 +255,11 @@ fn files_declare_services_and_sighup_reloads_them() {
     write("db.yaml", "name: db\nid: db-2\n");
     agent.process.signal(Signal::HUP);
     wait_for_ids(&agent, "db", &["db-2"]);
+    wait_for("the instance is saved", || {
+        let files = fs::read_dir(agent.state_file("instances")).expect("a directory").flatten();
+        let saved = files.map(|file| file.path()).filter(|path| path.extension() == Some("json".as_ref()));
+        saved.flat_map(fs::read_to_string).any(|text| text.contains("db-2"))
+    });
 
     fs::remove_file(dir.join("db.yaml")).expect("a file");
     agent.restart();

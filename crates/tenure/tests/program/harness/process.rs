@@ -172,10 +172,19 @@ pub fn send_signal(process: u32, signal: Signal) {
 
 /// Whether a thread of this process has not exited. A zombie is not alive.
 pub fn is_alive(process: u32) -> bool {
+    has_thread(process, |state| !state.starts_with(['Z', 'X']))
+}
+
+/// Whether no thread of this process can run before SIGCONT.
+pub fn is_stopped(process: u32) -> bool {
+    !has_thread(process, |state| state.starts_with(['R', 'S']))
+}
+
+fn has_thread(process: u32, has_state: impl Fn(&str) -> bool) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{process}/task")) else { return false };
     threads.flatten().filter_map(|thread| fs::read(thread.path().join("stat")).ok()).any(|stat| {
         // The state follows the name, which can contain any bytes.
         let stat = String::from_utf8_lossy(&stat);
-        stat.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with(['Z', 'X']))
+        stat.rsplit_once(") ").is_some_and(|(_, state)| has_state(state))
     })
 }

@@ -11,7 +11,7 @@ use tenure_client::Client;
 
 use super::{
     endpoints::Endpoints,
-    process::Process,
+    process::{Process, is_stopped},
     program::{TENURE, program, tenure},
     wait::wait_for,
 };
@@ -96,6 +96,7 @@ impl ServerProcess {
     /// Makes the server hang. The kernel still accepts connections.
     pub fn pause(&self) {
         self.0.signal(Signal::STOP);
+        wait_for("the server has stopped", || is_stopped(self.id()));
     }
 
     pub fn resume(&self) {
