@@ -196,7 +196,9 @@ impl Copy {
         } else if is_deleted {
             self.keys.remove(&kv.key);
         } else {
-            self.keys.insert(kv.key.clone(), kv);
+            // Slices would keep the connection's whole buffer in memory, with all the other events in it.
+            let (key, value) = (Bytes::copy_from_slice(&kv.key), Bytes::copy_from_slice(&kv.value));
+            self.keys.insert(key.clone(), KeyValue { key, value, ..kv });
         }
     }
 
@@ -329,5 +331,29 @@ impl Mirror {
                 return error;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_does_not_keep_its_message_in_memory() {
+        let mut copy = Copy {
+            keys: BTreeMap::new(),
+            cluster_id: 1,
+            revision: 1,
+            changed: 1,
+            asked_at: Moment::now(),
+            journal: Journal::default(),
+            is_partial: false,
+            partial_bytes: 0,
+        };
+        let message = Bytes::from(b"key value, and other events".to_vec());
+        let kv = KeyValue { key: message.slice(..3), value: message.slice(4..9), ..KeyValue::default() };
+        copy.apply(mvccpb::Event { kv: Some(kv), ..mvccpb::Event::default() });
+        assert_eq!(copy.keys[&b"key"[..]].value, "value");
+        assert!(message.is_unique());
     }
 }

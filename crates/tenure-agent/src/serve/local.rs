@@ -217,26 +217,29 @@ impl Local {
         let registration = self.services.start(prepared, start);
         let (status, outcomes) = (registration.status(), registration.outcomes.clone());
         self.table().entries.get_mut(id).expect("it was just added").registration = Some(registration);
-        tokio::spawn(Arc::clone(self).follow_status(id.to_owned(), status.clone(), outcomes));
+        self.follow_status(id.to_owned(), status.clone(), outcomes);
         status
     }
 
-    /// Ends with the registration.
-    async fn follow_status(
-        self: Arc<Self>,
+    /// Starts a task that ends with the registration.
+    fn follow_status(
+        self: &Arc<Self>,
         id: String,
         mut status: watch::Receiver<Status>,
         mut outcomes: Outcomes,
     ) {
-        loop {
-            tokio::select! {
-                changed = status.changed() => if changed.is_err() { return },
-                true = outcomes.changed() => {}
+        let local = Arc::clone(self);
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    changed = status.changed() => if changed.is_err() { return },
+                    true = outcomes.changed() => {}
+                }
+                if let Err(error) = Box::pin(local.react(&id, &status)).await {
+                    tracing::warn!(%error, id, "a registration was not saved");
+                }
             }
-            if let Err(error) = Box::pin(self.react(&id, &status)).await {
-                tracing::warn!(%error, id, "a registration was not saved");
-            }
-        }
+        });
     }
 
     async fn react(&self, id: &str, status: &watch::Receiver<Status>) -> Result<()> {

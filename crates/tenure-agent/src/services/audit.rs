@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use tenure_client::{Client, Compare, Txn};
 use tokio::{sync::oneshot, time};
 
@@ -36,14 +37,14 @@ impl Audit {
     }
 
     /// Waits until the cluster does not confirm that the key has this revision, which is 0 for a missing key. It may return without a change.
-    pub(super) async fn doubts(&self, key: String, mod_revision: i64) {
+    pub(super) fn doubts(&self, key: String, mod_revision: i64) -> impl Future<Output = ()> + use<> {
         let (waiter, woken) = oneshot::channel();
         let start = || {
             tokio::spawn(self.clone().run());
             Vec::new()
         };
         self.lock().get_or_insert_with(start).push(Expected { key, mod_revision, waiter });
-        let _ = woken.await;
+        woken.map(drop)
     }
 
     async fn run(self) {

@@ -120,10 +120,10 @@ impl Registrar {
             match next.unwrap_or_else(|error| self.failed(&error)) {
                 Next::OnChange(revision) => {
                     pause = RETRY_PAUSE_MIN;
-                    self.wait(self.audit.clone().doubts(self.place.instance_key(), revision)).await;
+                    self.wait(self.audit.doubts(self.place.instance_key(), revision)).await;
                 }
                 Next::AfterPause => {
-                    self.wait(time::sleep(pause)).await;
+                    self.wait(Box::pin(time::sleep(pause))).await;
                     pause = (pause * 2).min(RETRY_PAUSE_MAX);
                 }
                 Next::Never => return,
