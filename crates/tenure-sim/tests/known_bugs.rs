@@ -227,7 +227,7 @@ fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
     finds_in(Workload::Locks, Bug::TokenFromHeader, 55, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 20, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 21, &["L24"]);
 }
 
 #[test]

@@ -195,6 +195,12 @@ impl State {
         self.mvcc.replay(from, limit, is_wanted)
     }
 
+    /// The first revision from `from` on that has changed a key in `range`, or else the one after the current revision. `None` if the range
+    /// has had more than `keys_max` keys since then. `from` must not be below the compact revision.
+    pub fn next_change(&self, range: &KeyRange, from: Revision, keys_max: usize) -> Option<Revision> {
+        self.mvcc.next_change(range, from, keys_max)
+    }
+
     /// Whether an entry is unfinished. The state has no digest and no fingerprint then.
     pub fn is_in_entry(&self) -> bool {
         self.job.is_some()

@@ -315,6 +315,15 @@ impl Mvcc {
         Ok(replay)
     }
 
+    pub fn next_change(&self, range: &KeyRange, from: Revision, keys_max: usize) -> Option<Revision> {
+        let mut keys = self.index.walk(range, None, from.before()).keys();
+        let changes = keys.by_ref().take(keys_max).filter_map(|Key { versions, .. }| {
+            versions.get(versions.partition_point(|record| record.at.main < from))
+        });
+        let first = changes.map(|record| record.at.main).fold(self.revision.next(), Revision::min);
+        keys.next().is_none().then_some(first)
+    }
+
     /// The version before the revision of `record`. `None` if a compaction allows deleting it, even if no scrub has done so yet. Otherwise
     /// the result would depend on the progress of scrubs.
     fn prev_of(&self, record: &Record) -> Option<Arc<Record>> {

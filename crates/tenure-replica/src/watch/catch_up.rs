@@ -14,6 +14,9 @@ use super::{Hub, Outputs, Place, WATCHERS_PER_TURN, WatcherKey};
 use crate::effect::WatchOutput;
 use crate::ids::StreamId;
 
+/// Looking at this many keys costs less than reading a part of history.
+const SKIP_KEYS_MAX: usize = 128;
+
 impl Hub {
     /// Ends the watchers whose next revision was compacted. Returns false if there are more of them.
     pub(super) fn cancel_compacted(&mut self, state: &State, out: &mut Outputs) -> bool {
@@ -81,10 +84,13 @@ impl Hub {
             })
             .collect();
 
-        for (next, key) in served {
+        for (place, (next, key)) in served.into_iter().enumerate() {
             self.behind.remove(&(next, key));
             let run = runs.get_mut(&self.watchers[key].group);
             let rest = run.and_then(|run| self.send(key, run, Some(self.revision), out));
+            // Only one watcher, so that the turn stays short.
+            let may_skip = place == 0 && rest.is_none() && end <= self.revision;
+            let end = if may_skip { self.skip(key, end, state) } else { end };
             let watcher = &mut self.watchers[key];
             watcher.next = end;
             if let Some(rest) = rest {
@@ -98,6 +104,12 @@ impl Hub {
                 self.answer_progress(stream, out);
             }
         }
+    }
+
+    /// Where a watcher continues. If it has few keys, their versions show which revisions it need not read.
+    fn skip(&self, key: WatcherKey, from: Revision, state: &State) -> Revision {
+        let range = self.groups[self.watchers[key].group].range();
+        state.next_change(&range, from, SKIP_KEYS_MAX).unwrap_or(from)
     }
 
     /// Answers the progress request of a stream once all its watchers are synced, so that no event up to the current revision can follow.

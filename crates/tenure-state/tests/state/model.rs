@@ -458,6 +458,13 @@ fn compare_past(state: &State, model: &Model) {
             }
         }
         assert_eq!(told.events, expected, "history from {revision}");
+        let ones = model.events.iter().flatten().map(|event| KeyRange::One(event.record.key.clone()));
+        for range in ones.take(4).chain([everything(0).range]) {
+            let first = expected.iter().find(|event| range.contains(&event.record.key));
+            let first = first.map_or(Revision(model.revision() + 1), |event| event.record.at.main);
+            assert_eq!(state.next_change(&range, Revision(revision), usize::MAX), Some(first));
+            assert!(state.next_change(&range, Revision(revision), 1).is_none_or(|found| found == first));
+        }
         compare_pages(state, model, revision, expected.len());
     }
 }

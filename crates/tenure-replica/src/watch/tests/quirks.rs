@@ -194,6 +194,22 @@ fn a_turn_of_writes_is_one_response_and_a_revision_is_never_split() {
 }
 
 #[test]
+fn a_watcher_of_few_keys_skips_the_history_of_others() {
+    let mut world = World::new(WatchConfig { replay_limit: 1, ..WatchConfig::default() });
+    for change in [Some(1), None] {
+        (0..100).for_each(|_| world.put("other"));
+        world.write(&[&[("a", change)]]);
+    }
+    (0..100).for_each(|_| world.put("other"));
+    world.create(1, WatchCreate { start: 1, ..range("a", "b") });
+    for _ in 0..3 {
+        world.turn();
+    }
+    assert!(world.hub.behind.is_empty());
+    check(&mut world, &["0 created at 303", "0 at 303: +a@102", "0 at 303: -a@203"]);
+}
+
+#[test]
 fn a_batch_that_is_filtered_out_sends_nothing() {
     let mut world = world();
     world.create(1, WatchCreate { puts: false, ..one("a") });
@@ -347,7 +363,7 @@ fn one_who_is_far_behind_does_not_hold_up_one_who_is_nearly_there() {
     for _ in 0..50 {
         world.put("a");
     }
-    world.create(1, WatchCreate { start: 1, ..one("b") });
+    world.create(1, WatchCreate { start: 1, ..one("a") });
     world.create(2, WatchCreate { start: 50, ..one("a") });
     // Scans for the two watchers alternate. Each reads one revision.
     for _ in 0..4 {
