@@ -416,7 +416,8 @@ fn a_start_logs_the_recovered_state_and_a_truncated_record() {
     server.process.wait();
     let log = server.process.stderr.rest();
     // Slow requests are normal on a busy machine.
-    let wrong: Vec<_> = log.lines().filter(|line| !line.contains("a request took long")).collect();
+    let is_slow = |line: &str| line.contains("slow request") || line.contains("took long");
+    let wrong: Vec<_> = log.lines().filter(|line| !is_slow(line)).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
     // Damage the last record of the log. Its segment is new, without remains of older records.
     let segment = dir.path().join("log/0000000000000001.wal");
