@@ -221,7 +221,7 @@ impl Local {
         status
     }
 
-    /// Starts a task that ends with the registration.
+    /// Starts a task that ends with the registration. An `async fn` would store its arguments twice, for each instance.
     fn follow_status(
         self: &Arc<Self>,
         id: String,

@@ -123,6 +123,7 @@ impl Registrar {
                     self.wait(self.audit.doubts(self.place.instance_key(), revision)).await;
                 }
                 Next::AfterPause => {
+                    // Without the box, each task would reserve room for this timer all the time.
                     self.wait(Box::pin(time::sleep(pause))).await;
                     pause = (pause * 2).min(RETRY_PAUSE_MAX);
                 }
