@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 4)     1  kind of command
+//! 0  format version (1 to 5)     1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -20,8 +20,8 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, MemberChange, RESERVED_FORMAT, Stamp,
-    Write,
+    AUTH_FORMAT, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, MemberChange,
+    RESERVED_FORMAT, Stamp, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use thiserror::Error;
@@ -37,6 +37,8 @@ const DATED: u8 = 2;
 const NAMED: u8 = 3;
 /// The same header as [`NAMED`]. It stops older versions at entries that they could decode, but would apply differently.
 const RESERVING: u8 = 4;
+/// The same again, for [`BOUNDED_FORMAT`].
+const BOUNDING: u8 = 5;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -87,7 +89,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {RESERVING}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {BOUNDING}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -268,22 +270,24 @@ impl Proposal {
         }
     }
 
-    fn needs_reserved_format(&self) -> bool {
+    /// The format of entries that the command needs, whatever its user.
+    fn format(&self) -> u32 {
         match &self.command {
-            Command::Write(write) => format_of_write(write, None) >= RESERVED_FORMAT,
-            Command::UseFormat { format } => *format >= RESERVED_FORMAT,
-            _ => false,
+            Command::Write(write) => format_of_write(write, None),
+            Command::UseFormat { format } => *format,
+            _ => OLDEST,
         }
     }
 
     fn frame(&self, kind: Kind, command: &impl Message) -> Bytes {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
-        let version = match () {
-            () if self.needs_reserved_format() => RESERVING,
-            () if !user.is_empty() => NAMED,
-            () if date > 0 => DATED.max(kind.version()),
-            () => kind.version(),
+        let version = match self.format() {
+            BOUNDED_FORMAT.. => BOUNDING,
+            RESERVED_FORMAT => RESERVING,
+            _ if !user.is_empty() => NAMED,
+            _ if date > 0 => DATED.max(kind.version()),
+            _ => kind.version(),
         };
         let mut bytes = Vec::with_capacity(HEADER_LEN + 10 + user.len() + command.encoded_len());
         bytes.push(version);
@@ -311,7 +315,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED | NAMED | RESERVING => 8,
+            DATED | NAMED | RESERVING | BOUNDING => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -452,6 +456,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub(crate) fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&BOUNDING) => BOUNDED_FORMAT,
         Some(&RESERVING) => RESERVED_FORMAT,
         Some(&NAMED) => AUTH_FORMAT,
         _ => Kind::of(data).map_or(OLDEST, Kind::format),

@@ -16,7 +16,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use tenure_state::applied::{AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Role, Token, User};
-use tenure_state::command::{Alarm, LEASES_FORMAT, RESERVED_FORMAT};
+use tenure_state::command::{Alarm, BOUNDED_FORMAT, LEASES_FORMAT, RESERVED_FORMAT};
 use tenure_state::ids::{COUNT_MAX, LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::jump::Jump;
 use tenure_state::members::Member;
@@ -40,12 +40,14 @@ use crate::wal::Origin;
 /// | 3 | users, roles and tokens; written since there were users or roles |
 /// | 4 | a pending jump in the header; written from a restore until the revision has jumped |
 /// | 5 | reserved leases, and users who revoked leases; written since [`RESERVED_FORMAT`] is in use |
-pub const FORMAT: u32 = 5;
+/// | 6 | the same; written since [`BOUNDED_FORMAT`] is in use, because older versions would apply later entries without its limits |
+pub const FORMAT: u32 = 6;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
 const AUTH_ROWS: u32 = 3;
 const JUMP_ROWS: u32 = 4;
+const RESERVED_ROWS: u32 = 5;
 
 /// Identifies a row. Has the same order as the encoded keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -335,7 +337,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        RESERVED_FORMAT.. => FORMAT,
+        BOUNDED_FORMAT.. => FORMAT,
+        RESERVED_FORMAT => RESERVED_ROWS,
         _ if meta.pending_jump.is_some() => JUMP_ROWS,
         _ if meta.auth.is_used() => AUTH_ROWS,
         LEASES_FORMAT.. => LEASES_ROWS,

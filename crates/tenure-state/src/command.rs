@@ -75,6 +75,8 @@ pub const AUTH_FORMAT: u32 = 5;
 /// The format of entries since which members know reserved leases, note who revoked a lease, and protect a parent from users who may not
 /// revoke it.
 pub const RESERVED_FORMAT: u32 = 6;
+/// The format of entries since which members limit the work of an entry, and the size of users and roles.
+pub const BOUNDED_FORMAT: u32 = 7;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {

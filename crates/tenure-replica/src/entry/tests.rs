@@ -215,7 +215,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: RESERVED_FORMAT.. } => RESERVED_FORMAT,
+        Command::UseFormat { format: BOUNDED_FORMAT.. } => BOUNDED_FORMAT,
+        Command::UseFormat { format: RESERVED_FORMAT } => RESERVED_FORMAT,
         Command::UseFormat { .. } => LEASES_FORMAT,
         Command::Write(write) => format_of_write(write, user),
         _ => OLDEST,
@@ -257,12 +258,13 @@ proptest! {
         let batches = if matches!(command, Command::LeaseStep(_)) { batches } else { Vec::new() };
         let ends_leases = matches!(command, Command::Write(Write::Revoke { .. }) | Command::LeaseStep(_));
         let jumps = matches!(command, Command::Jump { .. });
-        let is_dated = ends_leases || jumps || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
+        let is_dated = ends_leases || jumps || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT | BOUNDED_FORMAT);
         let unix_ms = if is_dated { unix_ms } else { 0 };
         let format = format_of_command(&command, user.as_ref());
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches };
         let data = proposal.encode();
         let version = match format {
+            BOUNDED_FORMAT => BOUNDING,
             RESERVED_FORMAT => RESERVING,
             AUTH_FORMAT => NAMED,
             LEASES_FORMAT => DATED,

@@ -270,7 +270,8 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 3 * 9 + 4, 3));
     meta.pending_jump = Some(Jump { compact: true });
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 4 * 9 + 4, 4));
-    assert_eq!(format_of(&Meta { format: RESERVED_FORMAT, ..meta }), 5);
+    assert_eq!(format_of(&Meta { format: RESERVED_FORMAT, ..meta.clone() }), 5);
+    assert_eq!(format_of(&Meta { format: BOUNDED_FORMAT, ..meta }), 6);
 }
 
 fn lease_of(details: LeaseDetails) -> LeaseRow {
