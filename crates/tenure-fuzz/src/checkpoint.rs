@@ -267,7 +267,7 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     let leases = state.leases();
     let put = |lease: LeaseId| {
         let value = Some("v".into());
-        Command::from(Write::Put(Put { key: "k".into(), value, lease: PutLease::Set(lease), prev: true }))
+        Command::from(Write::put(Put { key: "k".into(), value, lease: PutLease::Set(lease), prev: true }))
     };
     let step = |renew| Command::LeaseStep(LeaseStep { renew, limit: 100, may_expire: true });
     let mut all = leases.clone();
@@ -278,9 +278,9 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     commands.push((None, Command::UseFormat { format: LEASES_FORMAT }));
     let details = LeaseDetails { resource: "r".into(), grace: Nanos(1), ..LeaseDetails::default() };
     let new = NewLease::new(LeaseTerms::new(LeaseId(0x7e57), Nanos(9)).with(details));
-    commands.push((Some(soon), Write::GrantAll(vec![new]).into()));
+    commands.push((Some(soon), Write::grant_all(vec![new]).into()));
     let renewal = Renewal { ids: all, ttl: Some(Nanos(7)), at_least: Nanos(1) };
-    commands.push((Some(soon), Write::Renew(renewal).into()));
+    commands.push((Some(soon), Write::renew(renewal).into()));
     let some = leases.iter().copied().step_by(2).collect();
     commands.push((None, Write::RevokeAll { ids: some, reason: "done".into() }.into()));
     commands.push((None, Command::UseFormat { format: AUTH_FORMAT }));
@@ -382,7 +382,7 @@ fn sound_file() -> Vec<u8> {
     let put = |number: usize, bytes: usize| {
         let key = format!("key-{number:04}").into();
         let value = Some(vec![b'v'; bytes].into());
-        Command::from(Write::Put(Put { key, value, lease: PutLease::Set(LeaseId::NONE), prev: false }))
+        Command::from(Write::put(Put { key, value, lease: PutLease::Set(LeaseId::NONE), prev: false }))
     };
     commit((0..120).map(|number| put(number, 100)).collect());
     commit(vec![put(3, 5_000), put(4, 9_000)]);

@@ -37,7 +37,7 @@ pub(crate) fn ranges(data: &[u8]) {
             lease: PutLease::Set(LeaseId::NONE),
             prev: false,
         };
-        let entry = Entry::new(index as u64 + 1, 1, Write::Put(put));
+        let entry = Entry::new(index as u64 + 1, 1, Write::put(put));
         state.apply(&entry);
     }
     keys.sort_unstable();

@@ -137,6 +137,7 @@ fn kind_of(proposal: &Proposal) -> Kind {
     let command = &proposal.command;
     match command {
         Command::Nothing => Kind::Nothing,
+        Command::Invalid(_) => Kind::Txn,
         Command::UseFormat { .. } => Kind::UseFormat,
         Command::Write(write) => match write {
             Write::Put(_) => Kind::Put,

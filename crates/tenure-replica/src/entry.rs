@@ -20,7 +20,7 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, MemberChange,
+    AUTH_FORMAT, BOUNDED_FORMAT, Command, Entry, Flaw, LEASES_FORMAT, LeaseStep, MemberChange, NewLease,
     RESERVED_FORMAT, Stamp, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
@@ -255,6 +255,9 @@ impl Proposal {
                 Write::Member(change) => self.frame(Kind::Member, &convert::member_to_log(change)),
                 Write::Auth(change) => self.frame(Kind::Auth, &convert::auth_to_log(change, stamp)),
             },
+            Command::Invalid(Some(txn)) => self.frame(Kind::Txn, &convert::txn_to_log(txn)),
+            // It has no key.
+            Command::Invalid(None) => self.frame(Kind::Put, &log::Put::default()),
             Command::Scrub { limit } => self.frame(Kind::Scrub, &log::Scrub { limit: *limit }),
             Command::LeaseStep(LeaseStep { renew, limit, may_expire }) => {
                 let batches = self.batches.iter().map(convert::batch_to_log).collect();
@@ -335,27 +338,29 @@ impl Proposal {
         let (mut stamp, mut batches) = (None, Vec::new());
         let command = match kind {
             Kind::Nothing => Command::Nothing,
-            Kind::Put => Write::Put(convert::put_from_log(log::Put::decode(data)?)).into(),
+            Kind::Put => checked(convert::put_from_log(log::Put::decode(data)?).validate().map(Write::Put)),
             Kind::DeleteRange => {
                 Write::DeleteRange(convert::delete_from_log(log::DeleteRange::decode(data)?)).into()
             }
-            Kind::Txn => Write::Txn(convert::txn_from_log(log::Txn::decode(data)?)?).into(),
+            Kind::Txn => convert::txn_from_log(log::Txn::decode(data)?)?.into_command(),
             Kind::Compact => Write::compact(Revision(log::Compact::decode(data)?.revision)).into(),
             Kind::Scrub => Command::Scrub { limit: log::Scrub::decode(data)?.limit },
             Kind::Grant => {
                 let (terms, stamped) = convert::grant_from_log(log::Grant::decode(data)?);
                 stamp = Some(stamped);
-                Write::Grant(terms).into()
+                checked(terms.validate().map(Write::Grant))
             }
             Kind::GrantAll => {
                 let (leases, stamped) = convert::grants_from_log(log::GrantAll::decode(data)?);
                 stamp = Some(stamped);
-                Write::GrantAll(leases).into()
+                checked(
+                    leases.into_iter().map(NewLease::validate).collect::<Result<_, _>>().map(Write::GrantAll),
+                )
             }
             Kind::Renew => {
                 let (renewal, stamped) = convert::renewal_from_log(log::Renew::decode(data)?);
                 stamp = Some(stamped);
-                Write::Renew(renewal).into()
+                checked(renewal.validate().map(Write::Renew))
             }
             Kind::Revoke => Write::Revoke { id: LeaseId(log::Revoke::decode(data)?.id) }.into(),
             Kind::RevokeAll => {
@@ -385,8 +390,15 @@ impl Proposal {
                 Write::Auth(change).into()
             }
         };
+        // An invalid entry does not advance the lease clock.
+        let (stamp, unix_ms) =
+            if matches!(command, Command::Invalid(_)) { (None, 0) } else { (stamp, unix_ms) };
         Ok(Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches })
     }
+}
+
+fn checked(write: Result<Write, Flaw>) -> Command {
+    write.map_or(Command::Invalid(None), Command::Write)
 }
 
 /// Takes the name of the user from the end of a header.
@@ -466,12 +478,9 @@ pub(crate) fn format_of(data: &Bytes) -> u32 {
 /// Checks an entry that another member wants the leader to propose. Only a [`Write`] is allowed. Returns the ID of the proposal.
 pub(crate) fn forwarded(data: &Bytes) -> Result<ProposalId, EntryError> {
     let Proposal { origin, command, .. } = Proposal::decode(data.clone())?;
-    let is_bare = |terms: &LeaseTerms| terms.id.is_none();
     match command {
-        Command::Write(Write::Grant(terms)) if is_bare(&terms) => Err(malformed("a lease has no ID")),
-        Command::Write(Write::GrantAll(leases)) if leases.iter().any(|lease| is_bare(&lease.terms)) => {
-            Err(malformed("a lease has no ID"))
-        }
+        // It could stop members that run an older version.
+        Command::Invalid(_) => Err(malformed("the write is invalid")),
         Command::Write(_) => Ok(origin),
         Command::Nothing
         | Command::Scrub { .. }

@@ -390,7 +390,7 @@ fn weight(write: &Write) -> usize {
             Write::Member(change) => member_weight(change),
             Write::Auth(change) => auth_weight(change),
             Write::Grant(terms) => terms_weight(terms),
-            Write::GrantAll(leases) => leases.iter().map(new_lease_weight).sum(),
+            Write::GrantAll(leases) => leases.iter().map(|lease| new_lease_weight(lease)).sum(),
             Write::Renew(renewal) => renewal.ids.len() * size_of::<LeaseId>(),
             Write::RevokeAll { ids, reason } => ids.len() * size_of::<LeaseId>() + reason.len(),
             Write::DeleteRange(_) | Write::Compact { .. } | Write::Revoke { .. } | Write::Alarm { .. } => 0,

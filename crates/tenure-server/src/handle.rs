@@ -19,7 +19,7 @@ use tenure_state::HashKv;
 use tenure_state::applied::{AuthSettings, DeleteReply, Granted, PutReply, Reply, Role, TxnReply, User};
 use tenure_state::command::{
     Alarm, AlarmAction, AuthChange, DeleteRange, LeaseTerms, MemberChange, NewLease, PasswordHash, Put,
-    Range, TokenHash, Txn, Write,
+    Range, TokenHash, Txn, Valid, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
@@ -117,7 +117,7 @@ impl Handle {
         Ok((Header { revision, ..header }, response))
     }
 
-    pub(crate) async fn put(&self, put: Put) -> Answered<PutReply> {
+    pub(crate) async fn put(&self, put: Valid<Put>) -> Answered<PutReply> {
         self.write(Write::Put(put), only!(Reply::Put(reply) => (reply.revision, reply))).await
     }
 
@@ -126,7 +126,7 @@ impl Handle {
         self.write(Write::DeleteRange(delete), response).await
     }
 
-    pub(crate) async fn txn(&self, txn: Txn) -> Answered<TxnReply> {
+    pub(crate) async fn txn(&self, txn: Valid<Txn>) -> Answered<TxnReply> {
         self.write(Write::Txn(txn), only!(Reply::Txn(reply) => (reply.revision, reply))).await
     }
 
@@ -137,7 +137,7 @@ impl Handle {
     }
 
     /// Returns the TTL that was granted.
-    pub(crate) async fn grant(&self, terms: LeaseTerms) -> Answered<Nanos> {
+    pub(crate) async fn grant(&self, terms: Valid<LeaseTerms>) -> Answered<Nanos> {
         let response = only!(Reply::Grant { ttl, revision, .. } => (revision, ttl));
         self.write(Write::Grant(terms), response).await
     }
@@ -147,7 +147,10 @@ impl Handle {
     }
 
     /// The results are in the order of the leases.
-    pub(crate) async fn grant_all(&self, leases: Vec<NewLease>) -> Answered<Vec<Result<Granted, Refusal>>> {
+    pub(crate) async fn grant_all(
+        &self,
+        leases: Vec<Valid<NewLease>>,
+    ) -> Answered<Vec<Result<Granted, Refusal>>> {
         let response = only!(Reply::GrantAll { results, revision } => (revision, results));
         self.write(Write::GrantAll(leases), response).await
     }

@@ -226,8 +226,11 @@ impl<'a> Evidence<'a> {
                     Ask::Write(Write::GrantAll(leases)),
                     Some((_, Answer::Applied(Reply::GrantAll { results, .. }))),
                 ) => {
-                    for (NewLease { terms, .. }, _) in
-                        leases.iter().zip(results).filter(|(_, result)| result.is_ok())
+                    for (terms, _) in leases
+                        .iter()
+                        .map(|lease| &lease.terms)
+                        .zip(results)
+                        .filter(|(_, result)| result.is_ok())
                     {
                         if terms.parent.is_none() {
                             say(terms.id, 0, Said::Acked(terms.ttl.min(terms.lifetime_end(Nanos::ZERO))));
@@ -408,7 +411,7 @@ pub fn puts(op: &Op) -> Vec<(Bytes, &Bytes)> {
             let ops = txn.success.iter().chain(&txn.failure);
             ops.filter_map(|op| if let TxnOp::Put(put) = op { pair(put) } else { None }).collect()
         }
-        Ask::Write(Write::GrantAll(leases)) => leases.iter().flat_map(puts_of_lease).collect(),
+        Ask::Write(Write::GrantAll(leases)) => leases.iter().flat_map(|lease| puts_of_lease(lease)).collect(),
         _ => Vec::new(),
     }
 }

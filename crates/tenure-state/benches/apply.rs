@@ -64,7 +64,7 @@ impl Log {
 
     fn put(&self, number: u64, lease: PutLease) -> Write {
         let value = Some(Bytes::from_static(&[b'v'; 256]));
-        Write::Put(Put { key: key(number), value, lease, prev: false })
+        Write::put(Put { key: key(number), value, lease, prev: false })
     }
 
     fn step(renew: Vec<LeaseId>) -> Command {
@@ -129,7 +129,11 @@ fn apply(criterion: &mut Criterion) {
             target: CompareTarget::Create(0),
         };
         let Write::Put(put) = log.put(number, PutLease::Keep) else { unreachable!("it is a put") };
-        Write::Txn(Txn { compare: vec![compare], success: vec![Op::Put(put)], failure: Vec::new() })
+        Write::txn(Txn {
+            compare: vec![compare],
+            success: vec![Op::Put(put.into_inner())],
+            failure: Vec::new(),
+        })
     };
     measure(criterion, "txn of a comparison and a put", log, txn, nothing);
     let delete =

@@ -18,7 +18,7 @@ use crate::bugs::Bug;
 use crate::claim::{claim_key, queue_of};
 use crate::command::{
     Command, DeleteRange, Entry, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Put, PutLease,
-    RESERVED_FORMAT, Renewal, Write,
+    RESERVED_FORMAT, Renewal, Valid, Write,
 };
 use crate::ids::{LeaseId, Nanos};
 use crate::key::KeyRange;
@@ -142,6 +142,10 @@ impl State {
         Ok(match &entry.command {
             Command::Nothing => Begun::Done(Reply::Nothing),
             Command::Write(write) => self.begin_write(write, entry.user.as_deref(), at, draft)?,
+            Command::Invalid(txn) => {
+                let command = self.salvage(txn.as_ref())?.into();
+                self.begin(&Entry { command, ..entry.clone() }, draft)?
+            }
             Command::Scrub { limit } => {
                 let more = self.mvcc.scrub(*limit as usize, &mut draft.changes);
                 Begun::Done(Reply::Scrub { more })
@@ -181,7 +185,7 @@ impl State {
             }
             Write::Grant(terms) => self.apply_grant(granted_to(user, terms), at, draft)?,
             Write::GrantAll(leases) => {
-                let grant = |lease| self.grant_with_keys(lease, user, at, draft);
+                let grant = |lease: &Valid<NewLease>| self.grant_with_keys(lease, user, at, draft);
                 let results = leases.iter().map(grant).collect();
                 Reply::GrantAll { results, revision: draft.revision() }
             }

@@ -1,5 +1,7 @@
-//! The entries of the log. They are valid: the API refuses what is wrong in itself before it gets here. Only what depends on the
-//! state is checked when an entry is applied.
+//! The entries of the log. A [`Write`] is valid: its types refuse what is wrong in itself. Only what depends on the state is
+//! checked when an entry is applied.
+
+mod valid;
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -9,6 +11,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
+pub use self::valid::{Flaw, Valid};
 use crate::ids::{LeaseId, MemberId, Nanos, Revision};
 use crate::key::KeyRange;
 
@@ -45,6 +48,9 @@ pub enum Command {
     /// Raft's own empty entry of a new term, or a barrier.
     Nothing,
     Write(Write),
+    /// A write in a log that is not [`Valid`]. Only older versions propose these. It is refused, unless it is a transaction that they could
+    /// apply.
+    Invalid(Option<Txn>),
     // No client and no other member can ask for the rest. The leader proposes them on its own.
     /// Deletes old versions before the compact revision, after looking at no more than `limit` versions.
     Scrub {
@@ -87,9 +93,9 @@ impl From<Write> for Command {
 /// A request to change something. It goes unchanged from the API into the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    Put(Put),
+    Put(Valid<Put>),
     DeleteRange(DeleteRange),
-    Txn(Txn),
+    Txn(Valid<Txn>),
     /// Makes older revisions unreadable at once. [`Command::Scrub`] deletes their versions afterwards.
     Compact {
         revision: Revision,
@@ -98,11 +104,11 @@ pub enum Write {
         physical: bool,
     },
     /// Grants one lease without details, as etcd does.
-    Grant(LeaseTerms),
+    Grant(Valid<LeaseTerms>),
     /// Grants leases, each with its keys. Each is granted or refused by itself. If the same lease exists, it is the result.
-    GrantAll(Vec<NewLease>),
+    GrantAll(Vec<Valid<NewLease>>),
     /// Renews leases outside of a [`LeaseStep`], because their TTL changes.
-    Renew(Renewal),
+    Renew(Valid<Renewal>),
     /// Revokes one lease, as etcd does.
     Revoke {
         id: LeaseId,
@@ -123,11 +129,6 @@ pub enum Write {
 }
 
 impl Write {
-    /// Grants a lease that has only an ID and a TTL.
-    pub fn grant(id: LeaseId, ttl: Nanos) -> Write {
-        Write::Grant(LeaseTerms::new(id, ttl))
-    }
-
     /// Compacts, and responds as soon as the older revisions are unreadable.
     pub fn compact(revision: Revision) -> Write {
         Write::Compact { revision, physical: false }

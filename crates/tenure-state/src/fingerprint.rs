@@ -250,7 +250,7 @@ mod tests {
     fn the_entries_of_older_versions_have_the_fingerprint_of_older_versions() {
         let put = |key: &'static str, lease| {
             let (key, value, lease) = (key.into(), Some("v".into()), PutLease::Set(LeaseId(lease)));
-            Write::Put(Put { key, value, lease, prev: false })
+            Write::put(Put { key, value, lease, prev: false })
         };
         let log: [Command; 7] = [
             Write::grant(LeaseId(7), Nanos::from_secs(5)).into(),

@@ -187,7 +187,7 @@ impl LeaseTable {
 
     /// base := at + ttl, deadline := base + grace period, both capped by the parent's deadline and the end of the lifetime.
     pub fn grant(&mut self, terms: LeaseTerms, at: Nanos) -> Result<LeaseRow, Refusal> {
-        assert!(!terms.id.is_none(), "the edge draws an id where the client left it open");
+        assert!(!terms.id.is_none(), "valid terms have an ID");
         if self.contains(terms.id) {
             return Err(Refusal::LeaseExists);
         }

@@ -81,7 +81,8 @@ pub(crate) fn needs(write: &Write) -> Vec<Need> {
         Write::Txn(txn) => add_txn(txn, &mut needs),
         Write::Grant(terms) => add_terms(terms, &mut needs),
         Write::GrantAll(leases) => leases.iter().for_each(|lease| add_lease(lease, &mut needs)),
-        Write::Renew(Renewal { ids, ttl: _, at_least: _ }) => {
+        Write::Renew(renewal) => {
+            let Renewal { ids, ttl: _, at_least: _ } = &**renewal;
             needs.extend(ids.iter().copied().map(Need::Lease));
         }
         Write::Revoke { id } => needs.push(Need::Tree(*id)),
@@ -175,6 +176,8 @@ impl State {
             Command::Write(write) if entry.user.is_none() && needs_no_user(write) => Ok(()),
             Command::Write(Write::Txn(_)) if self.bugs.has(Bug::TxnUnchecked) => Ok(()),
             Command::Write(write) => self.may(entry.user.as_deref(), || needs(write)),
+            // What is left of it is checked as a write.
+            Command::Invalid(_) => Ok(()),
             // Only leaders propose these.
             Command::Nothing
             | Command::Scrub { .. }

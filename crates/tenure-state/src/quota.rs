@@ -76,6 +76,7 @@ impl State {
         let write = match &entry.command {
             Command::Write(write) => write,
             Command::Nothing
+            | Command::Invalid(_)
             | Command::Scrub { .. }
             | Command::LeaseStep(_)
             | Command::TakeOver { .. }
@@ -174,7 +175,7 @@ fn cost(write: &Write) -> u64 {
         Write::Put(put) => put_bytes(put.key.len(), put.value.as_ref().map_or(0, |value| value.len())),
         Write::Txn(txn) => txn_cost(txn),
         Write::Grant(terms) => lease_bytes(terms),
-        Write::GrantAll(leases) => leases.iter().map(new_lease_bytes).sum(),
+        Write::GrantAll(leases) => leases.iter().map(|lease| new_lease_bytes(lease)).sum(),
         Write::Auth(change) => auth_bytes(change),
         Write::DeleteRange(_)
         | Write::Compact { .. }

@@ -95,4 +95,7 @@ pub enum Refusal {
     /// Users or roles have changed since the token was signed.
     #[error("token is older than the last change of users and roles")]
     OldToken,
+    /// See [`crate::command::Command::Invalid`].
+    #[error("invalid entry")]
+    Invalid,
 }

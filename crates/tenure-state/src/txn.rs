@@ -3,16 +3,16 @@
 //! All comparisons, also those of nested transactions, see the state before the first write. All checks that can refuse the transaction
 //! happen before it too. So no write has to be undone.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use bytes::Bytes;
-use thiserror::Error;
 
 use crate::State;
 use crate::applied::{DeleteReply, OpReply, PutReply, RangeReply, Shown, TxnReply};
-use crate::command::{Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Txn};
+use crate::command::{
+    Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Txn, Write,
+};
 use crate::ids::Revision;
 use crate::key::KeyRange;
 use crate::mvcc::Mvcc;
@@ -23,156 +23,6 @@ use crate::write::Draft;
 /// No response can have this many records. Nested transactions can read all keys thousands of times, which would exhaust the memory of
 /// all members, and again after each restart. So further reads of the transaction return nothing, and the server refuses its response.
 pub const READ_RECORDS_MAX: usize = 23_000_000;
-
-/// Errors that do not depend on the state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum TxnError {
-    #[error("key is not provided")]
-    EmptyKey,
-    #[error("too many operations in txn request")]
-    TooManyOps,
-    #[error("duplicate key given in txn request")]
-    DuplicateKey,
-}
-
-/// Checks everything that does not depend on the state. The server calls this before it proposes a transaction.
-///
-/// A transaction may have `ops_max` comparisons and as many operations in each branch. The length of its longest list reduces `ops_max` for
-/// its nested transactions. So `ops_max` limits the depth too.
-pub fn check(txn: &Txn, ops_max: usize) -> Result<(), TxnError> {
-    check_sizes(txn, ops_max)?;
-    written(&txn.success)?;
-    written(&txn.failure)?;
-    Ok(())
-}
-
-fn check_sizes(txn: &Txn, ops_max: usize) -> Result<(), TxnError> {
-    let longest = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-    let left = ops_max.checked_sub(longest).ok_or(TxnError::TooManyOps)?;
-    let has_key = |key: &Bytes| if key.is_empty() { Err(TxnError::EmptyKey) } else { Ok(()) };
-    for compare in &txn.compare {
-        has_key(compare.range.start())?;
-    }
-    for op in txn.success.iter().chain(&txn.failure) {
-        match op {
-            Op::Range(range) => has_key(range.range.start())?,
-            Op::Put(put) => has_key(&put.key)?,
-            Op::DeleteRange(delete) => has_key(delete.range.start())?,
-            Op::Txn(nested) => check_sizes(nested, left)?,
-        }
-    }
-    Ok(())
-}
-
-/// The keys that a list of operations may write. Nested transactions can have tens of thousands of operations, so nothing here may compare
-/// each put with each deletion.
-#[derive(Default)]
-struct Written<'a> {
-    puts: BTreeSet<&'a Bytes>,
-    deletes: Spans<'a>,
-}
-
-impl<'a> Written<'a> {
-    fn add_put(&mut self, key: &'a Bytes) -> Result<(), TxnError> {
-        if self.deletes.contains(key) || !self.puts.insert(key) {
-            Err(TxnError::DuplicateKey)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// The same as calling `add_put` for each of `puts`.
-    fn add_puts(&mut self, mut puts: BTreeSet<&'a Bytes>) -> Result<(), TxnError> {
-        if self.deletes.is_empty() && self.puts.len() < puts.len() {
-            core::mem::swap(&mut self.puts, &mut puts);
-        }
-        puts.into_iter().try_for_each(|key| self.add_put(key))
-    }
-}
-
-/// A set of keys as spans that neither overlap nor touch. Each is stored under its first key.
-#[derive(Default)]
-struct Spans<'a>(BTreeMap<&'a [u8], End<'a>>);
-
-/// The end of a span: a key, and whether the span includes it. The order of these pairs is the order of the ends.
-type End<'a> = (&'a [u8], bool);
-
-impl<'a> Spans<'a> {
-    fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn contains(&self, key: &[u8]) -> bool {
-        self.0.range(..=key).next_back().is_some_and(|(_, end)| *end > (key, false))
-    }
-
-    fn add(&mut self, range: &'a KeyRange) {
-        match range {
-            KeyRange::One(key) => self.add_span(key, (key, true)),
-            KeyRange::Span { start, end } => self.add_span(start, (end, false)),
-            // etcd takes the end of this range, a single zero byte, for a normal key. No key is before it, so etcd allows any put besides
-            // this deletion. So do we.
-            KeyRange::From(_) => {}
-        }
-    }
-
-    fn add_span(&mut self, mut start: &'a [u8], mut end: End<'a>) {
-        if end <= (start, false) {
-            return;
-        }
-        if let Some((before, before_end)) = self.0.range(..=start).next_back()
-            && *before_end >= (start, false)
-        {
-            start = before;
-            end = end.max(*before_end);
-        }
-        // Merges spans that start within this one.
-        while let Some((&next, &next_end)) = self.0.range(start..).next()
-            && (next, false) <= end
-        {
-            self.0.remove(next);
-            end = end.max(next_end);
-        }
-        self.0.insert(start, end);
-    }
-
-    fn add_all(&mut self, mut other: Spans<'a>) {
-        if self.0.len() < other.0.len() {
-            core::mem::swap(self, &mut other);
-        }
-        for (start, end) in other.0 {
-            self.add_span(start, end);
-        }
-    }
-}
-
-/// Collects the keys that `ops` may write. Fails if two puts, or a put and a deletion, could write the same key. The branches of a nested
-/// transaction may write the same key, because only one of them is executed. As in etcd, a nested transaction may delete a key that an
-/// earlier one puts.
-fn written(ops: &[Op]) -> Result<Written<'_>, TxnError> {
-    let mut all = Written::default();
-    for op in ops {
-        if let Op::DeleteRange(delete) = op {
-            all.deletes.add(&delete.range);
-        }
-    }
-    for op in ops {
-        let Op::Txn(nested) = op else { continue };
-        let success = written(&nested.success)?;
-        let mut failure = written(&nested.failure)?;
-        failure.puts.retain(|key| !success.puts.contains(key));
-        all.add_puts(success.puts)?;
-        all.add_puts(failure.puts)?;
-        all.deletes.add_all(success.deletes);
-        all.deletes.add_all(failure.deletes);
-    }
-    for op in ops {
-        if let Op::Put(put) = op {
-            all.add_put(&put.key)?;
-        }
-    }
-    Ok(all)
-}
 
 impl Txn {
     /// Whether neither branch can write. As in etcd, a nested transaction counts as a write.
@@ -194,6 +44,22 @@ impl State {
     pub(crate) fn txn(&mut self, txn: &Txn, draft: &mut Draft) -> Result<TxnReply, Refusal> {
         let path = self.decide(txn)?;
         Ok(self.execute(txn, &mut path.into_iter(), draft))
+    }
+
+    /// What a [`Command::Invalid`](crate::command::Command::Invalid) does. Older versions logged transactions with empty keys, and applied
+    /// them unless they had to put such a key. Those keep their result, because an older member may apply them too.
+    pub(crate) fn salvage(&self, txn: Option<&Txn>) -> Result<Write, Refusal> {
+        let harmless = txn.filter(|txn| !self.puts_empty_key(txn));
+        harmless.and_then(Txn::despite_empty_keys).map(Write::Txn).ok_or(Refusal::Invalid)
+    }
+
+    fn puts_empty_key(&self, txn: &Txn) -> bool {
+        let succeeded = txn.compare.iter().all(|compare| holds(compare, &self.mvcc));
+        txn.branch(succeeded).iter().any(|op| match op {
+            Op::Put(put) => put.key.is_empty(),
+            Op::Txn(nested) => self.puts_empty_key(nested),
+            Op::Range(_) | Op::DeleteRange(_) => false,
+        })
     }
 
     /// Evaluates a read-only transaction on the visible state.
@@ -231,7 +97,7 @@ impl State {
                     check_revision(range.revision, self.mvcc.revision(), self.mvcc.compacted())?;
                 }
                 Op::Put(put) => self.check_put(put, *gone_from)?,
-                // No other deletion may include a key that the transaction puts. See `Spans::add`.
+                // No other deletion may include a key that the transaction puts. See `Spans::add` in `command/valid/txn.rs`.
                 Op::DeleteRange(DeleteRange { range: KeyRange::From(start), .. }) => {
                     *gone_from = Some(gone_from.map_or(start, |gone| gone.min(start)));
                 }

@@ -5,7 +5,7 @@ use tenure_proto::log;
 use tenure_state::command::{
     Access, Alarm, AlarmAction, AuthChange, Compare, CompareResult, CompareTarget, DeleteRange, LeaseDetails,
     LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort, SortOrder,
-    SortTarget, Stamp, TokenHash, Txn, Write,
+    SortTarget, Stamp, TokenHash, Txn, Valid, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
@@ -17,9 +17,9 @@ pub(super) fn malformed(what: &str) -> EntryError {
     EntryError::Malformed(what.to_owned())
 }
 
-pub(super) fn grant_to_log(terms: &LeaseTerms, stamp: Stamp) -> log::Grant {
-    let LeaseTerms { id, ttl, parent, details } = terms;
-    assert!(details.is_none(), "etcd's API grants only leases without details");
+pub(super) fn grant_to_log(terms: &Valid<LeaseTerms>, stamp: Stamp) -> log::Grant {
+    // Valid terms have no details.
+    let LeaseTerms { id, ttl, parent, details: _ } = &**terms;
     log::Grant { term: stamp.term, clock: stamp.clock.0, id: id.0, ttl: ttl.0, parent: parent.0 }
 }
 
@@ -29,8 +29,8 @@ pub(super) fn grant_from_log(grant: log::Grant) -> (LeaseTerms, Stamp) {
     (terms, Stamp { term, clock: Nanos(clock) })
 }
 
-pub(super) fn grants_to_log(leases: &[NewLease], stamp: Stamp) -> log::GrantAll {
-    let leases = leases.iter().map(new_lease_to_log).collect();
+pub(super) fn grants_to_log(leases: &[Valid<NewLease>], stamp: Stamp) -> log::GrantAll {
+    let leases = leases.iter().map(|lease| new_lease_to_log(lease)).collect();
     log::GrantAll { term: stamp.term, clock: stamp.clock.0, leases }
 }
 

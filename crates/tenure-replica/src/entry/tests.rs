@@ -8,6 +8,8 @@ use tenure_state::key::KeyRange;
 
 use super::*;
 
+const INVALID: &str = "it is invalid";
+
 fn bytes() -> impl Strategy<Value = Bytes> {
     prop::collection::vec(any::<u8>(), 0..12).prop_map(Bytes::from)
 }
@@ -176,18 +178,19 @@ fn write() -> impl Strategy<Value = Write> {
     let alarm = prop::sample::select(vec![Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged]);
     let action = prop::sample::select(vec![AlarmAction::Activate, AlarmAction::Deactivate]);
     prop_oneof![
-        put().prop_map(Write::Put),
+        put().prop_filter_map(INVALID, |put| put.validate().ok().map(Write::Put)),
         delete().prop_map(Write::DeleteRange),
-        txn().prop_map(Write::Txn),
+        txn().prop_filter_map(INVALID, |txn| txn.validate(usize::MAX).ok().map(Write::Txn)),
         any::<i64>().prop_map(|revision| Write::compact(Revision(revision))),
         (any::<u64>(), any::<[i64; 2]>()).prop_map(|(ttl, [id, parent])| {
             let terms = LeaseTerms::new(LeaseId(id), Nanos(ttl));
-            Write::Grant(LeaseTerms { parent: LeaseId(parent), ..terms })
+            Write::grant_terms(LeaseTerms { parent: LeaseId(parent), ..terms })
         }),
         any::<i64>().prop_map(|id| Write::Revoke { id: LeaseId(id) }),
-        prop::collection::vec(new_lease(), 0..3).prop_map(Write::GrantAll),
-        (ids(), prop::option::of(any::<u64>()), any::<u64>()).prop_map(|(ids, ttl, at_least)| {
-            Write::Renew(Renewal { ids, ttl: ttl.map(Nanos), at_least: Nanos(at_least) })
+        prop::collection::vec(new_lease().prop_filter_map(INVALID, |lease| lease.validate().ok()), 0..3)
+            .prop_map(Write::GrantAll),
+        (ids(), prop::option::of(1..=u64::MAX), any::<u64>()).prop_map(|(ids, ttl, at_least)| {
+            Write::renew(Renewal { ids, ttl: ttl.map(Nanos), at_least: Nanos(at_least) })
         }),
         (ids(), any::<String>()).prop_map(|(ids, reason)| Write::RevokeAll { ids, reason }),
         (action, any::<u64>(), alarm).prop_map(|(action, member, alarm)| Write::Alarm {
@@ -204,6 +207,8 @@ fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         1 => Just(Command::Nothing),
         8 => write().prop_map(Command::Write),
+        1 => Just(Command::Invalid(None)),
+        1 => txn().prop_map(Txn::into_command),
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
@@ -330,12 +335,43 @@ fn an_entry_of_a_newer_format_is_refused_by_name() {
     assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(9)));
 }
 
-/// Every member would fail to apply it.
+/// Older versions would fail to apply them. They can forward them, so a leader must not take them either.
 #[test]
-fn a_forwarded_lease_without_an_id_is_refused() {
-    let nameless = LeaseTerms::new(LeaseId::NONE, Nanos(1));
-    for write in [Write::Grant(nameless.clone()), Write::GrantAll(vec![NewLease::new(nameless)])] {
-        assert_eq!(forwarded(&Proposal::new(write).encode()), Err(malformed("a lease has no ID")));
+fn invalid_writes_are_decoded_as_such_and_not_proposed() {
+    let frame = Proposal::new(Command::Nothing);
+    let lease = |id, keys: &[&'static str]| {
+        let keys = keys.iter().map(|key| log::KeyValue { key: (*key).into(), value: Bytes::new() }).collect();
+        let leases = vec![log::NewLease { id, ttl: 1, resource: "r".into(), keys, ..Default::default() }];
+        frame.frame(Kind::GrantAll, &log::GrantAll { term: 1, clock: 1, leases })
+    };
+    let put = log::Op { op: Some(log::op::Op::Put(log::Put::default())) };
+    for data in [
+        frame.frame(Kind::Put, &log::Put::default()),
+        frame.frame(Kind::Txn, &log::Txn { success: vec![put], ..Default::default() }),
+        frame.frame(Kind::Grant, &log::Grant { term: 1, clock: 1, ..Default::default() }),
+        frame.frame(Kind::Renew, &log::Renew { ttl: Some(0), ..Default::default() }),
+        lease(0, &[]),
+        lease(7, &[""]),
+        lease(7, &["a", "a"]),
+        lease(7, &["r/7"]),
+    ] {
+        let Proposal { command, stamp, .. } = Proposal::decode(data.clone()).unwrap();
+        assert!(matches!(command, Command::Invalid(_)) && stamp.is_none(), "{command:?}");
+        assert_eq!(forwarded(&data), Err(malformed("the write is invalid")));
+    }
+    assert!(forwarded(&lease(7, &["a", "b"])).is_ok());
+}
+
+#[test]
+fn a_transaction_is_valid_exactly_as_deep_as_it_can_be_decoded() {
+    let delete = Op::DeleteRange(DeleteRange { range: KeyRange::One("k".into()), prev: false });
+    for innermost in [Vec::new(), vec![delete]] {
+        let mut txn = Txn { success: innermost, ..Txn::default() };
+        for depth in 0..60 {
+            let data = Proposal::new(Command::Invalid(Some(txn.clone()))).encode();
+            assert_eq!(Proposal::decode(data).is_ok(), txn.clone().validate(usize::MAX).is_ok(), "{depth}");
+            txn = Txn { failure: vec![Op::Txn(Box::new(txn))], ..Txn::default() };
+        }
     }
 }
 

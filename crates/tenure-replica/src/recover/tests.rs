@@ -127,7 +127,7 @@ fn ended_leases_take_a_limited_number_of_rows() {
     let plain = |id: &LeaseId| NewLease::new(LeaseTerms::new(*id, Nanos::from_secs(9)));
     let mut last = before;
     while last <= before + KEPT_MAX as u64 {
-        apply(Write::GrantAll(ids.iter().map(plain).collect()).into());
+        apply(Write::grant_all(ids.iter().map(plain).collect()).into());
         last = apply(Write::RevokeAll { ids: ids.clone(), reason: String::new() }.into());
     }
     let mut rows: BTreeMap<Vec<u8>, Vec<u8>> =

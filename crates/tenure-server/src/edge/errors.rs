@@ -1,6 +1,7 @@
 //! Maps all errors to etcd's exact messages and codes. Clients match on the text, so every letter is part of the API.
 
 use tenure_replica::effect::Failure;
+use tenure_state::command::Flaw;
 use tenure_state::refusal::Refusal;
 use tonic::{Code, Status};
 
@@ -29,6 +30,21 @@ pub(crate) enum Invalid {
     PasswordTooLong,
     /// This server can verify tokens, but not sign them.
     NoPrivateKey,
+    /// A flaw for which etcd has no error.
+    Other(Flaw),
+}
+
+impl From<Flaw> for Invalid {
+    fn from(flaw: Flaw) -> Invalid {
+        match flaw {
+            Flaw::EmptyKey => Invalid::EmptyKey,
+            Flaw::TooManyOps => Invalid::TooManyOps,
+            Flaw::DuplicateKey => Invalid::DuplicateKey,
+            Flaw::RepeatedKey(_) | Flaw::NoLeaseId | Flaw::LeaseDetails | Flaw::ZeroTtl => {
+                Invalid::Other(flaw)
+            }
+        }
+    }
 }
 
 impl From<Invalid> for Status {
@@ -53,6 +69,7 @@ impl From<Invalid> for Status {
             Invalid::PasswordTooLong => (Code::InvalidArgument, "tenure: a password can have up to 72 bytes"),
             Invalid::NoPrivateKey => (Code::Unknown, "auth: token signing attempted with verify-only key"),
             Invalid::MemberUrls => (Code::InvalidArgument, "etcdserver: given member URLs are invalid"),
+            Invalid::Other(flaw) => return Status::invalid_argument(format!("tenure: {flaw}")),
         };
         Status::new(code, text)
     }
@@ -107,6 +124,7 @@ pub(crate) fn refusal(refusal: Refusal) -> Status {
         }
         Refusal::InvalidToken => (Code::Unauthenticated, "etcdserver: invalid auth token"),
         Refusal::OldToken => (Code::InvalidArgument, "etcdserver: revision of auth store is old"),
+        Refusal::Invalid => (Code::InvalidArgument, "tenure: the request is invalid"),
     };
     Status::new(code, text)
 }

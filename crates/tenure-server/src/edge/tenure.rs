@@ -17,7 +17,7 @@ use tenure_proto::leases::{self as pb, leases_server};
 use tenure_replica::effect::{Failure, Header, LeasePage};
 use tenure_replica::input::{Consistency, LeaseQuery};
 use tenure_state::applied::Granted;
-use tenure_state::command::NewLease;
+use tenure_state::command::{NewLease, Valid};
 use tenure_state::ids::LeaseId;
 use tenure_state::refusal::Refusal;
 use tonic::codegen::BoxStream;
@@ -50,7 +50,7 @@ impl Leases {
     ) -> Result<Response<pb::GrantResponse>, Status> {
         let Context { handle, limits, response_memory, .. } = &self.ctx;
         let leases = from_proto::grants(request, request_bytes, limits.max_request_bytes)?;
-        let valid: Vec<NewLease> = leases.iter().flatten().cloned().collect();
+        let valid: Vec<_> = leases.iter().flatten().cloned().collect();
         let (header, granted) = if valid.is_empty() {
             (self.ctx.barrier().await?, Vec::new())
         } else {
@@ -69,7 +69,7 @@ impl Leases {
         let make = move |current: ById| {
             let mut granted = granted.into_iter();
             let mut next = || granted.next().expect("each valid lease has a result");
-            let result = |lease: Result<NewLease, String>| match lease.map(|lease| (next(), lease)) {
+            let result = |lease: Result<Valid<NewLease>, String>| match lease.map(|lease| (next(), lease)) {
                 // If it is missing, it has already ended.
                 Ok((Ok(Granted { id, .. }), _)) => {
                     One::Lease(current.get(&id).cloned().unwrap_or_else(|| to_proto::bare(id)))
@@ -90,7 +90,7 @@ impl Leases {
     /// The leases that hold the resources for which others were refused, by resource.
     async fn holders(
         &self,
-        results: impl Iterator<Item = (&NewLease, &Result<Granted, Refusal>)>,
+        results: impl Iterator<Item = (&Valid<NewLease>, &Result<Granted, Refusal>)>,
         budget: &mut ClaimBudget,
     ) -> Result<BTreeMap<Bytes, pb::Lease>, Status> {
         let refused = results.filter(|(_, result)| **result == Err(Refusal::ResourceHeld));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use tenure_replica::effect::{Answer, AuthAnswer, Failure};
 use tenure_replica::input::{AuthRead, Consistency, Input, Pace, Read};
 use tenure_state::applied::{Renewed, Reply};
-use tenure_state::command::{Renewal, Write};
+use tenure_state::command::{Renewal, Valid, Write};
 use tenure_state::ids::LeaseId;
 use tenure_state::refusal::Refusal;
 
@@ -31,13 +31,12 @@ impl Handle {
     }
 
     /// Renews leases for another time than their TTL.
-    pub(crate) async fn renew_as(&self, renewal: Renewal) -> Answered<Renewals> {
-        let Renewal { ids, ttl, at_least } = renewal;
+    pub(crate) async fn renew_as(&self, renewal: Valid<Renewal>) -> Answered<Renewals> {
         let renew = |ids| {
             let response = only!(Reply::Renewed { renewed, revision } => (revision, renewed));
-            self.write(Write::Renew(Renewal { ids, ttl, at_least }), response)
+            self.write(Write::Renew(renewal.of(ids)), response)
         };
-        self.renew_permitted(&ids, renew).await
+        self.renew_permitted(&renewal.ids, renew).await
     }
 
     /// Repeats a refused request without the leases that caused it. A third attempt follows only if permissions or keys change meanwhile.

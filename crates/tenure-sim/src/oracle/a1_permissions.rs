@@ -156,7 +156,7 @@ mod tests {
             let lease = PutLease::Set(LeaseId::NONE);
             let put = Put { key: "a".into(), value: Some("5".into()), lease, prev: false };
             let refused = Some(Err(Failure::Refused(Refusal::PermissionDenied)));
-            example.op(Ask::Write(Write::Put(put)), send, send + MS, refused);
+            example.op(Ask::Write(Write::put(put)), send, send + MS, refused);
             example
         };
         refuse(SEC).is_good();

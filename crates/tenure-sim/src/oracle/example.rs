@@ -105,7 +105,7 @@ impl Example {
         };
         let reply = |revision| PutReply { revision: Revision(revision), prev: None };
         let answer = revision.map(|revision| Ok(Answer::Applied(Reply::Put(reply(revision)))));
-        self.op(Ask::Write(Write::Put(put)), send, send + 2 * MS, answer);
+        self.op(Ask::Write(Write::put(put)), send, send + 2 * MS, answer);
     }
 
     /// A read of all keys that returned these keys and values.
@@ -149,7 +149,7 @@ impl Example {
         let granted = Granted { id: terms.id, ttl: terms.ttl, existed: false };
         let lease = NewLease { claim: claim.into(), only_if_free, ..NewLease::new(terms) };
         let reply = Reply::GrantAll { results: vec![Ok(granted)], revision };
-        let ask = Ask::Write(Write::GrantAll(vec![lease]));
+        let ask = Ask::Write(Write::grant_all(vec![lease]));
         self.op(ask, send, send + 2 * MS, Some(Ok(Answer::Applied(reply))));
     }
 

@@ -75,7 +75,7 @@ mod tests {
         let response = OpReply::Put(PutReply { revision, prev: None });
         let responses = if succeeded { vec![response] } else { Vec::new() };
         let reply = Reply::Txn(TxnReply { revision, succeeded, responses });
-        example.op(Ask::Write(Write::Txn(txn)), send, send + 2 * MS, Some(Ok(Answer::Applied(reply))));
+        example.op(Ask::Write(Write::txn(txn)), send, send + 2 * MS, Some(Ok(Answer::Applied(reply))));
     }
 
     /// The holder, then a waiter, and an increment by the holder.

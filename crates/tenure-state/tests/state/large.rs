@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tenure_state::applied::{Applied, Change, OpReply, Progress, Reply};
 use tenure_state::command::{
-    Command, DeleteRange, Entry, LeaseStep, LeaseTerms, NewLease, Op, Put, PutLease, Range, Sort, Stamp, Txn,
-    Write,
+    Command, DeleteRange, Entry, Flaw, LeaseStep, LeaseTerms, NewLease, Op, Put, PutLease, Range, Sort,
+    Stamp, Txn, Write,
 };
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
-use tenure_state::txn::{self, TxnError};
+use tenure_state::txn;
 use tenure_state::{HashKv, State};
 
 struct Log {
@@ -68,7 +68,7 @@ impl Log {
     fn put(&mut self, key: usize, lease: LeaseId) {
         let value = Some(Bytes::from("v"));
         let lease = PutLease::Set(lease);
-        self.apply(Write::Put(Put { key: name(key), value, lease, prev: false })).reply.expect("it is put");
+        self.apply(Write::put(Put { key: name(key), value, lease, prev: false })).reply.expect("it is put");
     }
 
     /// Compacts at the current revision and scrubs until nothing is left.
@@ -217,7 +217,7 @@ fn trees_of_very_many_keys_take_several_turns_and_each_lease_is_described_as_a_w
     let child =
         |id| NewLease::new(LeaseTerms { parent: LeaseId(7), ..LeaseTerms::new(LeaseId(id), Nanos::ZERO) });
     let other = NewLease::new(LeaseTerms::new(LeaseId(8), Nanos::from_secs(5)));
-    log.apply(Write::GrantAll((100..200).map(child).chain([other]).collect())).reply.expect("granted");
+    log.apply(Write::grant_all((100..200).map(child).chain([other]).collect())).reply.expect("granted");
     // Neighbours in key order are on different leases.
     for key in 0..10_000 {
         log.put(key, LeaseId(100 + key as i64 % 100));
@@ -346,7 +346,7 @@ fn a_small_version_does_not_keep_its_log_entry_in_memory() {
     let entry = Bytes::from(vec![b'k'; 1000]);
     log.apply(grant()).reply.expect("granted");
     let (key, value) = (entry.slice(..10), Some(entry.slice(10..300)));
-    log.apply(Write::Put(Put { key, value, lease: PutLease::Set(LeaseId(7)), prev: false }))
+    log.apply(Write::put(Put { key, value, lease: PutLease::Set(LeaseId(7)), prev: false }))
         .reply
         .expect("it is put");
     assert!(entry.is_unique());
@@ -381,7 +381,7 @@ fn a_transaction_stops_reading_when_no_response_could_hold_more_and_still_writes
     (0..1000).for_each(|key| log.put(key, LeaseId::NONE));
     let mut success = vec![Op::Range(Range::plain(all())); 30_000];
     success.push(Op::DeleteRange(DeleteRange { range: all(), prev: false }));
-    let applied = log.apply(Write::Txn(Txn { success, ..Txn::default() }));
+    let applied = log.apply(Write::txn(Txn { success, ..Txn::default() }));
     let Ok(Reply::Txn(reply)) = applied.reply else { panic!("it is not refused") };
     let read = |op: &OpReply| if let OpReply::Range(range) = op { range.records.len() } else { 0 };
     assert_eq!(reply.responses.iter().map(read).sum::<usize>(), txn::READ_RECORDS_MAX);
@@ -394,5 +394,5 @@ fn a_very_deeply_nested_transaction_is_refused() {
     for _ in 0..1000 {
         txn = Txn { compare: Vec::new(), success: vec![Op::Txn(Box::new(txn))], failure: Vec::new() };
     }
-    assert_eq!(txn::check(&txn, 128), Err(TxnError::TooManyOps));
+    assert_eq!(txn.validate(usize::MAX), Err(Flaw::TooManyOps));
 }

@@ -1,6 +1,7 @@
 //! Tests of the replicated state through its public interface.
 
 mod auth;
+mod invalid;
 mod large;
 mod lease_model;
 mod lease_rules;

@@ -20,7 +20,7 @@ use tenure_state::claim::resource_of;
 use tenure_state::command::{
     Access, Alarm, AlarmAction, AuthChange, Command, Compare, CompareResult, CompareTarget, DeleteRange,
     Entry, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease, Range, Renewal,
-    Sort, SortOrder, SortTarget, Stamp, Txn, Write,
+    Sort, SortOrder, SortTarget, Stamp, Txn, Valid, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
@@ -28,7 +28,7 @@ use tenure_state::lease::Group;
 use tenure_state::members::Member;
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
-use tenure_state::{FIRST_POSITION, HashKv, State, range, txn};
+use tenure_state::{FIRST_POSITION, HashKv, State, range};
 
 use self::naive::Model;
 use self::naive::leases::{claim_of, lease_cost};
@@ -197,16 +197,15 @@ fn entry(step: &Step, model: &Model, index: u64, term: u64) -> Entry {
         Command::Write(Write::Compact { revision: Revision(revision), .. }) if revision > BACK_FROM / 2 => {
             Write::compact(Revision(model.revision() + revision - BACK_FROM)).into()
         }
-        Command::Write(Write::GrantAll(mut leases)) if step.again => {
+        Command::Write(Write::GrantAll(leases)) if step.again => {
+            let mut leases: Vec<_> = leases.into_iter().map(Valid::into_inner).collect();
             for lease in &mut leases {
                 if let Some(row) = model.leases.get(&lease.terms.id) {
                     lease.terms = row.terms.clone();
                 }
             }
-            Write::GrantAll(leases).into()
+            Write::grant_all(leases).into()
         }
-        // The server refuses these before they get into the log.
-        Command::Write(Write::Txn(txn)) if txn::check(&txn, 8).is_err() => Command::Nothing,
         command => command,
     };
     let unix_ms = 1000 * index;
@@ -699,14 +698,14 @@ fn write() -> impl Strategy<Value = Write> {
     let action = select(vec![AlarmAction::Activate, AlarmAction::Deactivate, AlarmAction::Deactivate]);
     let alarm = select(vec![Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged]);
     prop_oneof![
-        12 => put().prop_map(Write::Put),
+        12 => put().prop_map(Write::put),
         4 => delete().prop_map(Write::DeleteRange),
-        8 => txn_strategy().prop_map(Write::Txn),
+        8 => txn_strategy().prop_filter_map("the server refuses it", |txn| txn.validate(8).ok().map(Write::Txn)),
         3 => compact_revision().prop_map(|revision| Write::compact(Revision(revision))),
         10 => (lease_id(), ttl, parent)
-            .prop_map(|(id, ttl, parent)| Write::Grant(LeaseTerms { parent, ..LeaseTerms::new(id, ttl) })),
-        8 => vec(new_lease(), 0..4).prop_map(Write::GrantAll),
-        4 => renewal().prop_map(Write::Renew),
+            .prop_map(|(id, ttl, parent)| Write::grant_terms(LeaseTerms { parent, ..LeaseTerms::new(id, ttl) })),
+        8 => vec(new_lease(), 0..4).prop_map(Write::grant_all),
+        4 => renewal().prop_map(Write::renew),
         1 => lease_id().prop_map(|id| Write::Revoke { id }),
         1 => (vec(lease_id(), 0..4), select(vec!["", "deploy"]))
             .prop_map(|(ids, reason)| Write::RevokeAll { ids, reason: reason.to_string() }),
@@ -768,7 +767,7 @@ fn a_state_that_differs_from_the_model_is_found() {
     let mut state = State::new();
     let put =
         Put { key: "a".into(), value: Some("x".into()), lease: PutLease::Set(LeaseId::NONE), prev: false };
-    apply(&mut state, &Entry::new(1, 5, Write::Put(put)));
+    apply(&mut state, &Entry::new(1, 5, Write::put(put)));
     compare_past(&state, &Model::new());
 }
 

@@ -71,12 +71,12 @@ fn store(permissions: &[(KeyRange, Access)]) -> State {
     for (range, access) in permissions {
         done(&mut state, "root", grant(range.clone(), *access));
     }
-    done(&mut state, "root", Write::Grant(child_of(LeaseId::NONE, ABOVE.0)));
-    done(&mut state, "root", Write::Grant(child_of(ABOVE, THEIRS.0)));
-    done(&mut state, "ann", Write::Grant(child_of(LeaseId::NONE, OWN.0)));
-    done(&mut state, "root", Write::Put(put_on("theirs", THEIRS)));
-    done(&mut state, "root", Write::Put(put("k")));
-    done(&mut state, "root", Write::Put(put_on("bound", THEIRS)));
+    done(&mut state, "root", Write::grant_terms(child_of(LeaseId::NONE, ABOVE.0)));
+    done(&mut state, "root", Write::grant_terms(child_of(ABOVE, THEIRS.0)));
+    done(&mut state, "ann", Write::grant_terms(child_of(LeaseId::NONE, OWN.0)));
+    done(&mut state, "root", Write::put(put_on("theirs", THEIRS)));
+    done(&mut state, "root", Write::put(put("k")));
+    done(&mut state, "root", Write::put(put_on("bound", THEIRS)));
     state
 }
 
@@ -140,14 +140,14 @@ fn each_operation_needs_its_permissions_at_each_depth() {
         }
         for (txn, needed) in parts() {
             let plain = match (&txn.compare[..], &txn.success[..]) {
-                ([], [Op::Put(put)]) => Some(Write::Put(put.clone())),
+                ([], [Op::Put(put)]) => Some(Write::put(put.clone())),
                 ([], [Op::DeleteRange(delete)]) => Some(Write::DeleteRange(delete.clone())),
                 _ => None,
             };
             let deeper = nested(&txn);
             let deepest = deeper.iter().flat_map(nested);
             let txns = [txn.clone()].into_iter().chain(deeper.clone()).chain(deepest);
-            for write in plain.into_iter().chain(txns.map(Write::Txn)) {
+            for write in plain.into_iter().chain(txns.map(Write::txn)) {
                 let mut state = store(&permissions);
                 let expected =
                     if granted & needed == needed { None } else { Some(Refusal::PermissionDenied) };
@@ -174,7 +174,7 @@ fn lease_with(id: i64, resource: &'static str, keys: &[&'static str]) -> NewLeas
 }
 
 fn renewal(ids: &[LeaseId]) -> Write {
-    Write::Renew(Renewal { ids: ids.into(), ttl: None, at_least: Nanos::ZERO })
+    Write::renew(Renewal { ids: ids.into(), ttl: None, at_least: Nanos::ZERO })
 }
 
 fn span(start: &'static str, end: &'static str) -> KeyRange {
@@ -193,7 +193,7 @@ fn writes() -> Vec<(Write, Option<KeyRange>)> {
     };
     let alarm = |action, alarm| Write::Alarm { action, member: MemberId(1), alarm };
     let revoke_all = |ids: &[LeaseId]| Write::RevokeAll { ids: ids.into(), reason: String::new() };
-    let grant_all = |leases: &[NewLease]| Write::GrantAll(leases.into());
+    let grant_all = |leases: &[NewLease]| Write::grant_all(leases.into());
     let all = || Some(span("b", "u"));
     vec![
         (renewal(&[THEIRS]), all()),
@@ -206,7 +206,7 @@ fn writes() -> Vec<(Write, Option<KeyRange>)> {
             Some(span("new", "o")),
         ),
         (grant_all(&[lease_with(20, "locks", &[])]), Some(span("locks/", "locks0"))),
-        (Write::Grant(child_of(ABOVE, 20)), None),
+        (Write::grant_terms(child_of(ABOVE, 20)), None),
         (grant_all(&[NewLease::new(child_of(THEIRS, 20))]), None),
         (alarm(AlarmAction::Activate, Alarm::NoSpace), None),
         (alarm(AlarmAction::Deactivate, Alarm::NoSpace), None),
@@ -249,14 +249,14 @@ fn other_writes_need_their_permissions() {
 fn requests_without_keys_need_no_permission() {
     for write in [
         Write::grant(LeaseId(20), Nanos::from_secs(60)),
-        Write::Grant(child_of(OWN, 20)),
-        Write::GrantAll(vec![
+        Write::grant_terms(child_of(OWN, 20)),
+        Write::grant_all(vec![
             NewLease::new(child_of(LeaseId::NONE, 20)),
             NewLease::new(child_of(LeaseId(20), 21)),
         ]),
         renewal(&[OWN, LeaseId(99)]),
         Write::Revoke { id: OWN },
-        Write::Txn(Txn::default()),
+        Write::txn(Txn::default()),
     ] {
         let reply = apply(&mut store(&[]), Some("ann"), write.clone()).reply;
         assert!(reply.is_ok(), "{write:?}: {reply:?}");
@@ -266,7 +266,7 @@ fn requests_without_keys_need_no_permission() {
 /// CVE-2026-33413: etcd did this for clients that had not logged in.
 #[test]
 fn clients_that_have_not_logged_in_may_do_nothing() {
-    let txns = parts().into_iter().map(|(txn, _)| Write::Txn(txn));
+    let txns = parts().into_iter().map(|(txn, _)| Write::txn(txn));
     let grant = Write::grant(LeaseId(20), Nanos::from_secs(60));
     for write in txns.chain(writes().into_iter().map(|(write, _)| write)).chain([grant]) {
         let is_of_member = matches!(
@@ -311,7 +311,7 @@ fn permissions_come_before_alarms() {
     let mut state = store(&[]);
     let alarm = Write::Alarm { action: AlarmAction::Activate, member: MemberId(1), alarm: Alarm::NoSpace };
     done(&mut state, "root", alarm);
-    let reply = |state: &mut State, user| apply(state, user, Write::Put(put("k"))).reply;
+    let reply = |state: &mut State, user| apply(state, user, Write::put(put("k"))).reply;
     assert_eq!(reply(&mut state, Some("ann")), Err(Refusal::PermissionDenied));
     assert_eq!(reply(&mut state, None), Err(Refusal::UserEmpty));
     assert_eq!(reply(&mut state, Some("root")), Err(Refusal::NoSpace));
@@ -337,7 +337,7 @@ fn nobody_can_grant_a_lease_in_the_name_of_another_user() {
     let mut state = store(&[]);
     let details = LeaseDetails { user: "root".into(), ..LeaseDetails::default() };
     let forged = NewLease::new(child_of(LeaseId::NONE, 20).with(details));
-    done(&mut state, "ann", Write::GrantAll(vec![forged]));
+    done(&mut state, "ann", Write::grant_all(vec![forged]));
     let user = |id| state.lease(id).expect("it exists").terms.details().user.clone();
     assert_eq!([user(LeaseId(20)), user(OWN), user(THEIRS)], ["ann", "ann", "root"]);
 }
@@ -364,7 +364,7 @@ fn everything_is_allowed_while_authentication_is_disabled() {
     let mut state = store(&[]);
     done(&mut state, "root", Write::Auth(AuthChange::Disable));
     for user in [None, Some("ann"), Some("bob")] {
-        assert!(apply(&mut state, user, Write::Put(put("k"))).reply.is_ok());
+        assert!(apply(&mut state, user, Write::put(put("k"))).reply.is_ok());
         assert_eq!(state.may_read(user, &one("k")), Ok(()));
     }
 }
@@ -383,7 +383,7 @@ fn a_parent_is_protected_from_users_who_may_not_revoke_it() {
     {
         let ttl = Nanos::from_millis(100);
         let shorten = Renewal { ids: vec![OWN, ABOVE], ttl: Some(ttl), at_least: Nanos::ZERO };
-        let Reply::Renewed { renewed, .. } = done(&mut state, "ann", Write::Renew(shorten)) else {
+        let Reply::Renewed { renewed, .. } = done(&mut state, "ann", Write::renew(shorten)) else {
             panic!("a renewal")
         };
         assert_eq!([renewed[0].is_whole, renewed[1].is_whole], [true, is_allowed]);
@@ -391,7 +391,7 @@ fn a_parent_is_protected_from_users_who_may_not_revoke_it() {
         assert_eq!([OWN, ABOVE].map(is_short), [true, is_allowed]);
 
         let txn = Txn { success: vec![Op::Put(put_on("k", ABOVE))], ..Txn::default() };
-        for attach in [Write::Put(put_on("k", ABOVE)), Write::Txn(txn)] {
+        for attach in [Write::put(put_on("k", ABOVE)), Write::txn(txn)] {
             assert_eq!(apply(&mut state, Some("ann"), attach).reply.is_ok(), is_allowed);
         }
     }
@@ -399,7 +399,7 @@ fn a_parent_is_protected_from_users_who_may_not_revoke_it() {
 
 fn reserve(parent: LeaseId, id: LeaseId) -> Write {
     let details = LeaseDetails { reserved: true, ..LeaseDetails::default() };
-    Write::GrantAll(vec![NewLease::new(child_of(parent, id.0).with(details))])
+    Write::grant_all(vec![NewLease::new(child_of(parent, id.0).with(details))])
 }
 
 #[test]
@@ -407,8 +407,8 @@ fn only_its_user_and_root_change_a_reserved_lease() {
     let id = LeaseId(20);
     for write in [
         renewal(&[id]),
-        Write::Put(put_on("k", id)),
-        Write::Grant(child_of(id, 21)),
+        Write::put(put_on("k", id)),
+        Write::grant_terms(child_of(id, 21)),
         Write::Revoke { id },
         Write::RevokeAll { ids: vec![OWN], reason: String::new() },
     ] {

@@ -5,10 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use rustix::time::{ClockId, clock_gettime};
-use tenure_state::command::{DeleteRange, Op, Put, PutLease, Txn};
+use tenure_state::command::{DeleteRange, Flaw, Op, Put, PutLease, Txn};
 use tenure_state::ids::LeaseId;
 use tenure_state::key::KeyRange;
-use tenure_state::txn::{TxnError, check};
+
+fn check(txn: &Txn, ops_max: usize) -> Result<(), Flaw> {
+    txn.clone().validate(ops_max).map(drop)
+}
 
 const OPS_MAX: usize = 128;
 
@@ -59,7 +62,7 @@ proptest! {
         let covers = |range: &KeyRange| !matches!(range, KeyRange::From(_)) && range.contains(&key);
         let is_covered = outside.iter().chain(inside.iter().flatten()).any(covers);
         ops.push(put(key));
-        let expected = if is_covered { Err(TxnError::DuplicateKey) } else { Ok(()) };
+        let expected = if is_covered { Err(Flaw::DuplicateKey) } else { Ok(()) };
         prop_assert_eq!(check(&then(ops), OPS_MAX), expected);
     }
 
@@ -80,7 +83,7 @@ proptest! {
         let refused = is_twice(&one)
             || is_twice(&other)
             || both_taken && one.iter().any(|key| other.contains(key));
-        let expected = if refused { Err(TxnError::DuplicateKey) } else { Ok(()) };
+        let expected = if refused { Err(Flaw::DuplicateKey) } else { Ok(()) };
         prop_assert_eq!(check(&then(ops), OPS_MAX), expected);
     }
 }

@@ -50,7 +50,7 @@ fn directory(keys: u64) -> tempfile::TempDir {
             lease: PutLease::Set(LeaseId::NONE),
             prev: false,
         };
-        let command = Write::Put(put);
+        let command = Write::put(put);
         let proposal = Proposal {
             origin: tenure_replica::ids::ProposalId { member: MemberId(2), life: 1, number: index },
             ..Proposal::new(command.clone())

@@ -122,7 +122,7 @@ fn txn() -> impl Strategy<Value = Txn> {
 
 fn write() -> impl Strategy<Value = Write> {
     prop_oneof![
-        6 => (key(), value()).prop_map(|(key, value)| Write::Put(Put {
+        6 => (key(), value()).prop_map(|(key, value)| Write::put(Put {
             key,
             value: Some(value),
             lease: PutLease::Set(LeaseId::NONE),

@@ -314,7 +314,7 @@ fn write(changes: &[Change]) -> Write {
             Op::DeleteRange(DeleteRange { range, prev: false })
         }
     };
-    Write::Txn(Txn { compare: Vec::new(), success: changes.iter().map(op).collect(), failure: Vec::new() })
+    Write::txn(Txn { compare: Vec::new(), success: changes.iter().map(op).collect(), failure: Vec::new() })
 }
 
 /// A watch on one key.

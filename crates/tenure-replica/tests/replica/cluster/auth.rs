@@ -13,7 +13,7 @@ use super::hand::{Cluster, add, ms};
 
 fn put(key: &'static str) -> Write {
     let (value, lease) = (Some("v".into()), PutLease::Set(LeaseId::NONE));
-    Write::Put(Put { key: key.into(), value, lease, prev: false })
+    Write::put(Put { key: key.into(), value, lease, prev: false })
 }
 
 /// A cluster in which users must log in. `ann` may write `a`.
@@ -75,7 +75,7 @@ fn a_denied_renewal_is_reported_even_if_entries_are_applied_in_the_same_turn() {
     assert!(cluster.write_as(id, "root", Write::grant(LeaseId(7), Nanos::from_secs(9))).is_ok());
     let leased =
         Put { key: "b".into(), value: Some("v".into()), lease: PutLease::Set(LeaseId(7)), prev: false };
-    assert!(cluster.write_as(id, "root", Write::Put(leased)).is_ok());
+    assert!(cluster.write_as(id, "root", Write::put(leased)).is_ok());
     let renew = |ticket, user: &str| {
         let renewal =
             Input::Renew { ticket, ids: vec![LeaseId(7)], pace: Pace::Unknown, only_exceptions: false };
@@ -141,5 +141,8 @@ fn a_member_that_received_a_snapshot_decides_as_the_others() {
 
 fn writes(key: &'static str) -> tenure_state::command::Txn {
     let Write::Put(put) = put(key) else { panic!("it is a put") };
-    tenure_state::command::Txn { success: vec![tenure_state::command::Op::Put(put)], ..Default::default() }
+    tenure_state::command::Txn {
+        success: vec![tenure_state::command::Op::Put(put.into_inner())],
+        ..Default::default()
+    }
 }

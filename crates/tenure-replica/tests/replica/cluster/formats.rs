@@ -53,7 +53,7 @@ fn lease(id: i64) -> NewLease {
 
 /// Needs the new format.
 fn grant_all(id: i64) -> Write {
-    Write::GrantAll(vec![lease(id)])
+    Write::grant_all(vec![lease(id)])
 }
 
 /// Makes a member the leader.
@@ -260,7 +260,7 @@ fn a_follower_forwards_writes_of_the_new_format() {
     assert_eq!(results, [Ok(Granted { id: LeaseId(7), ttl, existed: false })]);
     let ids = || vec![LeaseId(7), LeaseId(8)];
     let renewal = Renewal { ids: ids(), ttl: Some(ms(200)), at_least: Nanos::from_secs(100) };
-    let Ok(Answer::Applied(Reply::Renewed { renewed, .. })) = cluster.write(via, Write::Renew(renewal))
+    let Ok(Answer::Applied(Reply::Renewed { renewed, .. })) = cluster.write(via, Write::renew(renewal))
     else {
         panic!("all members know it")
     };

@@ -518,7 +518,7 @@ impl Cluster {
 }
 
 pub fn put(key: &str, lease: i64) -> Write {
-    Write::Put(Put {
+    Write::put(Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: Some(Bytes::from_static(b"value")),
         lease: PutLease::Set(LeaseId(lease)),

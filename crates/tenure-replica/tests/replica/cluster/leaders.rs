@@ -258,7 +258,7 @@ fn a_large_write_on_a_slow_link_does_not_count_as_a_stall() {
     let term = cluster.status(leader).term;
     let value = Some(Bytes::from(vec![7; 1 << 20]));
     let large = Put { key: "k".into(), value, lease: PutLease::Set(LeaseId::NONE), prev: false };
-    let ticket = cluster.ask(leader, |ticket| Input::Write { ticket, write: Write::Put(large) });
+    let ticket = cluster.ask(leader, |ticket| Input::Write { ticket, write: Write::put(large) });
     for _ in 0..4000 {
         // A large message takes two more seconds. Heartbeats overtake it.
         let now = cluster.now;

@@ -40,7 +40,7 @@ fn every_member_reports_the_same_changes_in_time() {
         next(&mut cluster, via, &mut cursor);
         // Changes, each with the seconds since the grant.
         let mut told: Vec<(String, u64)> = Vec::new();
-        assert!(cluster.write(leader, Write::GrantAll(vec![patient(1), patient(2)])).is_ok());
+        assert!(cluster.write(leader, Write::grant_all(vec![patient(1), patient(2)])).is_ok());
         let granted = cluster.now;
         while told.last().is_none_or(|(what, _)| what != "2 ended") {
             let LeaseChanges { live, ended, is_lost, .. } = next(&mut cluster, via, &mut cursor);
@@ -74,7 +74,7 @@ fn watchers_continue_after_a_snapshot_and_know_that_changes_are_missing() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     let behind = cluster.follower();
-    assert!(cluster.write(leader, Write::GrantAll(vec![patient(1), patient(2)])).is_ok());
+    assert!(cluster.write(leader, Write::grant_all(vec![patient(1), patient(2)])).is_ok());
     cluster.run(ms(100));
     let mut cursor = LeaseCursor::default();
     next(&mut cluster, behind, &mut cursor);

@@ -77,7 +77,7 @@ fn take(member: &mut Member, step: Step) {
                 ..LeaseDetails::default()
             };
             let terms = LeaseTerms::new(LeaseId(id), Nanos::from_secs(ttl_s)).with(details);
-            drop(member.write(Write::GrantAll(vec![NewLease::new(LeaseTerms {
+            drop(member.write(Write::grant_all(vec![NewLease::new(LeaseTerms {
                 parent: LeaseId(parent),
                 ..terms
             })])));

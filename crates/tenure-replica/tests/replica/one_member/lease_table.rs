@@ -133,7 +133,7 @@ fn the_queue_for_a_resource_comes_in_its_order_and_counts_all_keys_below_it() {
         let (key, lease) = (format!("locks/x/{id}").into(), PutLease::Set(LeaseId(id)));
         Op::Put(Put { key, value: Some(Bytes::new()), lease, prev: false })
     });
-    member.write(Write::Txn(Txn { success: puts.into(), ..Txn::default() })).expect("the leases live");
+    member.write(Write::txn(Txn { success: puts.into(), ..Txn::default() })).expect("the leases live");
 
     let queue = LeaseQuery { resource: "locks/x".into(), ..all() };
     let page = member.leases(queue.clone());
@@ -157,7 +157,7 @@ fn claims_of_one_revision_are_on_successive_pages_in_the_order_of_their_names() 
         let (key, lease) = (format!("locks/x/{id:x}").into(), PutLease::Set(LeaseId(id)));
         Op::Put(Put { key, value: Some(Bytes::new()), lease, prev: false })
     });
-    member.write(Write::Txn(Txn { success: puts.into(), ..Txn::default() })).expect("the leases live");
+    member.write(Write::txn(Txn { success: puts.into(), ..Txn::default() })).expect("the leases live");
     member.grant_all(vec![waiting(1, "locks/x")]);
     for limit in 1..=4 {
         let (mut query, mut seen) = (LeaseQuery { resource: "locks/x".into(), limit, ..all() }, Vec::new());
@@ -207,7 +207,7 @@ fn a_lease_that_stays_is_on_exactly_one_page() {
         let new = gone.iter().map(|id| waiting(20_000 + id.0, "locks/x")).collect();
         next_gone = gone.last().expect("twenty").0 + 1;
         member.ask(Write::RevokeAll { ids: gone, reason: String::new() });
-        member.ask(Write::GrantAll(new));
+        member.ask(Write::grant_all(new));
         member.ask(Write::compact(member.replica.state().revision()));
     };
     for resource in ["", "locks/x"] {

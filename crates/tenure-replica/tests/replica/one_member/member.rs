@@ -184,7 +184,7 @@ impl Member {
 
     /// Grants leases with all that only `tenure.v1` knows.
     pub fn grant_all(&mut self, leases: Vec<NewLease>) {
-        match self.write(Write::GrantAll(leases)) {
+        match self.write(Write::grant_all(leases)) {
             Ok(Reply::GrantAll { results, .. }) => assert!(results.iter().all(Result::is_ok), "{results:?}"),
             other => panic!("{other:?}"),
         }
@@ -249,7 +249,7 @@ impl Member {
 }
 
 pub fn put(key: &str, lease: i64) -> Write {
-    Write::Put(Put {
+    Write::put(Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: Some(Bytes::from_static(b"v")),
         lease: PutLease::Set(LeaseId(lease)),

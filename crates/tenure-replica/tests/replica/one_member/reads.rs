@@ -48,7 +48,7 @@ fn a_page_of_large_values_ends_before_it_has_many() {
             lease: PutLease::Set(LeaseId::NONE),
             prev: false,
         };
-        member.write(Write::Put(put)).expect("there is space");
+        member.write(Write::put(put)).expect("there is space");
     }
     let ticket = member.read(Consistency::Linearizable);
     let mut records = 0;

@@ -169,7 +169,7 @@ fn writes_that_wait_are_bounded_by_their_bytes_too() {
     let large = || {
         let value = Some(Bytes::from(vec![0; 1 << 20]));
         let lease = PutLease::Set(LeaseId::NONE);
-        Write::Put(Put { key: Bytes::from_static(b"a"), value, lease, prev: false })
+        Write::put(Put { key: Bytes::from_static(b"a"), value, lease, prev: false })
     };
     // Writes that were answered or have timed out do not count. Of those that time out, the first 48 are in the log and are applied. There
     // was no room for the others, so they must never be applied.

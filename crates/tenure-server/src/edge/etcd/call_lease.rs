@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use tenure_replica::effect::Failure;
 use tenure_replica::input::Pace;
 use tenure_replica::input::{Consistency, LeaseQuery};
@@ -27,7 +26,8 @@ pub(super) async fn grant(handle: &Handle) -> Result<LeaseId, Failure> {
     let id = draw_lease_id();
     let plain = LeaseTerms::new(id, TTL);
     let terms = plain.clone().with(LeaseDetails { holder: HOLDER.to_owned(), ..LeaseDetails::default() });
-    let marked = NewLease { terms, claim: Bytes::new(), only_if_free: false, keys: Vec::new() };
+    let plain = plain.validate().expect("it has an ID and no details");
+    let marked = NewLease::new(terms).validate().expect("it has an ID and no keys");
     match handle.grant_all(vec![marked]).await {
         // They cannot store a holder. This lease expires instead of ending with Unlock.
         Err(Failure::OldMembers { .. }) => handle.grant(plain).await.map(|_| id),

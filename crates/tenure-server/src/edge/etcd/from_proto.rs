@@ -6,11 +6,10 @@ use tenure_proto::{authpb, etcdserverpb as pb};
 use tenure_replica::input::Consistency;
 use tenure_state::command::{
     Access, Alarm, Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Sort,
-    SortOrder, SortTarget, Txn,
+    SortOrder, SortTarget, Txn, Valid,
 };
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
-use tenure_state::txn::{TxnError, check};
 
 use crate::edge::errors::Invalid;
 
@@ -97,23 +96,15 @@ pub(crate) fn range_stream(request: pb::RangeRequest) -> Result<Range, Invalid> 
     Ok(range)
 }
 
-pub(crate) fn put(request: pb::PutRequest) -> Result<Put, Invalid> {
+pub(crate) fn put(request: pb::PutRequest) -> Result<Valid<Put>, Invalid> {
     // Only the key and the value are large.
     let message_bytes = request.key.len() + request.value.len();
     put_of(request, message_bytes)
 }
 
-fn put_of(request: pb::PutRequest, message_bytes: usize) -> Result<Put, Invalid> {
-    if request.key.is_empty() {
-        return Err(Invalid::EmptyKey);
-    }
-    if request.ignore_value && !request.value.is_empty() {
-        return Err(Invalid::ValueProvided);
-    }
-    if request.ignore_lease && request.lease != 0 {
-        return Err(Invalid::LeaseProvided);
-    }
-    Ok(Put {
+fn put_of(request: pb::PutRequest, message_bytes: usize) -> Result<Valid<Put>, Invalid> {
+    let has_value = !request.value.is_empty();
+    let put = Put {
         key: stored(request.key, message_bytes),
         value: (!request.ignore_value).then(|| stored(request.value, message_bytes)),
         lease: match request.ignore_lease {
@@ -121,7 +112,15 @@ fn put_of(request: pb::PutRequest, message_bytes: usize) -> Result<Put, Invalid>
             false => PutLease::Set(LeaseId(request.lease)),
         },
         prev: request.prev_kv,
-    })
+    };
+    let put = put.validate()?;
+    if request.ignore_value && has_value {
+        return Err(Invalid::ValueProvided);
+    }
+    if request.ignore_lease && request.lease != 0 {
+        return Err(Invalid::LeaseProvided);
+    }
+    Ok(put)
 }
 
 pub(crate) fn delete_range(request: pb::DeleteRangeRequest) -> Result<DeleteRange, Invalid> {
@@ -151,14 +150,12 @@ pub(crate) fn txn_path(request: &pb::TxnRequest) -> TxnPath {
 }
 
 /// `message_bytes` is the size of the whole request.
-pub(crate) fn txn(request: pb::TxnRequest, ops_max: usize, message_bytes: usize) -> Result<Txn, Invalid> {
-    let txn = branches(request, ops_max, message_bytes)?;
-    check(&txn, ops_max).map_err(|wrong| match wrong {
-        TxnError::EmptyKey => Invalid::EmptyKey,
-        TxnError::TooManyOps => Invalid::TooManyOps,
-        TxnError::DuplicateKey => Invalid::DuplicateKey,
-    })?;
-    Ok(txn)
+pub(crate) fn txn(
+    request: pb::TxnRequest,
+    ops_max: usize,
+    message_bytes: usize,
+) -> Result<Valid<Txn>, Invalid> {
+    Ok(branches(request, ops_max, message_bytes)?.validate(ops_max)?)
 }
 
 /// Checks each operation by itself, and the sizes of all lists, in one pass.
@@ -180,7 +177,7 @@ fn op(request: pb::RequestOp, ops_left: usize, message_bytes: usize) -> Result<O
     use pb::request_op::Request;
     match request.request.ok_or(Invalid::EmptyOp)? {
         Request::RequestRange(request) => range(request).map(Op::Range),
-        Request::RequestPut(request) => put_of(request, message_bytes).map(Op::Put),
+        Request::RequestPut(request) => put_of(request, message_bytes).map(|put| Op::Put(put.into_inner())),
         Request::RequestDeleteRange(request) => delete_range(request).map(Op::DeleteRange),
         Request::RequestTxn(request) => Ok(Op::Txn(Box::new(branches(request, ops_left, message_bytes)?))),
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use tenure_proto::etcdserverpb as pb;
 use tenure_replica::input::{Consistency, Read, WatchInput};
-use tenure_state::command::{AlarmAction, Write};
+use tenure_state::command::{AlarmAction, LeaseTerms, Write};
 use tenure_state::ids::{LeaseId, MemberId, Revision};
 
 use super::from_proto::{self, TxnPath};
@@ -41,7 +41,7 @@ pub fn ask(method: u8, message: Bytes, txn_ops_max: usize) -> Option<Asked> {
             let path = from_proto::txn_path(&request);
             let txn = from_proto::txn(request, txn_ops_max, message_bytes).ok()?;
             match path {
-                TxnPath::Read(consistency) => Asked::Read(Read::Txn(txn), consistency),
+                TxnPath::Read(consistency) => Asked::Read(Read::Txn(txn.into_inner()), consistency),
                 TxnPath::Write => Asked::Write(Write::Txn(txn)),
             }
         }
@@ -54,7 +54,7 @@ pub fn ask(method: u8, message: Bytes, txn_ops_max: usize) -> Option<Asked> {
             let ttl = from_proto::ttl(ttl).ok()?;
             // If the ID is 0, the server chooses one.
             let id = LeaseId(if id == 0 { 0x7e57 } else { id });
-            Asked::Write(Write::grant(id, ttl))
+            Asked::Write(Write::Grant(LeaseTerms::new(id, ttl).validate().ok()?))
         }
         6 => {
             let id = LeaseId(pb::LeaseRevokeRequest::decode(message).ok()?.id);

@@ -117,7 +117,7 @@ impl Kv {
         let request_bytes = request.encoded_len();
         let txn = from_proto::txn(request, self.ctx.limits.max_txn_ops, request_bytes)?;
         match path {
-            TxnPath::Read(consistency) => self.read_txn(txn, consistency).await,
+            TxnPath::Read(consistency) => self.read_txn(txn.into_inner(), consistency).await,
             TxnPath::Write => {
                 self.fits(request_bytes)?;
                 let (header, reply) = self.ctx.handle.txn(txn).await.map_err(errors::failure)?;

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::keep_alive::KeepAlive;
 use super::{from_proto, to_proto};
+use crate::edge::errors::Invalid;
 use crate::edge::large::Weighed;
 use crate::edge::renewers::ClientAddress;
 use crate::edge::{Context, draw_lease_id, encoded_body, errors};
@@ -35,7 +36,8 @@ impl Lease {
     async fn grant(&self, asked: LeaseId, ttl: Nanos) -> Result<pb::LeaseGrantResponse, Status> {
         loop {
             let id = if asked.is_none() { draw_lease_id() } else { asked };
-            match self.ctx.handle.grant(LeaseTerms::new(id, ttl)).await {
+            let terms = LeaseTerms::new(id, ttl).validate().map_err(Invalid::from)?;
+            match self.ctx.handle.grant(terms).await {
                 Ok((header, ttl)) => {
                     return Ok(pb::LeaseGrantResponse {
                         header: Some(self.ctx.header(header)),

@@ -12,7 +12,7 @@ use tenure_replica::input::{Consistency, WatchCreate, WatchInput};
 use tenure_state::applied::{OpReply, TxnReply};
 use tenure_state::claim::{claim_key, queue_of};
 use tenure_state::command::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Txn,
+    Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Range, Txn, Valid,
 };
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::call_lease;
+use crate::edge::errors::Invalid;
 use crate::edge::{Context, errors};
 use crate::handle::Handle;
 
@@ -63,7 +64,7 @@ impl Place {
             success: vec![put(&key, lease, value.clone()), first_two.clone()],
             failure: vec![Op::Range(Range::plain(KeyRange::One(key.clone()))), first_two],
         };
-        let entered = ctx.handle.txn(txn).await;
+        let entered = ctx.handle.txn(valid(txn)?).await;
         if is_own && entered.is_err() {
             tokio::spawn(Undo::Lease(lease).run(ctx.handle.clone()));
         }
@@ -72,7 +73,7 @@ impl Place {
         let (token, known) = if is_new { (reply.revision, None) } else { existing(&reply) };
         let undo = match (is_own, is_new) {
             (true, _) => Some(Undo::Lease(lease)),
-            (false, true) => Some(Undo::Key(key.clone(), token)),
+            (false, true) => Some(Undo::Key(delete_if(&key, token)?)),
             (false, false) => None,
         };
         let is_alone = is_alone(&reply);
@@ -183,7 +184,8 @@ impl Drop for Place {
 /// What a call has added, and must remove if it is cancelled.
 enum Undo {
     Lease(LeaseId),
-    Key(Bytes, Revision),
+    /// The transaction that deletes the key.
+    Key(Valid<Txn>),
 }
 
 impl Undo {
@@ -192,7 +194,7 @@ impl Undo {
         loop {
             let done = match &self {
                 Undo::Lease(id) => handle.revoke(*id).await.map(drop),
-                Undo::Key(key, token) => handle.txn(delete_if(key, *token)).await.map(drop),
+                Undo::Key(delete) => handle.txn(delete.clone()).await.map(drop),
             };
             match done {
                 Ok(()) | Err(Failure::Refused(_) | Failure::Stopped) => return,
@@ -251,14 +253,23 @@ fn created(key: &Bytes, at: Revision) -> Compare {
     Compare { range, result: CompareResult::Equal, target: CompareTarget::Create(at.0) }
 }
 
-fn delete_if(key: &Bytes, token: Revision) -> Txn {
+/// `--max-txn-ops` does not limit these short transactions.
+fn valid(txn: Txn) -> Result<Valid<Txn>, Status> {
+    txn.validate(usize::MAX).map_err(|flaw| uncoded(Invalid::from(flaw).into()))
+}
+
+fn delete_if(key: &Bytes, token: Revision) -> Result<Valid<Txn>, Status> {
     let delete = DeleteRange { range: KeyRange::One(key.clone()), prev: false };
-    Txn { compare: vec![created(key, token)], success: vec![Op::DeleteRange(delete)], failure: Vec::new() }
+    valid(Txn {
+        compare: vec![created(key, token)],
+        success: vec![Op::DeleteRange(delete)],
+        failure: Vec::new(),
+    })
 }
 
 /// Deletes a key, but only if it still has this token.
 pub(super) async fn leave(ctx: &Context, key: &Bytes, token: Revision) -> Result<Header, Status> {
-    let (header, _) = ctx.handle.txn(delete_if(key, token)).await.map_err(failed)?;
+    let (header, _) = ctx.handle.txn(delete_if(key, token)?).await.map_err(failed)?;
     call_lease::end(&ctx.handle, key).await;
     Ok(header)
 }
@@ -273,6 +284,6 @@ pub(super) async fn put_if(
 ) -> Result<Option<Header>, Status> {
     let compare = vec![created(key, token)];
     let txn = Txn { compare, success: vec![put(key, lease, value)], failure: Vec::new() };
-    let (header, reply) = ctx.handle.txn(txn).await.map_err(failed)?;
+    let (header, reply) = ctx.handle.txn(valid(txn)?).await.map_err(failed)?;
     Ok(reply.succeeded.then_some(header))
 }

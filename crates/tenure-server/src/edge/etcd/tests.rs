@@ -236,7 +236,7 @@ async fn an_open_lease_id_is_drawn_until_it_is_free() {
             panic!("only grants, not {input:?}")
         };
         let (id, ttl) = (terms.id, terms.ttl);
-        assert_eq!(terms, LeaseTerms::new(id, ttl));
+        assert_eq!(*terms, LeaseTerms::new(id, ttl));
         let mut asked = seen.lock().expect("no panic");
         asked.push(id.0);
         Some(match asked.len() {

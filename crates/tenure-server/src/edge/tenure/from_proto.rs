@@ -6,8 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_proto::leases as pb;
 use tenure_replica::input::{LeaseQuery, LeaseState, Place, QueuePlace, QueueQuery};
-use tenure_state::claim::claim_key;
-use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease};
+use tenure_state::command::{Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
 use tenure_state::ids::{LeaseId, Nanos};
 use tonic::{Code, Status};
 
@@ -37,14 +36,14 @@ pub(super) fn grants(
     request: pb::GrantRequest,
     request_bytes: usize,
     request_bytes_max: usize,
-) -> Result<Vec<Result<NewLease, String>>, Status> {
+) -> Result<Vec<Result<Valid<NewLease>, String>>, Status> {
     check_count(request_bytes, "bytes", request_bytes_max)?;
     check_count(request.leases.len(), "leases", BATCH_MAX)?;
     check_count(request.leases.iter().map(|lease| lease.keys.len()).sum(), "keys", BATCH_MAX)?;
     Ok(request.leases.into_iter().map(new_lease).collect())
 }
 
-fn new_lease(lease: pb::NewLease) -> Result<NewLease, String> {
+fn new_lease(lease: pb::NewLease) -> Result<Valid<NewLease>, String> {
     let pb::NewLease {
         id,
         ttl_ms,
@@ -74,22 +73,17 @@ fn new_lease(lease: pb::NewLease) -> Result<NewLease, String> {
         return Err("value and only_if_free need a resource".to_owned());
     }
     let id = if id == 0 { draw_lease_id() } else { LeaseId(id) };
-    let claim = (!resource.is_empty()).then(|| claim_key(&resource, id));
-    let mut names: BTreeSet<Bytes> = claim.into_iter().collect();
-    for pb::KeyValue { key, .. } in &keys {
-        if key.is_empty() {
-            return Err("keys must not be empty".to_owned());
-        }
-        if !names.insert(key.clone()) {
-            return Err(format!("key {} occurs twice", String::from_utf8_lossy(key)));
-        }
-    }
     let details = LeaseDetails { holder, user: String::new(), resource, grace, lifetime, forget, reserved };
-    Ok(NewLease {
+    let lease = NewLease {
         terms: LeaseTerms { parent: LeaseId(parent), ..LeaseTerms::new(id, ttl).with(details) },
         claim: value,
         only_if_free,
-        keys: keys.into_iter().map(|pair| (pair.key, pair.value)).collect(),
+        keys: keys.iter().map(|pair| (pair.key.clone(), pair.value.clone())).collect(),
+    };
+    lease.validate().map_err(|flaw| match flaw {
+        Flaw::EmptyKey => "keys must not be empty".to_owned(),
+        Flaw::RepeatedKey(at) => format!("key {} occurs twice", String::from_utf8_lossy(&keys[at].key)),
+        other => other.to_string(),
     })
 }
 

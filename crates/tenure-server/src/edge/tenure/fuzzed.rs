@@ -25,7 +25,9 @@ pub fn ask_about_leases(call: u8, message: Bytes) -> Option<Asked> {
         }
         1 => match from_proto::keep_alive(pb::KeepAliveRequest::decode(message).ok()?).ok()? {
             (ids, None) => Asked::Renew(ids),
-            (ids, ttl) => Asked::Write(Write::Renew(Renewal { ids, ttl, at_least: Nanos::ZERO })),
+            (ids, ttl) => {
+                Asked::Write(Write::Renew(Renewal { ids, ttl, at_least: Nanos::ZERO }.validate().ok()?))
+            }
         },
         2 => {
             let (ids, reason) = from_proto::revoke(pb::RevokeRequest::decode(message).ok()?).ok()?;

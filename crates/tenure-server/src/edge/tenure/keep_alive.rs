@@ -13,6 +13,7 @@ use tonic::Status;
 use super::claim_budget::ClaimBudget;
 use super::{current, from_proto, to_proto};
 use crate::edge::Context;
+use crate::edge::errors::Invalid;
 use crate::edge::pacer::Pacer;
 use crate::edge::renewers::Renewing;
 use crate::handle::Renewals;
@@ -55,7 +56,10 @@ async fn renew(
 ) -> Result<pb::KeepAliveResponse, Status> {
     let answered = match ttl {
         None => ctx.handle.renew_batch(ids, pace).await,
-        Some(_) => ctx.handle.renew_as(Renewal { ids, ttl, at_least: Nanos::ZERO }).await,
+        Some(_) => {
+            let renewal = Renewal { ids, ttl, at_least: Nanos::ZERO }.validate().map_err(Invalid::from)?;
+            ctx.handle.renew_as(renewal).await
+        }
     };
     let (header, Renewals { renewed: mut exceptions, refused }) =
         answered.map_err(|failure| super::failure(ctx, failure))?;

@@ -174,6 +174,18 @@ async fn the_lease_of_a_call_ends_with_resign_unless_it_has_another_claim() {
 }
 
 #[tokio::test]
+async fn a_leader_without_a_key_is_refused() {
+    let served = Served::start().await;
+    let mut election = ElectionClient::new(served.channel());
+    let leader = || Some(LeaderKey::default());
+    let proclaimed =
+        election.proclaim(v3electionpb::ProclaimRequest { leader: leader(), value: "v".into() }).await;
+    check(proclaimed, Code::Unknown, "etcdserver: key is not provided");
+    let resigned = election.resign(v3electionpb::ResignRequest { leader: leader() }).await;
+    check(resigned, Code::Unknown, "etcdserver: key is not provided");
+}
+
+#[tokio::test]
 async fn an_election_has_one_leader_whose_values_are_observed() {
     let served = Served::start().await;
     let [a, b] = [served.grant(60).await, served.grant(60).await];

@@ -195,13 +195,13 @@ fn draw_for_reserved(cx: &mut Cx<'_>) -> Write {
     if living.len() < TRIED {
         let terms = LeaseTerms::new(LeaseId((rng.next() >> 1).max(1) as i64), ttl);
         let details = LeaseDetails { reserved: true, ..LeaseDetails::default() };
-        return Write::GrantAll(vec![NewLease::new(terms.with(details))]);
+        return Write::grant_all(vec![NewLease::new(terms.with(details))]);
     }
     let ids = vec![*rng.pick(&living)];
     if rng.chance(300) {
         Write::RevokeAll { ids, reason: String::new() }
     } else {
-        Write::Renew(Renewal { ids, ttl: Some(ttl), at_least: Nanos::ZERO })
+        Write::renew(Renewal { ids, ttl: Some(ttl), at_least: Nanos::ZERO })
     }
 }
 
@@ -218,8 +218,8 @@ fn draw(cx: &mut Cx<'_>) -> Option<Ask> {
     }
     let put = Put { key, value: Some(cx.value()), lease: PutLease::Set(LeaseId::NONE), prev: false };
     Some(Ask::Write(if cx.rng().chance(500) {
-        Write::Put(put)
+        Write::put(put)
     } else {
-        Write::Txn(Txn { success: vec![Op::Put(put)], ..Txn::default() })
+        Write::txn(Txn { success: vec![Op::Put(put)], ..Txn::default() })
     }))
 }

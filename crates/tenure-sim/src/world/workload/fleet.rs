@@ -75,7 +75,7 @@ impl Fleet {
             // The next two are what etcd's clients do to lock and unlock.
             3 => {
                 let lease = PutLease::Set(lease.id);
-                Some(Ask::Write(Write::Put(Put { key: claim, value: Some(cx.value()), lease, prev: false })))
+                Some(Ask::Write(Write::put(Put { key: claim, value: Some(cx.value()), lease, prev: false })))
             }
             4 => {
                 Some(Ask::Write(Write::DeleteRange(DeleteRange { range: KeyRange::One(claim), prev: false })))
@@ -92,7 +92,7 @@ impl Fleet {
             above.push(lease.terms.clone());
             leases.push(lease);
         }
-        Ask::Write(Write::GrantAll(leases))
+        Ask::Write(Write::grant_all(leases))
     }
 
     /// A new lease. Its parent is one of `above`, if it has one.
@@ -140,7 +140,7 @@ impl Fleet {
         self.next_renewal = cx.world.h + if late { ttl + ttl / 8 } else { ttl / 3 };
         if cx.rng().chance(100) {
             let ttl = Some(Nanos(cx.world.rng.between(self.ttl.0, self.ttl.1)));
-            return Ask::Write(Write::Renew(Renewal { ids, ttl, at_least: Nanos::ZERO }));
+            return Ask::Write(Write::renew(Renewal { ids, ttl, at_least: Nanos::ZERO }));
         }
         Ask::Renew(ids)
     }

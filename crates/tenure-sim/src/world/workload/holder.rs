@@ -101,7 +101,7 @@ impl Holder {
                 let ttl = Nanos(ttl * cx.rng().between(1, 4));
                 let terms = LeaseTerms { parent: LeaseId(id), ..LeaseTerms::new(LeaseId(child), ttl) };
                 self.lease.as_mut().expect("it was just seen").child = Some(child);
-                return (Some(Ask::Write(Write::Grant(terms))), 1);
+                return (Some(Ask::Write(Write::grant_terms(terms))), 1);
             }
             return (Some(self.put(cx, id, child)), nth);
         }
@@ -162,7 +162,7 @@ impl Holder {
             _ => LeaseId(id),
         };
         let put = Put { key, value: Some(cx.value()), lease: PutLease::Set(lease), prev: false };
-        Ask::Write(Write::Put(put))
+        Ask::Write(Write::put(put))
     }
 
     pub fn answered(&mut self, cx: &mut Cx<'_>, op: usize) {

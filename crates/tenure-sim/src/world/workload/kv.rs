@@ -128,11 +128,11 @@ fn txn(cx: &mut Cx<'_>) -> Txn {
 
 fn draw(cx: &mut Cx<'_>) -> (Ask, u32) {
     let ask = match cx.rng().below(100) {
-        0..=34 => Ask::Write(Write::Put(put(cx))),
+        0..=34 => Ask::Write(Write::put(put(cx))),
         35..=44 => Ask::Write(Write::DeleteRange(delete(cx))),
         45..=59 => match txn(cx) {
             txn if txn.is_read_only() => Ask::Read(Read::Txn(txn), Consistency::Linearizable),
-            txn => Ask::Write(Write::Txn(txn)),
+            txn => Ask::Write(Write::txn(txn)),
         },
         60..=77 => Ask::Read(Read::Range(range(cx)), Consistency::Linearizable),
         78..=88 => Ask::Read(Read::Range(range(cx)), Consistency::Serializable),

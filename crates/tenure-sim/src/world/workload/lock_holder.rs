@@ -217,7 +217,7 @@ impl LockHolder {
                 };
                 let own = TxnOp::Range(Range::plain(KeyRange::One(key.clone())));
                 let txn = only_if(0, TxnOp::Put(put.clone()));
-                Ask::Write(Write::Txn(Txn { failure: vec![TxnOp::Put(put), own], ..txn }))
+                Ask::Write(Write::txn(Txn { failure: vec![TxnOp::Put(put), own], ..txn }))
             }
             Step::Look | Step::Wait => {
                 let queue = TxnOp::Range(Range::plain(queue_of(LOCK)));
@@ -234,12 +234,12 @@ impl LockHolder {
                     lease: PutLease::Set(LeaseId::NONE),
                     prev: false,
                 };
-                Ask::Write(Write::Txn(only_if(token, TxnOp::Put(put))))
+                Ask::Write(Write::txn(only_if(token, TxnOp::Put(put))))
             }
             Step::Release => {
                 self.let_go(cx);
                 let delete = DeleteRange { range: KeyRange::One(key.clone()), prev: false };
-                Ask::Write(Write::Txn(only_if(created, TxnOp::DeleteRange(delete))))
+                Ask::Write(Write::txn(only_if(created, TxnOp::DeleteRange(delete))))
             }
         }
     }

@@ -44,7 +44,7 @@ impl MassHolder {
                         let key = format!("m{number}").into();
                         let value = Some(cx.value());
                         let put = Put { key, value, lease: PutLease::Set(id), prev: false };
-                        self.waiting.extend(cx.ask(Ask::Write(Write::Put(put))));
+                        self.waiting.extend(cx.ask(Ask::Write(Write::put(put))));
                     }
                 }
                 self.state = State::Renewing(3);

@@ -105,7 +105,7 @@ impl Prober {
                     let id = id(self.grants);
                     let value = Some(cx.value());
                     let put = Put { key: key(cx), value, lease: PutLease::Set(id), prev: false };
-                    self.waiting = cx.ask(Ask::Write(Write::Put(put)));
+                    self.waiting = cx.ask(Ask::Write(Write::put(put)));
                 }
                 3 if self.seen.first() == Some(&true) => self.pass(cx),
                 4 if self.seen.get(1) == Some(&false) => self.pass(cx),

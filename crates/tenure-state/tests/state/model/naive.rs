@@ -139,13 +139,8 @@ impl Model {
         self.admit(entry, bytes)?;
         match &entry.command {
             Command::Nothing => Ok(Reply::Nothing),
-            Command::Write(Write::Grant(terms)) => self.write(&Write::Grant(owned(terms, entry)), at),
-            Command::Write(Write::GrantAll(leases)) => {
-                let owned =
-                    |lease: &NewLease| NewLease { terms: owned(&lease.terms, entry), ..lease.clone() };
-                self.write(&Write::GrantAll(leases.iter().map(owned).collect()), at)
-            }
-            Command::Write(write) => self.write(write, at),
+            Command::Write(write) => self.write(write, entry, at),
+            Command::Invalid(_) => unreachable!("the model knows only valid commands"),
             Command::Scrub { .. } => Ok(Reply::Scrub { more: false }),
             Command::LeaseStep(step) => Ok(Reply::LeaseStep(self.step(step, at))),
             Command::TakeOver { grace } => {
@@ -163,7 +158,7 @@ impl Model {
         }
     }
 
-    fn write(&mut self, write: &Write, at: Nanos) -> Result<Reply, Refusal> {
+    fn write(&mut self, write: &Write, entry: &Entry, at: Nanos) -> Result<Reply, Refusal> {
         let mut work = self.begin();
         let reply = match write {
             Write::Put(put) => {
@@ -190,11 +185,13 @@ impl Model {
                 Reply::Compact { revision: Revision(self.revision()) }
             }
             Write::Grant(terms) => {
-                self.grant(terms, at)?;
+                self.grant(&owned(terms, entry), at)?;
                 Reply::Grant { id: terms.id, ttl: terms.ttl, revision: Revision(self.revision()) }
             }
             Write::GrantAll(leases) => {
-                let results = leases.iter().map(|lease| self.grant_with_keys(lease, at)).collect();
+                let owned =
+                    |lease: &NewLease| NewLease { terms: owned(&lease.terms, entry), ..lease.clone() };
+                let results = leases.iter().map(|lease| self.grant_with_keys(&owned(lease), at)).collect();
                 return Ok(Reply::GrantAll { results, revision: Revision(self.revision()) });
             }
             Write::Renew(renewal) => {
@@ -334,7 +331,7 @@ impl Model {
             Write::Put(put) => put_cost(put),
             Write::Txn(txn) => txn_cost(txn),
             Write::Grant(terms) => leases::lease_cost(terms),
-            Write::GrantAll(leases) => leases.iter().map(leases::new_lease_cost).sum(),
+            Write::GrantAll(leases) => leases.iter().map(|lease| leases::new_lease_cost(lease)).sum(),
             _ => return Ok(()),
         };
         let over = entry.quota_bytes != 0 && bytes + cost > entry.quota_bytes;

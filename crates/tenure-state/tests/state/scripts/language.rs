@@ -78,18 +78,18 @@ pub fn command(verb: &str, words: &mut Words) -> Parsed<Option<Command>> {
 
 fn write(verb: &str, words: &mut Words) -> Parsed<Option<Write>> {
     Ok(Some(match verb {
-        "put" => Write::Put(put(words)?),
+        "put" => Write::put(put(words)?),
         "del" => Write::DeleteRange(delete(words)?),
-        "txn" => Write::Txn(txn(words)?),
+        "txn" => Write::txn(txn(words)?),
         "compact" => Write::compact(Revision(number(&words.next()?)?)),
         "grant" => {
             let id = lease_id(&words.next()?)?;
             let ttl = time(&words.next()?)?;
             let parent = words.option("parent=").map_or(Ok(LeaseId::NONE), |id| lease_id(&id))?;
-            Write::Grant(LeaseTerms { parent, ..LeaseTerms::new(id, ttl) })
+            Write::grant_terms(LeaseTerms { parent, ..LeaseTerms::new(id, ttl) })
         }
-        "grant-all" => Write::GrantAll(new_leases(words)?),
-        "renew" => Write::Renew(Renewal {
+        "grant-all" => Write::grant_all(new_leases(words)?),
+        "renew" => Write::renew(Renewal {
             ids: lease_ids(&words.next()?)?,
             ttl: words.option("ttl=").map(|ttl| time(&ttl)).transpose()?,
             at_least: words.option("at-least=").map_or(Ok(Nanos::ZERO), |least| time(&least))?,

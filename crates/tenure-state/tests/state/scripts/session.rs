@@ -14,13 +14,10 @@ use tenure_state::command::{Command, Entry, Stamp, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
-use tenure_state::{HashKv, State, txn};
+use tenure_state::{HashKv, State};
 
 use super::language::{self, Parsed, Words};
 use super::print;
-
-/// The server's limit.
-const OPS_MAX: usize = 128;
 
 pub struct Session {
     state: State,
@@ -57,9 +54,6 @@ impl Session {
         let lines = match language::command(&verb, &mut words)? {
             Some(command) => {
                 words.end()?;
-                if let Command::Write(Write::Txn(txn)) = &command {
-                    txn::check(txn, OPS_MAX).map_err(|error| format!("the edge says: {error}"))?;
-                }
                 self.apply(command)
             }
             None => self.ask(&verb, &mut words)?,
@@ -161,8 +155,8 @@ impl Session {
             "read-txn" => answer(self.state.read_txn(&language::txn(words)?), print::txn),
             "check" => {
                 let ops_max = language::number(&words.next()?)? as usize;
-                let checked = txn::check(&language::txn(words)?, ops_max);
-                vec![checked.map_or_else(|error| format!("error: {error}"), |()| "ok".to_string())]
+                let checked = language::txn(words)?.validate(ops_max);
+                vec![checked.map_or_else(|error| format!("error: {error}"), |_| "ok".to_string())]
             }
             "lease" => self.lease(language::lease_id(&words.next()?)?),
             "leases" => {

@@ -83,7 +83,7 @@ fn a_directory_of_an_older_version_is_upgraded_and_keeps_ended_leases_from_then_
     let details =
         LeaseDetails { holder: "ann".into(), resource: "locks/x".into(), ..LeaseDetails::default() };
     let terms = LeaseTerms::new(LeaseId(3), Nanos::from_secs(60)).with(details);
-    new.write(Write::GrantAll(vec![NewLease::new(terms.clone())]));
+    new.write(Write::grant_all(vec![NewLease::new(terms.clone())]));
     let ids = vec![LeaseId(2), LeaseId(3)];
     new.write(Write::RevokeAll { ids, reason: "done".into() });
     let ended = new.ended();

@@ -25,7 +25,7 @@ fn nested(txn: pb::TxnRequest) -> pb::RequestOp {
 }
 
 fn read_txn(request: pb::TxnRequest) -> Result<Txn, Invalid> {
-    txn(request, OPS_MAX, 0)
+    txn(request, OPS_MAX, 0).map(Valid::into_inner)
 }
 
 #[test]
@@ -127,11 +127,17 @@ fn the_first_thing_wrong_with_a_put_is_the_answer() {
     }
 
     let kept = put(pb::PutRequest { ignore_value: true, ignore_lease: true, prev_kv: true, ..put_to("k") });
-    assert_eq!(kept, Ok(Put { key: bytes("k"), value: None, lease: PutLease::Keep, prev: true }));
+    assert_eq!(
+        kept.map(Valid::into_inner),
+        Ok(Put { key: bytes("k"), value: None, lease: PutLease::Keep, prev: true })
+    );
     // An empty value is a value, and a lease ID can be any number.
     let set = put(pb::PutRequest { lease: i64::MIN, ..put_to("k") });
     let lease = PutLease::Set(LeaseId(i64::MIN));
-    assert_eq!(set, Ok(Put { key: bytes("k"), value: Some(Bytes::new()), lease, prev: false }));
+    assert_eq!(
+        set.map(Valid::into_inner),
+        Ok(Put { key: bytes("k"), value: Some(Bytes::new()), lease, prev: false })
+    );
 }
 
 #[test]

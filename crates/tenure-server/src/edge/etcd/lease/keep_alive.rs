@@ -51,7 +51,8 @@ async fn renew(handle: Handle, ids: Vec<LeaseId>, pace: Pace) -> Answered<Renewa
     if ids.is_empty() {
         return Ok((header, Renewals { renewed, refused }));
     }
-    let (header, longer) = handle.renew_as(Renewal { ids, ttl: None, at_least: SECOND }).await?;
+    let renewal = Renewal { ids, ttl: None, at_least: SECOND }.validate().expect("it has no new TTL");
+    let (header, longer) = handle.renew_as(renewal).await?;
     for (short, longer) in renewed.iter_mut().filter(|renewed| is_short(renewed)).zip(longer.renewed) {
         *short = longer;
     }

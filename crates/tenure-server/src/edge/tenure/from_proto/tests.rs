@@ -13,7 +13,10 @@ fn key(key: &'static str) -> pb::KeyValue {
 
 /// The lease that `lease` becomes, or why it is refused.
 fn granted(lease: pb::NewLease) -> Result<NewLease, String> {
-    grants(pb::GrantRequest { leases: vec![lease] }, 1, BYTES_MAX).expect("the request is valid").remove(0)
+    grants(pb::GrantRequest { leases: vec![lease] }, 1, BYTES_MAX)
+        .expect("the request is valid")
+        .remove(0)
+        .map(Valid::into_inner)
 }
 
 #[track_caller]

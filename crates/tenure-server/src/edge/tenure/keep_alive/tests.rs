@@ -109,7 +109,7 @@ async fn a_new_ttl_is_a_write() {
     let fake = Fake::new(|input| {
         let Input::Write { write: Write::Renew(renewal), .. } = input else { panic!("not {input:?}") };
         let ttl = Some(Nanos::from_millis(200));
-        assert_eq!(renewal, Renewal { ids: vec![LeaseId(3)], ttl, at_least: Nanos::ZERO });
+        assert_eq!(*renewal, Renewal { ids: vec![LeaseId(3)], ttl, at_least: Nanos::ZERO });
         let renewed = vec![renewed(3, Some(200), true)];
         Some(Ok((header(9), Answer::Applied(Reply::Renewed { renewed, revision: Revision(8) }))))
     });

@@ -101,7 +101,7 @@ async fn a_renewal_lasts_for_at_least_a_second() {
             }
             Input::Write { write: Write::Renew(renewal), .. } => {
                 let ids = vec![LeaseId(2), LeaseId(4)];
-                assert_eq!(renewal, Renewal { ids: ids.clone(), ttl: None, at_least: SECOND });
+                assert_eq!(*renewal, Renewal { ids: ids.clone(), ttl: None, at_least: SECOND });
                 // The second one ends with its parent.
                 let renewed = vec![renewed(ids[0], 1_000), renewed(ids[1], 300)];
                 Ok((header(9), Answer::Applied(Reply::Renewed { renewed, revision: Revision(9) })))
