@@ -79,7 +79,7 @@ class Claim(Hold):
 
         async def queue() -> None:
             nonlocal has_turn
-            async with self._timeout_at(turn_end):
+            async with self.timeout_at(turn_end):
                 has_turn = await self._turn.acquire()
             revision = await self._queue(value, end)
             self._cluster.runner.spawn(self._watch_key(revision))
@@ -105,7 +105,7 @@ class Claim(Hold):
             raise
 
     @contextlib.asynccontextmanager
-    async def _timeout_at(self, end: float) -> AsyncIterator[None]:
+    async def timeout_at(self, end: float) -> AsyncIterator[None]:
         try:
             async with within(end - now()):
                 yield
@@ -122,7 +122,7 @@ class Claim(Hold):
                 ahead, revision = await self._ahead()
                 if ahead is None:
                     return revision
-                async with self._timeout_at(end):
+                async with self.timeout_at(end):
                     await self._watches.changed([(ahead, b""), (self.key, b"")], revision)
             except Unavailable:
                 if now() >= end:

@@ -7,7 +7,7 @@ import os
 import secrets
 import socket
 import threading
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -20,7 +20,7 @@ from ._cluster import HEAD_START, TXN, Cluster, check_cluster
 from ._hold import Hold
 from ._member import Member, Tls, connect, refusal
 from ._renewer import BATCH_MAX, Lease, Renewer
-from ._runner import Runner, check_forks, ignore
+from ._runner import Runner, Work, check_forks, ignore
 from ._watch import Watches
 from ._wire import etcd
 from ._wire import leases as wire
@@ -51,7 +51,9 @@ class HasLease(Protocol):
     """A session of either client."""
 
     _core: "Core"
-    _lease: Lease
+
+    @property
+    def _lease(self) -> Lease: ...
 
 
 @dataclass(frozen=True)
@@ -98,10 +100,13 @@ def _new_lease(spec: LeaseSpec, holder: str) -> wire.NewLease:
 class Entry(Hold):
     """One holder of a claim. Re-entry adds another one, and the last one leaves the queue."""
 
-    def __init__(self, claim: Claim, owns_lease: bool) -> None:
+    def __init__(self, claim: Claim, owns_lease: bool, again: Callable[[float], Work["Entry"]], timeout: float) -> None:
         super().__init__(claim)
         self.claim = claim
         self.owns_lease = owns_lease
+        # Repeats the call that made this entry, with the time that is left of its timeout.
+        self.again = again
+        self.timeout = timeout
         self.is_released = False
         claim.holder_count += 1
 
@@ -111,7 +116,7 @@ class Entry(Hold):
 
     async def reenter(self) -> "Entry":
         self.check()
-        return Entry(self.claim, self.owns_lease)
+        return Entry(self.claim, self.owns_lease, lambda _: self.reenter(), self.timeout)
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         self.check()
@@ -302,8 +307,9 @@ class Core:
 
     async def lock(self, lease: Lease, name: Text, value: Text, timeout: float | None) -> Entry:
         claim = Claim(self.watches, lease, arguments.name(name))
-        await claim.acquire(arguments.candidate(value), arguments.timeout(timeout))
-        return Entry(claim, owns_lease=False)
+        candidate, patience = arguments.candidate(value), arguments.timeout(timeout)
+        await claim.acquire(candidate, patience)
+        return Entry(claim, False, lambda left: self.lock(lease, name, value, left), patience)
 
     async def lock_alone(self, name: Text, spec: LeaseSpec, timeout: float | None) -> Entry:
         """Takes a lock with a lease of its own."""
@@ -314,7 +320,7 @@ class Core:
         except BaseException:
             self.runner.spawn(self.end(claim.lease)).add_done_callback(ignore)
             raise
-        return Entry(claim, owns_lease=True)
+        return Entry(claim, True, lambda left: self.lock_alone(name, spec, left), patience)
 
     async def release(self, entry: Entry) -> None:
         """Raises if the lock was lost before. If no member answers, the deletion goes on in the background."""

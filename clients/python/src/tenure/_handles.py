@@ -4,14 +4,15 @@ import math
 from collections.abc import Sequence
 
 from . import _arguments as arguments
+from ._blocks import Blocks
 from ._cache import Mirror
 from ._clock import now
 from ._core import Core, Entry
-from ._hold import Hold, State
+from ._hold import GUARD, Hold, State
 from ._member import Tls
 from ._renewer import Lease
 from ._runner import Work, within
-from .errors import LeaseLost, Loss
+from .errors import Cause, LeaseLost, Loss
 
 
 class ClientBase:
@@ -30,11 +31,17 @@ class ClientBase:
 
 
 class Held:
-    def __init__(self, core: Core, hold: Hold, lease: Lease) -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self._runner = core.runner
-        self._hold = hold
-        self._lease = lease
+
+    @property
+    def _hold(self) -> Hold:
+        raise NotImplementedError
+
+    @property
+    def _lease(self) -> Lease:
+        raise NotImplementedError
 
     @property
     def state(self) -> State:
@@ -51,19 +58,47 @@ class Held:
         """Why it is lost, as far as the client knows without asking. `explain` asks the cluster."""
         return self._hold.loss()
 
-    async def _wait(self, until_lost: bool, timeout: float | None) -> bool:
-        try:
-            async with within(arguments.timeout(timeout)):
-                waiting: Work[object] = self._hold.lost() if until_lost else self._hold.at_risk()
-                await waiting
-        except TimeoutError:
-            return False
-        return True
+    def _wait(self, until_lost: bool, timeout: float | None) -> Work[bool]:
+        return _wait(self._hold, until_lost, timeout)
+
+
+async def _wait(hold: Hold, until_lost: bool, timeout: float | None) -> bool:
+    try:
+        async with within(arguments.timeout(timeout)):
+            waiting: Work[object] = hold.lost() if until_lost else hold.at_risk()
+            await waiting
+    except TimeoutError:
+        return False
+    return True
 
 
 class SessionBase(Held):
     def __init__(self, core: Core, lease: Lease) -> None:
-        super().__init__(core, lease, lease)
+        super().__init__(core)
+        self._own = lease
+        # None once the last `with` block has ended.
+        self._block_count: int | None = 0
+
+    @property
+    def _hold(self) -> Hold:
+        return self._own
+
+    @property
+    def _lease(self) -> Lease:
+        return self._own
+
+    def _start_block(self) -> None:
+        with GUARD:
+            self.check()
+            if self._block_count is None:
+                raise LeaseLost(f"the lease {self.id:016x}", Loss(Cause.RELEASED))
+            self._block_count += 1
+
+    def _end_block(self) -> bool:
+        """Returns whether it was the last one."""
+        with GUARD:
+            self._block_count = (self._block_count or 1) - 1 or None
+            return self._block_count is None
 
     @property
     def id(self) -> int:
@@ -88,8 +123,24 @@ class SessionBase(Held):
 
 class LockBase(Held):
     def __init__(self, core: Core, entry: Entry) -> None:
-        super().__init__(core, entry, entry.claim.lease)
-        self._entry = entry
+        super().__init__(core)
+        self._blocks = Blocks(core, entry)
+
+    @property
+    def _entry(self) -> Entry:
+        return self._blocks.entry
+
+    @property
+    def _hold(self) -> Hold:
+        return self._entry
+
+    @property
+    def _lease(self) -> Lease:
+        return self._entry.claim.lease
+
+    def _wait(self, until_lost: bool, timeout: float | None) -> Work[bool]:
+        self._blocks.expect_release()
+        return super()._wait(until_lost, timeout)
 
     @property
     def token(self) -> int:

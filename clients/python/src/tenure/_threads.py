@@ -1,18 +1,21 @@
 """The client for threads. Each method waits for the implementation in `_core`. All objects may be shared between threads."""
 
+import threading
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Self
+from typing import Self, TypeVar
 
 from . import _arguments as arguments
 from . import _kv as kv
 from . import _watch
 from ._arguments import Text
 from ._cache import Mirror
-from ._core import LeaseSpec
+from ._core import Entry, LeaseSpec
 from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
 from ._kv import Compare, KeyValue, Operation, TxnResult
-from ._runner import Runner
+from ._runner import Runner, Undo
 from .errors import Closed, LockLost, Loss, TenureError
+
+_T = TypeVar("_T")
 
 
 class _Closing:
@@ -52,7 +55,10 @@ class _Waits(Held):
 
 
 class Lock(LockBase, _Waits):
-    """A held lock. Its `with` block releases it, and raises `LockLost` if it was lost meanwhile."""
+    """A held lock. Its `with` block releases it, and raises `LockLost` if it was lost meanwhile.
+
+    Each further block acquires it again. A nested block of the same thread re-enters it.
+    """
 
     def txn(
         self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
@@ -70,25 +76,32 @@ class Lock(LockBase, _Waits):
 
     def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
+        entry = self._blocks.to_release()
+        self._give_up(entry, self._core.release, entry)
+
+    def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
         if self._runner.is_inside:
-            self._runner.detach(self._core.release, self._entry)
+            self._runner.detach(end, what)
             return
         try:
-            self._runner.block(self._core.release(self._entry))
+            self._runner.block(end(what))
         except Closed:
-            if not self._entry.is_released:
-                self.check()
+            if not entry.is_released:
+                entry.check()
         except KeyboardInterrupt:
-            self._runner.detach(self._core.release, self._entry)
+            self._runner.detach(end, what)
             raise
 
     def __enter__(self) -> Self:
+        blocks, owner = self._blocks, threading.current_thread()
+        blocks.push(blocks.adopt(owner) or self._runner.block(blocks.acquire(owner), blocks.end))
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        block = self._blocks.pop()
         try:
             if not self._runner.is_forked:
-                self.release()
+                self._give_up(block.entry, self._blocks.end, block)
         except LockLost:
             # A request to exit must not become an error that the program handles.
             if kind is None or issubclass(kind, Exception):
@@ -107,7 +120,15 @@ class Leadership(Lock):
 
 
 class Session(SessionBase, _Waits, _Closing):
-    """A lease that renews itself until it is closed or lost."""
+    """A lease that renews itself until it is closed or lost. The last block closes it, and later ones raise `LeaseLost`."""
+
+    def __enter__(self) -> Self:
+        self._start_block()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._end_block():
+            super().__exit__()
 
     def lock(self, name: Text, *, timeout: float | None = None) -> Lock:
         """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock."""

@@ -4,6 +4,7 @@ Renewals run in a thread of their own, so they go on while the program's loop is
 """
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType
@@ -13,8 +14,9 @@ from . import _arguments as arguments
 from . import _kv as kv
 from . import _watch
 from ._arguments import Text
+from ._blocks import Block
 from ._cache import Mirror
-from ._core import LeaseSpec
+from ._core import Core, Entry, LeaseSpec
 from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._runner import Runner, Undo, Work
@@ -27,10 +29,13 @@ _C = TypeVar("_C", bound=AbstractAsyncContextManager[object, None])
 
 
 class Opening(Coroutine[Any, Any, _C]):
-    """A coroutine that `async with` accepts too."""
+    """A coroutine that `async with` accepts too. For a lock or a session, each outermost block repeats the call."""
 
-    def __init__(self, work: Work[_C]) -> None:
+    def __init__(self, work: Work[_C], again: Callable[[], Work[_C]] | None = None) -> None:
         self._work = work
+        self._again = again
+        self._was_entered = False
+        self._blocks: list[tuple[object, _C]] = []
 
     def __await__(self) -> Generator[Any, None, _C]:
         return self._work.__await__()
@@ -45,21 +50,32 @@ class Opening(Coroutine[Any, Any, _C]):
         self._work.close()
 
     async def __aenter__(self) -> _C:
-        self._opened = await self._work
-        await self._opened.__aenter__()
-        return self._opened
+        task = asyncio.current_task()
+        opened = next((opened for owner, opened in self._blocks if owner is task), None)
+        if opened is None:
+            work = self._again() if self._again and self._was_entered else self._work
+            self._was_entered = True
+            opened = await work
+        await opened.__aenter__()
+        self._blocks.append((task, opened))
+        return opened
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._opened.__aexit__(kind, error, trace)
+        task = asyncio.current_task()
+        # The block of an asynchronous generator can end in another task.
+        at = next((at for at, (owner, _) in enumerate(self._blocks) if owner is task), -1)
+        await self._blocks.pop(at)[1].__aexit__(kind, error, trace)
 
 
-def _open(runner: Runner, start: Callable[[], Work[_T]], undo: Undo[_T], wrap: Callable[[_T], _C]) -> Opening[_C]:
+def _open(
+    runner: Runner, start: Callable[[], Work[_T]], undo: Undo[_T], wrap: Callable[[_T], _C], *, repeats: bool = True
+) -> Opening[_C]:
     async def work() -> _C:
         return wrap(await runner.wait(start(), undo))
 
-    return Opening(work())
+    return Opening(work(), work if repeats else None)
 
 
 class _Closing:
@@ -99,7 +115,14 @@ class _Waits(Held):
 
 
 class Lock(LockBase, _Waits):
-    """A held lock. If it is lost, its `async with` block is cancelled, and raises `LockLost`."""
+    """A held lock. If it is lost, its `async with` block is cancelled, and raises `LockLost`.
+
+    Each further block acquires it again. A nested block of the same task re-enters it.
+    """
+
+    def __init__(self, core: Core, entry: Entry) -> None:
+        super().__init__(core, entry)
+        self._alarms: list[tuple[asyncio.Timeout, asyncio.Task[None]]] = []
 
     async def txn(
         self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
@@ -117,37 +140,46 @@ class Lock(LockBase, _Waits):
 
     async def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
+        entry = self._blocks.to_release()
+        await self._give_up(entry, self._core.release, entry)
+
+    async def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
         try:
-            await self._runner.wait(self._core.release(self._entry))
+            await self._runner.wait(end(what))
         except Closed:
-            if not self._entry.is_released:
-                self.check()
+            if not entry.is_released:
+                entry.check()
         except asyncio.CancelledError:
-            self._runner.detach(self._core.release, self._entry)
+            self._runner.detach(end, what)
             raise
 
     async def __aenter__(self) -> Self:
+        blocks, owner = self._blocks, asyncio.current_task()
+        block = blocks.adopt(owner) or await self._runner.wait(blocks.acquire(owner), blocks.end)
+        blocks.push(block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
-        self._scope = await asyncio.timeout(None).__aenter__()
-        self._alarm = asyncio.create_task(self._interrupt_at_loss())
+        scope = await asyncio.timeout(None).__aenter__()
+        self._alarms.append((scope, asyncio.create_task(self._interrupt_at_loss(block, scope))))
         return self
 
-    async def _interrupt_at_loss(self) -> None:
-        await self.wait_lost()
-        if not self._entry.is_released:
-            self._scope.reschedule(0)
+    async def _interrupt_at_loss(self, block: Block, scope: asyncio.Timeout) -> None:
+        with contextlib.suppress(Closed):
+            await self._runner.wait(block.entry.lost())
+        if not (block.entry.is_released and block.expects_release):
+            scope.reschedule(0)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._alarm.cancel()
+        block, (scope, alarm) = self._blocks.pop(), self._alarms.pop()
+        alarm.cancel()
         try:
-            await self._scope.__aexit__(kind, error, trace)
+            await scope.__aexit__(kind, error, trace)
         except TimeoutError:
             kind = None
         try:
             if not self._runner.is_forked:
-                await self.release()
+                await self._give_up(block.entry, self._blocks.end, block)
         except LockLost:
             # A cancellation by someone else must not become an error that the program handles.
             if kind is None or issubclass(kind, Exception):
@@ -166,7 +198,15 @@ class Leadership(Lock):
 
 
 class Session(SessionBase, _Waits, _Closing):
-    """A lease that renews itself until it is closed or lost."""
+    """A lease that renews itself until it is closed or lost. The last block closes it, and later ones raise `LeaseLost`."""
+
+    async def __aenter__(self) -> Self:
+        self._start_block()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._end_block():
+            await super().__aexit__()
 
     def lock(self, name: Text, *, timeout: float | None = None) -> Opening[Lock]:
         """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock."""
@@ -263,11 +303,13 @@ class Client(ClientBase, _Closing):
         """Reports all changes after it has opened, or from a revision on."""
         start = arguments.number("start_revision", start_revision)
         watch = _watch.Watch(self._core.watches, arguments.span(key, prefix), start)
-        return _open(self._runner, watch.open, _watch.Watch.close, lambda watch: Watch(self._runner, watch))
+        return _open(
+            self._runner, watch.open, _watch.Watch.close, lambda watch: Watch(self._runner, watch), repeats=False
+        )
 
     def cache(self, prefix: Text, *, max_age: float = 10) -> Opening[Cache]:
         mirror = Mirror(self._core.watches, prefix, max_age)
-        return _open(self._runner, mirror.open, Mirror.close, lambda mirror: Cache(self._core, mirror))
+        return _open(self._runner, mirror.open, Mirror.close, lambda mirror: Cache(self._core, mirror), repeats=False)
 
     def session(self, ttl: float = 10, *, holder: str | None = None) -> Opening[Session]:
         return self.grant(LeaseSpec(ttl, holder))

@@ -1,0 +1,208 @@
+"""No `with` block starts without its lock or session, however often and wherever the object is used."""
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import PATIENCE, Cluster
+
+import tenure
+from tenure import Cause, Client, Lock, LockLost
+
+
+@pytest.fixture(params=["alone", "in a session", "election"])
+def lock(request: pytest.FixtureRequest, client: Client) -> Lock:
+    if request.param == "alone":
+        return client.lock("a", ttl=60)
+    session = client.session(60)
+    return session.campaign("a", "me") if request.param == "election" else session.lock("a")
+
+
+def holds(client: Client, lock: Lock | tenure.aio.Lock) -> bool:
+    leader = client.leader("a")
+    return leader is not None and leader.create_revision == lock.token and lock.loss is None
+
+
+def test_each_block_acquires_the_lock(client: Client, lock: Lock) -> None:
+    lock.release()
+    tokens = set()
+    for _ in range(3):
+        with lock as entered:
+            assert entered is lock and holds(client, lock)
+            tokens.add(lock.token)
+        assert client.leader("a") is None
+    assert len(tokens) == 3
+
+
+def test_the_outermost_block_releases_the_lock(client: Client, lock: Lock) -> None:
+    with lock:
+        with lock:
+            lock.release()
+        assert holds(client, lock)
+        lock.release()
+        with lock:
+            assert holds(client, lock)
+    assert client.leader("a") is None
+
+
+def test_threads_that_share_a_lock_exclude_each_other(client: Client, lock: Lock) -> None:
+    client.put("count", "0")
+
+    def increment(_: int) -> None:
+        with lock:
+            assert holds(client, lock)
+            lock.put("count", str(int(client.get("count").value) + 1))
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(increment, range(12)))
+    assert client.get("count").value == b"12"
+
+
+def test_a_loss_is_reported_once_and_then_the_lock_is_acquired_again(client: Client, lock: Lock) -> None:
+    client.delete(lock.key)
+    assert lock.wait_lost()
+    with pytest.raises(LockLost), lock:
+        pytest.fail("the block ran")
+    with pytest.raises(LockLost), lock:
+        client.delete(lock.key)
+        assert lock.wait_lost()
+        with lock:
+            pytest.fail("the nested block ran")
+    with lock:
+        assert holds(client, lock)
+
+
+def test_a_block_keeps_the_timeout_and_cannot_replace_the_token_of_a_loser(client: Client) -> None:
+    lock = client.lock("a", ttl=60, timeout=0)
+    with ThreadPoolExecutor() as pool, pytest.raises(LockLost), lock:
+        client.delete(lock.key)
+        assert isinstance(pool.submit(lock.__enter__).exception(), tenure.LockTimeout)
+        lock.put("k", "v")
+    with client.lock("a", ttl=60), pytest.raises(tenure.LockTimeout), lock:
+        pytest.fail("the block ran")
+    with lock:
+        assert client.get("k") is None
+
+
+def test_a_release_by_another_thread_is_a_loss_unless_the_block_waits_for_it(lock: Lock) -> None:
+    with ThreadPoolExecutor() as pool:
+        with pytest.raises(LockLost) as lost, lock:
+            pool.submit(lock.release).result()
+        assert lost.value.loss.cause is Cause.RELEASED
+        with lock:
+            pool.submit(lock.release)
+            assert lock.wait_lost()
+
+
+def test_a_reentry_works_only_while_its_lock_is_held(client: Client, lock: Lock) -> None:
+    inner = lock.reenter()
+    for _ in range(2):
+        with inner:
+            assert holds(client, inner)
+    lock.release()
+    with pytest.raises(LockLost), inner:
+        pytest.fail("the block ran")
+
+
+def test_the_last_block_closes_a_session_and_no_later_one_starts(client: Client) -> None:
+    session = client.session(60)
+    lock = session.lock("a")
+    with session:
+        with session:
+            lock.release()
+        session.check()
+    for ended in session, lock:
+        with pytest.raises(tenure.LeaseLost), ended:
+            pytest.fail("the block ran")
+
+
+def test_a_block_can_end_in_another_thread(client: Client, lock: Lock) -> None:
+    thread = threading.Thread(target=lock.__enter__)
+    thread.start()
+    thread.join()
+    lock.__exit__(None, None, None)
+    with lock:
+        assert holds(client, lock)
+
+
+def run(server: Cluster, scenario: Callable[[tenure.aio.Client], Awaitable[None]]) -> None:
+    async def main() -> None:
+        async with tenure.aio.Client(server.endpoints, timeout=PATIENCE) as aio:
+            await scenario(aio)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_awaited", [True, False])
+def test_tasks_share_and_nest_a_lock(client: Client, server: Cluster, is_awaited: bool) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        opening = aio.lock("a", ttl=60)
+        shared = await opening if is_awaited else opening
+        tokens = set()
+
+        async def use() -> None:
+            async with shared as lock:
+                async with shared:
+                    await aio.get("k")
+                assert holds(client, lock)
+                tokens.add(lock.token)
+
+        await asyncio.gather(use(), use(), use())
+        with pytest.raises(LockLost):
+            async with shared as lock, shared:
+                client.delete(lock.key)
+                await asyncio.Event().wait()
+        await use()
+        assert len(tokens) == 4 and client.leader("a") is None
+
+    run(server, scenario)
+
+
+def test_only_a_release_from_outside_cancels_an_async_block(client: Client, server: Cluster) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        lock = await aio.lock("a", ttl=60)
+        releasing = asyncio.create_task(lock.release())
+        with pytest.raises(LockLost):
+            async with lock:
+                await asyncio.Event().wait()
+        await releasing
+        async with lock:
+            await asyncio.create_task(lock.release())
+            assert await aio.leader("a") is None
+
+    run(server, scenario)
+
+
+def test_a_cancelled_block_passes_its_turn_on(client: Client, server: Cluster) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        lock = await (await aio.session(600)).lock("a")
+
+        async def hold() -> None:
+            async with lock:
+                await asyncio.sleep(0)
+
+        for step in range(50):
+            task = asyncio.create_task(hold())
+            await asyncio.sleep(step / 5_000)
+            task.cancel()
+            await asyncio.wait([task])
+            assert task.cancelled() or task.result() is None
+        await hold()
+        assert client.leader("a") is None
+
+    run(server, scenario)
+
+
+def test_no_async_block_starts_on_a_closed_session(client: Client, server: Cluster) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        async with aio.session(60) as session:
+            async with session:
+                pass
+            session.check()
+        with pytest.raises(tenure.LeaseLost):
+            async with session:
+                pytest.fail("the block ran")
+
+    run(server, scenario)
