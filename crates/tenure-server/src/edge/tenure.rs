@@ -4,6 +4,7 @@ mod claim_budget;
 mod from_proto;
 pub(crate) mod fuzzed;
 mod keep_alive;
+mod old_client;
 mod to_proto;
 mod watch;
 
@@ -24,6 +25,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use self::claim_budget::ClaimBudget;
+use self::old_client::OldClient;
 use self::to_proto::Describer;
 use crate::edge::large::Weighed;
 use crate::edge::renewers::ClientAddress;
@@ -178,7 +180,8 @@ impl leases_server::Leases for Leases {
         request: Request<Streaming<pb::KeepAliveRequest>>,
     ) -> Result<Response<BoxStream<pb::KeepAliveResponse>>, Status> {
         let renewing = self.ctx.renewers.stream(request.extensions().get::<ClientAddress>());
-        let responses = keep_alive::responses(self.ctx.clone(), request.into_inner(), renewing);
+        let old_client = OldClient::of(request.metadata());
+        let responses = keep_alive::responses(self.ctx.clone(), request.into_inner(), renewing, old_client);
         Ok(Response::new(self.ctx.until_stopped(responses)))
     }
 

@@ -1,16 +1,19 @@
 //! A stream of renewals. Several messages are processed at the same time, and answered in their order.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, stream};
 use tenure_proto::leases as pb;
 use tenure_replica::input::Pace;
 use tenure_state::applied::Renewed;
 use tenure_state::command::Renewal;
 use tenure_state::ids::{LeaseId, Nanos};
+use tokio::sync::Notify;
 use tonic::Status;
 
 use super::claim_budget::ClaimBudget;
+use super::old_client::OldClient;
 use super::{current, from_proto, to_proto};
 use crate::edge::Context;
 use crate::edge::errors::Invalid;
@@ -26,21 +29,36 @@ pub(super) fn responses(
     ctx: Context,
     requests: impl Stream<Item = Result<pb::KeepAliveRequest, Status>>,
     mut renewing: Renewing,
+    mut old_client: Option<OldClient>,
 ) -> impl Stream<Item = Result<pb::KeepAliveResponse, Status>> {
     let ctx = Arc::new(ctx);
     let pacer = Arc::new(Mutex::new(Pacer::new()));
+    let closed = Arc::new(Notify::new());
+    let end = stream::poll_fn({
+        let closed = Arc::clone(&closed);
+        move |_| {
+            closed.notify_one();
+            Poll::Ready(None)
+        }
+    });
     let renew = move |request: Result<pb::KeepAliveRequest, Status>| {
         let checked = request.and_then(from_proto::keep_alive);
         let paced = checked.map(|(ids, ttl)| (lock(&pacer).batch(1, renewing.renews(&ids)), ids, ttl));
         let (ctx, pacer) = (Arc::clone(&ctx), Arc::clone(&pacer));
+        // Only the first request can be one of those calls.
+        let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {
             let (pace, ids, ttl) = paced?;
+            let id_count = ids.len();
             let response = renew(&ctx, ids, ttl, pace).await;
             lock(&pacer).answered(false);
+            if let (Some((client, closed)), Ok(response)) = (old_client, &response) {
+                client.check(&ctx, id_count, &response.refused, &closed).await?;
+            }
             response
         }
     };
-    requests.map(renew).buffered(MESSAGES_MAX)
+    requests.chain(end).map(renew).buffered(MESSAGES_MAX)
 }
 
 /// Only the task of the stream takes this lock.
