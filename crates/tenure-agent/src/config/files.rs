@@ -13,7 +13,10 @@ use std::{path::Path, str::FromStr};
 use serde_json::Value;
 use tenure_text::{decode, decode_verbatim};
 
-use super::{items::Items, tree};
+use super::{
+    items::{Items, leaves},
+    tree,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -117,6 +120,15 @@ impl FromStr for FileFormat {
 /// Reads one document of a YAML file. The first has the number 1.
 pub fn read_yaml_document(bytes: &[u8], number: usize) -> Result<Items, FileError> {
     decode(bytes).and_then(|text| object(yaml::read(&text, Some(number))?)).map_err(FileError)
+}
+
+/// The items of a YAML file with numbers that are stored as strings, such as `9.90`. `document` is as for [`read_yaml_document`].
+pub fn yaml_numbers_as_strings(bytes: &[u8], document: Option<usize>) -> Result<Vec<String>, FileError> {
+    let text = decode(bytes).map_err(FileError)?;
+    let stored = yaml::read(&text, document).and_then(object).map_err(FileError)?;
+    let without = yaml::read_without_kept_numbers(&text, document).and_then(object).map_err(FileError)?;
+    let pairs = leaves(&stored).into_iter().zip(leaves(&without));
+    Ok(pairs.filter(|(stored, without)| stored != without).map(|((path, _), _)| path.join(".")).collect())
 }
 
 fn object(value: Value) -> Result<Items, String> {

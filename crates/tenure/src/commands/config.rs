@@ -7,7 +7,7 @@ use std::{collections::HashMap, fs, path::Path};
 use anyhow::{Context, Error, Result};
 use tenure_agent::config::{
     Author, Complete, ConfigError, ConfigSet, EXTENDS, Expired, Origins,
-    files::{FileFormat, read_yaml_document},
+    files::{FileFormat, read_yaml_document, yaml_numbers_as_strings},
     items::{self, Change, Items, diff, leaves, plain, typed},
 };
 use tenure_agent::reports::config::leases_of_overrides;
@@ -412,6 +412,16 @@ async fn import(client: &Client, args: cli::ConfigImport, out: &mut Out) -> Resu
     if new.is_empty() {
         // Most likely, the program that should write it has failed.
         return Err(Failure::Usage(format!("{} contains no items", name.display())).into());
+    }
+    if format == FileFormat::Yaml {
+        // Without the value, which may be a secret.
+        for item in yaml_numbers_as_strings(&bytes, document)? {
+            print::warn(&format!(
+                "{} has a number that is stored as a string, to keep its spelling. For a number, write 9.9 instead of 9.90. \
+                 For a string, add quotes",
+                shown(item.as_bytes())
+            ));
+        }
     }
     if format.is_flat() {
         new = match set.read().await {

@@ -7,6 +7,24 @@ use crate::config::{items::Items, tree};
 
 /// Reads the document with this number, or else the only one that is not empty.
 pub fn read(text: &str, number: Option<usize>) -> Result<Value, String> {
+    read_as(text, number, plain)
+}
+
+/// Like [`read`], but numbers that would become strings are `null`.
+pub fn read_without_kept_numbers(text: &str, number: Option<usize>) -> Result<Value, String> {
+    read_as(text, number, |node, text| match plain(node, text)? {
+        Value::String(_) if is_number(text) => Ok(Value::Null),
+        value => Ok(value),
+    })
+}
+
+/// In YAML 1.1 or 1.2. Rust also parses words such as `inf`.
+fn is_number(text: &str) -> bool {
+    let has_digits = text.contains(|one: char| one.is_ascii_digit());
+    has_digits && (yaml::integer(text).is_some() || text.parse::<f64>().is_ok())
+}
+
+fn read_as(text: &str, number: Option<usize>, plain: tree::Plain) -> Result<Value, String> {
     let documents = yaml::read(text).into_iter().collect::<Result<Vec<_>, _>>()?;
     let count = documents.len();
     if let Some(number) = number.filter(|number| !(1..=count).contains(number)) {

@@ -165,6 +165,24 @@ fn a_chosen_document_is_imported_and_survives_each_format() {
 }
 
 #[test]
+fn an_import_names_each_yaml_number_that_becomes_a_string() {
+    let server = Server::start();
+    let file = server.file("shop.yaml");
+    let numbers = "price: &p 9.90\nlimits: {low: 1.0e-3, mask: 0x1f}\nrates: [1, .5]\nsame: *p\nzip: 01234\n";
+    let others =
+        "quoted: '9.90'\ntagged: !!float 9.90\ntext: !!str 9.90\nplain: 9.9\nword: inf\nversion: 1.2.3\n";
+    fs::write(&file, format!("other: 1.10\n---\n{numbers}{others}")).expect("a file");
+    let (code, printed, said) =
+        server.run(&["config", "import", "shop", file.to_str().expect("text"), "--document", "2"]);
+    assert_eq!((code, printed.as_str()), (Some(0), "published version 1 of shop\n"));
+    let named = said.lines().filter_map(|line| line.split_once(" has a number")?.0.rsplit(' ').next());
+    let mut named: Vec<_> = named.collect();
+    named.sort_unstable();
+    assert_eq!(named, ["limits.low", "limits.mask", "price", "rates", "same", "zip"], "{said}");
+    assert_eq!(server.json(&["config", "get", "shop"])["price"], "9.90");
+}
+
+#[test]
 fn setting_an_item_keeps_those_whose_names_begin_with_it() {
     let server = Server::start();
     server.done(&["config", "set", "shop", "log", r#"{"db": "debug"}"#]);
