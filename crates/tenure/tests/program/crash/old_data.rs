@@ -8,9 +8,14 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use tenure_client::{Client, Get, KeyRange, LeaseId, Login, Notice, Watch, mvccpb::KeyValue};
+use tenure_client::{
+    Client, Get, KeyRange, LeaseId, Login, Notice, Watch, leases::ListRequest, mvccpb::KeyValue,
+};
 
-use crate::harness::{Endpoints, Server, ServerProcess, block_on, done, in_time, program, tenure};
+use crate::harness::{
+    Endpoints, Request, Server, ServerProcess, block_on, done, free_address, in_time, program, tenure,
+    wait_for,
+};
 
 /// Of `root`, in the folders that have users.
 const PASSWORD: &str = "fixture";
@@ -138,7 +143,7 @@ fn data_of_earlier_versions_opens_completely() {
         let started = Instant::now();
         let mut server = ServerProcess::spawn(&data, &[]);
         let client = client_of(&mut server, &expected);
-        let when_saved = block_on(async {
+        let (when_saved, ended) = block_on(async {
             let header = client.get(Get::key("none")).await.expect("it serves").header;
             let last = header.expect("a header").revision;
             assert_eq!(keys_at(&client, last).await, keys(&expected));
@@ -153,8 +158,10 @@ fn data_of_earlier_versions_opens_completely() {
                     expected
                 );
             }
-            keys_at(&client, saved).await
+            let ended = client.list_leases(ListRequest { ended: true, ..ListRequest::default() }).await;
+            (keys_at(&client, saved).await, ended.expect("it serves").leases)
         });
+        let has_ended = |row: &Value| ended.iter().any(|lease| row["id"] == format!("{:016x}", lease.id));
         server.stop();
         let passed = started.elapsed().as_millis() as u64 + 1;
         for (before, after) in remaining.iter().zip(is_complete(&data)) {
@@ -169,7 +176,7 @@ fn data_of_earlier_versions_opens_completely() {
             assert_eq!(keys(&found), when_saved, "{}", backup.display());
             let leases: Vec<_> = found.iter().filter(|row| row["kind"] == "lease").collect();
             assert_eq!(status["leases"], leases.len(), "{}", backup.display());
-            assert!(leases.iter().all(|lease| expected.contains(lease)), "{leases:?}");
+            assert!(leases.iter().all(|lease| expected.contains(lease) || has_ended(lease)), "{leases:?}");
             let mut server = ServerProcess::spawn(&restored, &[]);
             let client = client_of(&mut server, &expected);
             assert_eq!(block_on(keys_at(&client, 0)), when_saved, "{}", backup.display());
@@ -191,38 +198,137 @@ fn exports_of_earlier_versions_are_imported() {
     }
 }
 
-#[test]
-fn commands_read_what_those_of_format_5_wrote() {
-    let folder = old_data().join("format-5");
-    let token = fs::read_to_string(folder.join("session-token")).expect("a file");
-    let login = format!("--user=root:{PASSWORD}");
+/// Calls `check` with a server on the data directory, and then with one on each backup.
+fn on_each_store(folder: &Path, check: impl Fn(&Server, Option<&str>)) {
     let mut server = Server::start();
     for backup in [None].into_iter().chain(BACKUPS.map(Some)) {
         server.kill();
         let data = server.data_dir();
         fs::remove_dir_all(&data).expect("a directory");
         match backup {
-            None => unpack(&folder, data.parent().expect("a temporary directory")),
+            None => unpack(folder, data.parent().expect("a temporary directory")),
             Some(name) => {
                 drop(run(&["snapshot", "restore", text(&folder.join(name)), "--data-dir", text(&data)]))
             }
         }
         server.restart();
         assert!(server.fails(&["get", "counter"]).1.contains("requires a login"), "{backup:?}");
-        for (command, words) in [
-            (&["user", "get", "alice"][..], &["dev"][..]),
-            (&["session", "get", token.trim()], &["alice", "tea"]),
-            (&["config", "get", "shop"], &["log.level", "debug", "lost orders"]),
-            (&["config", "get", "shop"], &["log.format", "json", "common"]),
-            (&["config", "history", "shop"], &["more orders", "workers"]),
-            (&["service", "get", "web"], &["web-1", "healthy", "192.0.2.1:8080"]),
-            (&["service", "get", "web"], &["web-2", "maintenance", "new disk"]),
-            (&["cron", "ls"], &["report", "Europe/Berlin", "exit code 3"]),
-            (&["lock", "who", "locks/invoices"], &["billing@node-1", "active"]),
-        ] {
-            let shown = server.done(&[command, &[&login]].concat());
-            let has_all = |line: &str| words.iter().all(|word| line.contains(word));
-            assert!(shown.lines().any(has_all), "{backup:?}: {command:?} lacks {words:?}:\n{shown}");
+        check(&server, backup);
+    }
+}
+
+/// Asserts that a command of `root` prints a line with all these words.
+fn shows(server: &Server, command: &[&str], words: &[&str]) {
+    let shown = server.done(&[command, &[&format!("--user=root:{PASSWORD}")]].concat());
+    let has_all = |line: &str| words.iter().all(|word| line.contains(word));
+    assert!(shown.lines().any(has_all), "{command:?} lacks {words:?}:\n{shown}");
+}
+
+fn token(file: &Path) -> String {
+    fs::read_to_string(file).expect("a file").trim().to_owned()
+}
+
+#[test]
+fn commands_read_what_those_of_formats_5_and_6_wrote() {
+    for (name, maintained) in [("format-5", ["web", "web-2"]), ("format-6", ["db", "db-3"])] {
+        let folder = old_data().join(name);
+        let session = token(&folder.join("session-token"));
+        on_each_store(&folder, |server, backup| {
+            eprintln!("{name}, from {backup:?}");
+            shows(server, &["user", "get", "alice"], &["dev"]);
+            shows(server, &["session", "get", &session], &["alice", "tea"]);
+            shows(server, &["config", "get", "shop"], &["log.level", "debug", "lost orders"]);
+            shows(server, &["config", "get", "shop"], &["log.format", "json", "common"]);
+            shows(server, &["config", "history", "shop"], &["more orders", "workers"]);
+            shows(server, &["service", "get", "web"], &["web-1", "healthy", "192.0.2.1:8080"]);
+            shows(server, &["service", "get", maintained[0]], &[maintained[1], "maintenance", "new disk"]);
+            shows(server, &["cron", "ls"], &["report", "Europe/Berlin", "exit code 3"]);
+            shows(server, &["lock", "who", "locks/invoices"], &["billing@node-1", "active"]);
+            if name == "format-6" {
+                has_the_additions_of_format_6(server);
+                if backup.is_none() {
+                    has_what_only_the_directory_of_format_6_has(server, &folder);
+                }
+            }
+        });
+    }
+}
+
+fn has_the_additions_of_format_6(server: &Server) {
+    shows(server, &["config", "get", "shop"], &["banner", "sale", "winter sale"]);
+    shows(server, &["lease", "get", "0xd1"], &["reserved", "for alice"]);
+    shows(server, &["lease", "get", "0xc2"], &["state", "late"]);
+    for holders in [
+        ["leaders/mailer", "mailer-1"],
+        ["locks/etcd", "4c0d359250aa2b5f"],
+        ["locks/nightly", "first"],
+        ["locks/payroll", "alice@node-1"],
+        ["locks/prices", "reader-1 and 1 more"],
+        ["locks/tapes", "tape-1 and 1 more"],
+    ] {
+        shows(server, &["lock", "ls"], &holders);
+    }
+}
+
+/// Backups have neither logins nor ended leases.
+fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
+    let login = format!("--auth-jwt-token={}", token(&folder.join("login-token")));
+    assert_eq!(server.done(&["get", "app/note", "--value-only", &login]).trim(), "hello");
+    assert!(server.fails(&["get", "last", &login]).1.contains("permission denied"));
+    shows(server, &["lease", "ls", "--ended"], &["00e2", "revoked", "leaver", "machine replaced"]);
+    shows(server, &["lease", "ls", "--ended"], &["00e1", "expired", "sleeper"]);
+
+    let dir = tempfile::tempdir().expect("a directory");
+    done(program("tar", &["-xzf", text(&folder.join("agent.tar.gz")), "-C", text(dir.path())]));
+    let (state, services) = (dir.path().join("agent/state"), dir.path().join("agent/services.yaml"));
+    let [admin, app, read, sessions] =
+        ["admin", "app", "read", "sessions"].map(|role| (role, token(&state.join("tokens").join(role))));
+    let (address, root) = (free_address(), format!("--user=root:{PASSWORD}"));
+    let files = ["--state-dir", text(&state), "--services", text(&services)];
+    let flags = ["agent", "--listen", &address, "--dns=0", "--address=192.0.2.7", "--ttl=8760h", &root];
+    let agent = server.spawn(&[&flags[..], &files].concat());
+    agent.stderr.wait_for("the agent is listening");
+    let get = |path, token: &str| Request::new(&address, "GET", path).header("Tenure-Token", token).send();
+    wait_for("the agent is healthy", || get("/health", &admin.1).status == 200);
+    for (role, token) in [&admin, &app, &read, &sessions] {
+        assert_eq!(get("/api/v1/agent", token).json()["role"], *role);
+    }
+    let checks = get("/v1/agent/checks", &admin.1).json();
+    for (id, status, output, lease) in [
+        ("db-1", "warning", "behind", "2171b16532a4b962"),
+        ("db-2", "critical", "down", "595a3556242f51b3"),
+        ("db-3", "passing", "", "6921dbfdc159fbac"),
+        ("mail", "passing", "", "19c1099d9ac63a67"),
+        ("web-2", "passing", "", "7c0afcbbcefcf00c"),
+    ] {
+        let check = &checks[format!("service:{id}")];
+        assert_eq!([&check["Node"], &check["Status"], &check["Output"]], ["node-1", status, output], "{id}");
+        shows(server, &["lease", "ls"], &[lease, "active", &format!("/{id}@node-1")]);
+    }
+    let web = get("/v1/agent/service/web-2", &admin.1).json();
+    assert_eq!([&web["Weights"]["Passing"], &web["TaggedAddresses"]["wan"]["Port"]], [3, 80]);
+    let session = Request::new(&address, "GET", "/api/v1/session/check")
+        .header("Authorization", &format!("Bearer {}", token(&folder.join("session-token"))));
+    assert_eq!(session.send().ok().header("tenure-user"), Some("alice"));
+}
+
+/// [`rows`] has only the fields of all versions.
+#[test]
+fn the_directory_and_the_export_of_format_6_keep_every_field() {
+    let (folder, dir) = (old_data().join("format-6"), tempfile::tempdir().expect("a directory"));
+    let (file, imported) = (folder.join("export.jsonl"), dir.path().join("imported"));
+    unpack(&folder, dir.path());
+    run(&["import", text(&file), "--data-dir", text(&imported)]);
+    let old = fs::read_to_string(&file).expect("a file");
+    let without_passwords = old.replace(r#"password":true"#, r#"password":false"#);
+    for (data, old) in [(dir.path().join("data"), old), (imported, without_passwords)] {
+        let new = run(&["export", text(&data)]);
+        assert_eq!(new.lines().count(), old.lines().count());
+        for (old, new) in old.lines().zip(new.lines()) {
+            let [old, new]: [Value; 2] = [old, new].map(|line| line.parse().expect("JSON"));
+            for (field, value) in old.as_object().expect("an object") {
+                assert_eq!(new[field], *value, "{field} of {old} in {}", data.display());
+            }
         }
     }
 }
