@@ -1,9 +1,15 @@
 #!/usr/bin/env bash
-# Fails if the working tree breaks the public API that our libraries had in a commit. Needs cargo-semver-checks.
+# Fails if the working tree breaks the public API that our libraries had in a commit. For Rust, it needs cargo-semver-checks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-commit="${1:?usage: scripts/api.sh COMMIT}"
+usage="usage: scripts/api.sh COMMIT [rust] [go] [python]"
+commit="${1:?$usage}" languages=("${@:2}")
+[ $# -gt 1 ] || languages=(rust go python)
+for language in "${languages[@]}"; do
+	[[ "$language" =~ ^(rust|go|python)$ ]] || { echo "$usage" >&2 && exit 2; }
+done
+apidiff_version=v0.0.0-20261211212107-2c960c75c82f
 crates=(tenure-proto tenure-client tenure-agent)
 work="$(realpath -m "${CARGO_TARGET_DIR:-target}/api")"
 
@@ -30,16 +36,66 @@ compare() {
 	[ "$1" = tenure-proto ] && [ "$(sed -n 's/^--- failure \([a-z_]*\):.*/\1/p' "$report")" = constructible_struct_adds_field ]
 }
 
-git archive "$commit" | describe old
-tar --create Cargo.toml Cargo.lock console/src crates examples | describe new
-
-status=0
-for crate in "${crates[@]}"; do
-	if compare "$crate"; then
-		echo "api: $crate is compatible with $commit"
+# verdict LIBRARY COMMAND…
+verdict() {
+	if "${@:2}"; then
+		echo "api: $1 is compatible with $commit"
 	else
-		echo "api: error: $crate is not compatible with $commit" >&2
+		echo "api: error: $1 is not compatible with $commit" >&2
 		status=1
 	fi
-done
+}
+
+check_rust() {
+	local crate
+	git archive "$commit" | describe old
+	tar --create Cargo.toml Cargo.lock console/src crates examples | describe new
+	for crate in "${crates[@]}"; do verdict "$crate" compare "$crate"; done
+}
+
+# check_library FOLDER COMPARISON FILE METHOD: compares a folder with its old version. The comparison must also notice that a method in
+# a file of the old version has another name.
+check_library() {
+	local old="$work/library/$1"
+	rm -rf "$work/library"
+	mkdir -p "$work/library"
+	git archive "$commit" "$1" | tar --extract --directory "$work/library"
+	verdict "$1" "$2" "$old" "$PWD/$1"
+	sed -i "s/ $4(/ $4Renamed(/" "$old/$3"
+	if "$2" "$old" "$PWD/$1" >"$work/renamed.log" 2>&1 || ! grep -q "$4Renamed" "$work/renamed.log"; then
+		echo "api: error: the comparison of $1 did not notice a missing method" >&2
+		status=1
+	fi
+}
+
+check_go() {
+	GOBIN="$work/bin" go install "golang.org/x/exp/cmd/apidiff@$apidiff_version"
+	check_library clients/go compare_go lock.go BreakReason
+}
+
+# apidiff exits with 0 even if it finds something.
+compare_go() (
+	# With the same flags as the other scripts, Go reuses what it has compiled.
+	export GOFLAGS="${GOFLAGS:-} -trimpath"
+	cd "$1" && "$work/bin/apidiff" -m -w "$work/go.old" "$(go list -m)" &&
+		cd "$2" && "$work/bin/apidiff" -m -incompatible "$work/go.old" "$(go list -m)" >"$work/go.log" &&
+		! grep . "$work/go.log"
+)
+
+check_python() {
+	python="$(scripts/install.sh pip compat/programs/griffe.txt)/python"
+	check_library clients/python compare_python src/tenure/_handles.py remaining
+}
+
+# griffe's own command would add a branch and a worktree to the repository.
+compare_python() {
+	"$python" - "$1/src" "$2/src" <<-'END'
+		import sys, griffe
+		old, new = (griffe.load("tenure", search_paths=[path], allow_inspection=False) for path in sys.argv[1:])
+		sys.exit("\n".join(change.explain() for change in griffe.find_breaking_changes(old, new)) or None)
+	END
+}
+
+status=0
+for language in "${languages[@]}"; do "check_$language"; done
 exit "$status"

@@ -14,6 +14,7 @@ from registry import Agent, Consul, Registry, Tenure
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tenure", type=Path, help="the tenure program")
+    parser.addoption("--previous", type=Path, help="the tenure program of the previous version")
     parser.addoption("--server", choices=["tenure", "etcd"], default="tenure", help="the server to test")
     parser.addoption("--registry", choices=["tenure", "consul"], default="tenure", help="the agent to test")
 

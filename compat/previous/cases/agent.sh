@@ -1,0 +1,91 @@
+# shellcheck shell=bash
+# The routes of the agent.
+cluster # setup
+spawn agent tenure agent --listen "127.0.0.1:$PORT9" --dns "127.0.0.1:$PORT10" --state-dir agent --node a --address 192.0.2.1 --ttl 2m
+await api GET /health # setup
+api GET /health
+api GET /livez
+api GET /api/v1/agent
+api GET /api/v1/openapi.yaml | grep '^  /'
+api GET /
+api GET /ui/ >/dev/null
+api GET /api/v1/missing # fails
+api PUT /v1/agent/service/register '{"Name":"web","ID":"w1","Port":80,"Tags":["blue"],"Meta":{"zone":"a"},"Check":{"TTL":"1h"}}'
+api PUT /v1/agent/service/register '{"Port":"x"}' # fails
+api PUT /v1/agent/check/fail/service:w1
+api PUT /v1/agent/check/warn/service:w1
+api PUT /v1/agent/check/pass/service:w1
+api PUT /v1/agent/check/update/service:w1 '{"Status":"warning","Output":"slow"}'
+await answers slow /v1/health/service/web # setup
+api GET /v1/agent/self
+api GET /v1/agent/services
+api GET /v1/agent/checks
+api GET /v1/agent/service/w1
+api GET /v1/status/leader
+api GET /v1/catalog/services
+api GET /v1/catalog/service/web
+api GET /v1/catalog/datacenters
+api GET /v1/health/service/web
+api GET /v1/health/checks/web
+api GET /v1/health/state/any
+api GET /api/v1/services
+api GET /api/v1/services/web
+api PUT '/v1/agent/service/maintenance/w1?enable=true&reason=disk'
+api DELETE /api/v1/services/web/w1@a/maintenance
+api PUT /api/v1/services/web/w1@a/maintenance '{"reason":"disk"}'
+api DELETE /api/v1/services/web/w1@a
+api PUT /v1/agent/service/register '{"Name":"db"}'
+api PUT /v1/agent/service/deregister/db
+api PUT /api/v1/config/shop '{"workers":4,"log":{"level":"info"}}'
+api PATCH /api/v1/config/shop '{"workers":8}'
+api PUT /api/v1/config/shop '{}' --header 'If-None-Match: *' # fails
+api POST /api/v1/config/shop/rollback '{"version":1}'
+api PUT '/api/v1/config/shop/overrides?item=workers' '{"value":9,"for":"1h"}'
+api GET /api/v1/config/shop/overrides
+api DELETE '/api/v1/config/shop/overrides?item=workers'
+api PUT /api/v1/config/shop/overrides/workers '{"value":9,"for":"1h"}'
+api DELETE /api/v1/config/shop/overrides/workers
+api GET /api/v1/config
+api GET '/api/v1/config/shop?consistent=true'
+api GET /api/v1/config/shop/history
+api GET '/v1/kv/config/shop/?recurse&consistent'
+api GET '/v1/kv/config/shop/?keys&consistent'
+api DELETE /api/v1/config/shop
+api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
+session=(--header "Authorization: Bearer $(tenure session create bob --idle 1h -o name)") # setup
+api GET '/api/v1/sessions?user=alice'
+api GET /api/v1/session '' "${session[@]}"
+api PATCH /api/v1/session '{"data":{"cart":2}}' "${session[@]}"
+api GET /api/v1/session/check '' "${session[@]}"
+api POST /api/v1/session/rotate '' "${session[@]}"
+api DELETE "/api/v1/sessions/$(tenure session ls bob -o name)"
+api DELETE /api/v1/session '' --header "Authorization: Bearer $(tenure session create eve -o name)"
+api DELETE '/api/v1/sessions?user=alice'
+api GET /api/v1/session/check # fails
+tenure lease grant 1h --id 0xa1 --holder ann --on locks/a && tenure lease grant 1h --id 0xa2 --holder bob --on locks/a # setup
+api GET /api/v1/summary # shape
+api GET '/api/v1/leases?limit=1'
+api GET /api/v1/leases/00000000000000a1
+api GET /api/v1/locks
+api GET '/api/v1/lock?name=locks/a'
+api DELETE "/api/v1/lock?name=locks/a&token=$(tenure lock ls -o json | jq '.[0].token')" '{"reason":"hangs"}'
+api GET '/api/v1/lock/history?name=locks/a'
+api DELETE /api/v1/leases/00000000000000a2 '{"reason":"replaced"}'
+api GET /api/v1/leases/00000000000000a2/explanation
+api PUT '/api/v1/key?key=dir/a' 1
+api GET '/api/v1/key?key=dir/a'
+api GET '/api/v1/keys?prefix=dir&separator=/'
+api GET '/api/v1/changes?prefix=dir' # shape
+api DELETE '/api/v1/key?key=dir/a'
+api GET /api/v1/cluster # shape
+api PUT /api/v1/cluster/leader '{"member":"n1"}'
+api GET /api/v1/cluster/backup '' --output backup
+server snapshot status backup -o json # shape
+spawn job tenure cron run often --every '* * * * * *' --tz UTC --host ann -- sh -c 'exit 3' # setup
+await prints 'exit code 3' cron ls often # setup
+stop job # setup, any code
+api GET /api/v1/jobs # shape
+api GET /api/v1/jobs/often # shape
+api GET /api/v1/jobs/often/timeline | jq 'map(select(tostring | contains("ann")))' # shape
+api GET /metrics | grep '^# TYPE' | sort
+stop agent

@@ -1,0 +1,21 @@
+# shellcheck shell=bash
+# The load generator, with as little load as possible.
+# variants: table json
+cluster # setup
+few=(--total 4 --rounds 1 --in-flight 1 --connections 1) # setup
+tenure bench put "${few[@]}" --keys 2 --json put.json # shape
+tenure bench get "${few[@]}" --keys 2 # shape
+tenure bench range "${few[@]}" --keys 4 --span 2 # shape
+tenure bench txn "${few[@]}" --keys 2 # shape
+tenure bench grant "${few[@]}" # shape
+tenure bench revoke "${few[@]}" # shape
+tenure bench keepalive "${few[@]}" --leases 2 --streams 1 # shape
+tenure bench lock "${few[@]}" --waiters 2 # shape
+tenure bench clients --clients 1 --ttl 3s --duration 2s # shape
+tenure bench hold --leases 2 --ttl 3s --duration 2s --streams 1 # shape
+tenure bench expire --leases 2 --ttl 3s --streams 1 # shape
+tenure bench leases --only renew --leases 10 --duration 200ms # shape, any code
+tenure bench watch --watchers 1 --streams 1 --events 4 --rounds 1 # shape
+tenure bench report put.json # shape
+plain tenure user add root:pw && plain tenure auth enable # setup
+tenure bench login "${few[@]}" --user root:pw # shape

@@ -1,0 +1,21 @@
+# shellcheck shell=bash
+# The other routes of the server: `tenure.v1`, health and metrics.
+cluster # setup
+gateway /tenure/v1/leases/grant '{"leases":[{"id":1,"ttl_ms":3600000,"holder":"ann","resource":"YQ=="},{"id":2,"ttl_ms":1}]}'
+gateway /tenure/v1/leases/keepalive '{"ids":[1,9]}'
+gateway /tenure/v1/leases/list '{"keys":true,"counts":true}'
+gateway /tenure/v1/leases/listqueues '{}'
+first 1 gateway /tenure/v1/leases/watch '{}'
+gateway /tenure/v1/leases/revoke '{"ids":[1,9],"reason":"done"}'
+gateway /tenure/v1/leases/list '{"ended":true}'
+http "$PORT1" GET /health
+http "$PORT1" GET '/livez?verbose'
+http "$PORT1" GET '/readyz?verbose'
+http "$PORT1" GET /version
+http "$PORT1" GET /metrics | grep '^# TYPE' | sort
+http "$PORT1" GET /v3/kv/range # fails
+http "$PORT1" GET /missing # fails
+tenure user add root:pw && tenure user add ann:pw && tenure auth enable # setup
+login() { echo "Authorization: $(gateway /v3/auth/authenticate "{\"name\":\"$1\",\"password\":\"pw\"}" 2>/dev/null | jq -r .token)"; } # setup
+gateway /tenure/v1/leases/grantreserved '{"leases":[{"id":3,"ttl_ms":3600000,"reserved":true}]}' --header "$(login root)"
+gateway /tenure/v1/leases/keepalive '{"ids":[3]}' --header "$(login ann)"

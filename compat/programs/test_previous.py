@@ -1,0 +1,165 @@
+"""Scripts that work with the previous version keep working: with the new program, and with the old one against a new server."""
+
+import re
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from comparer import differences
+from ports import free_port
+from processes import Processes, run
+from transcripts import FOLDER, Case, Result, Step, cases, read_case, record, surprise
+
+CRATES = FOLDER.parents[1] / "crates"
+CASES = cases()
+CORRECTIONS = tomllib.loads((FOLDER / "corrections.toml").read_text()).get("correction", [])
+PORT_COUNT = 12
+
+
+@pytest.fixture
+def new(pytestconfig: pytest.Config) -> Path:
+    return pytestconfig.getoption("tenure")
+
+
+@pytest.fixture
+def old(pytestconfig: pytest.Config) -> Path:
+    return pytestconfig.getoption("previous") or pytest.skip("--previous must name the program of the previous version")
+
+
+def compare(processes: Processes, case: Case, old: Path, new: Path) -> Iterator[tuple[Step, str]]:
+    ports = [free_port() for _ in range(PORT_COUNT)]
+    for variant in case.variants:
+        before = record(processes, case, variant, old, old, ports)
+        for step, result in zip(case.steps, before):
+            if "new" not in step.marks and (text := surprise(step, result)):
+                yield step, f"{variant}, old program: {text}"
+        for name, client in ("new client", new), ("old client", old):
+            for step, was, now in zip(case.steps, before, record(processes, case, variant, client, new, ports)):
+                if not step.marks & {"setup", "new"}:
+                    yield from ((step, f"{variant}, {name}: {text}") for text in differences(step, variant, was, now))
+                elif (client == new or "setup" in step.marks) and (text := surprise(step, now)):
+                    yield step, f"{variant}, {name}: {text}"
+
+
+def unexplained(found: list[tuple[Step, str]], corrections: list[dict[str, str]]) -> list[str]:
+    def explains(correction: dict[str, str], step: Step, text: str) -> bool:
+        return correction["step"] == step.command and correction["difference"] in text and bool(correction["reason"])
+
+    others = [f"{step.command}\n    {text}" for step, text in found if not any(explains(c, step, text) for c in corrections)]
+    return others + [f"no longer needed: {c}" for c in corrections if not any(explains(c, *one) for one in found)]
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+@pytest.mark.timeout(3600)
+def test_only_additions_and_corrections(processes: Processes, case: Case, old: Path, new: Path) -> None:
+    corrections = [correction for correction in CORRECTIONS if correction["case"] == case.name]
+    if problems := unexplained(list(compare(processes, case, old, new)), corrections):
+        pytest.fail("\n".join(problems), pytrace=False)
+
+
+def test_each_correction_has_a_case() -> None:
+    assert {correction["case"] for correction in CORRECTIONS} <= {case.name for case in CASES}
+
+
+def helps(program: Path, *words: str) -> Iterator[tuple[str, str]]:
+    """Each command without subcommands, with its help."""
+    text = run(program, *words, "--help")
+    listed = re.search(r"^Commands:\n((?:  .*\n)+)", text, re.MULTILINE)
+    if not listed:
+        yield " ".join(words), text
+    for word in re.findall(r"^  (\S+)", listed[1] if listed else "", re.MULTILINE):
+        if word != "help":
+            yield from helps(program, *words, word)
+
+
+def test_each_command_keeps_its_flags(old: Path, new: Path) -> None:
+    def flags(program: Path) -> set[str]:
+        pattern = re.compile(r"^ +(?:(-\w), )?(--[\w-]+)|\[alias(?:es)?: ([^]]+)]", re.MULTILINE)
+        return {f"{name} {flag}" for name, text in helps(program) for all in pattern.findall(text) for flag in all}
+
+    assert not flags(old) - flags(new)
+
+
+def compared(pattern: str) -> list[re.Match[str]]:
+    steps = (
+        step.command.replace("$VARIANT", variant).replace('"', "").replace("'", "")
+        for case in CASES
+        for variant in case.variants
+        for step in case.steps
+        if "setup" not in step.marks
+    )
+    return [match for step in steps for match in re.finditer(pattern, step)]
+
+
+def test_each_command_has_a_case(new: Path) -> None:
+    commands = [name for name, _ in helps(new)]
+    assert "lease grant" in commands
+    assert not [name for name in commands if not compared(rf"\b(tenure|server) {name}( |$)")]
+
+
+def test_each_route_of_the_agent_has_a_case() -> None:
+    paths = yaml.safe_load((CRATES / "tenure-agent/src/serve/openapi.yaml").read_text())["paths"]
+    routes = {(method.upper(), path) for path, methods in paths.items() for method in methods if method != "parameters"}
+    assert ("GET", "/health") in routes
+    for request in compared(r"\bapi ([A-Z]+) ([^ ?]+)"):
+        # Some parameters contain slashes, so the most specific path counts.
+        fitting = [path for path in paths if re.fullmatch(re.sub(r"\{\w+}", ".+", path), request[2])]
+        routes.discard((request[1], max(fitting, key=lambda path: len(re.sub(r"\{\w+}", "", path)), default="")))
+    assert not routes
+
+
+def test_each_route_of_the_gateway_has_a_case() -> None:
+    source = (CRATES / "tenure-server/src/http/gateway/routes.rs").read_text()
+    routes = set()
+    for prefix, table in re.findall(r'\("(/[\w/]+/)", &([A-Z]+)', source):
+        rows = re.search(rf"const {table}: \[\(&str, &str\); (\d+)] = \[(.*?)];", source, re.DOTALL)
+        assert rows, table
+        paths = re.findall(r'\(\s*"([^"]+)",', rows[2])
+        assert len(paths) == int(rows[1])
+        routes.update(prefix + path for path in paths)
+    assert {"/v3/kv/put", "/v3beta/kv/put", "/tenure/v1/leases/list"} <= routes
+    assert not routes - {request[1] for request in compared(r"\bgateway (\S+)")}
+
+
+TABLE = "JOB  NEXT  LAST\na    1     2\n"
+
+
+@pytest.mark.parametrize(
+    ("variant", "before", "after", "differs"),
+    [
+        ("table", TABLE, "JOB  NEXT  LAST  MISSED\na    1     2     0\n", False),
+        ("table", TABLE, "JOB  NEXT  MISSED  LAST\na    1     0       2\n", True),
+        ("table", TABLE, "JOB  NEXT\na    1\n", True),
+        ("table", TABLE, TABLE + "b    1     2\n", True),
+        ("table", "lease 7c0afcbbcefcf00c, 59m left\n", "lease 19c1099d9ac63a67, 1h left\n  keys  1\n", False),
+        ("table", "lease 00000000000000a1\n", "lease 00000000000000a2\n", True),
+        ("table", "", "done\n", True),
+        ("name", "a\n", "a\nb\n", True),
+        ("name", "a\n", "a  b\n", True),
+        ("json", '{"a": [{"b": 1}], "left_ms": 5}', '{"a": [{"b": 1, "c": 2}], "left_ms": 4}', False),
+        ("json", '{"a": [{"b": 1}]}', '{"a": [{"c": 1}]}', True),
+        ("json", '{"a": 9.9}', '{"a": "9.9"}', True),
+        ("json", '{"a": 1}', '{"a": true}', True),
+        ("json", '{"left_ms": 5}', '{"left_ms": "5"}', True),
+        ("json", '{"a": 1}\n{"a": 2}\n', '{"a": 1}\n', True),
+        ("json", '{"a": 1}', 'note\n{"a": 1}', True),
+        ("yaml", "a: 1\n", "a: 2\n", True),
+    ],
+)
+def test_the_comparer_allows_only_additions(variant: str, before: str, after: str, differs: bool) -> None:
+    assert bool(list(differences(Step("step"), variant, Result(0, before), Result(0, after)))) == differs
+
+
+def test_a_changed_program_is_found(processes: Processes, new: Path) -> None:
+    changed = processes.directory / "changed"
+    changed.write_text(f"#!/bin/bash\n'{new.resolve()}' \"$@\" | sed 's/KEY  *VALUE/VALUE  KEY/'\nexit $((!!PIPESTATUS))\n")
+    changed.chmod(0o755)
+    case = read_case("sample", "SERVER=tenure; cluster # setup\ntenure put a 1\ntenure get a\ntenure get b # fails")
+    found = list(compare(processes, case, new, changed))
+    assert [step.command for step, _ in found] == ["tenure get a", "tenure get b"], found
+    correction = {"step": "tenure get b", "difference": "exit code 3 became 1", "reason": "a test"}
+    assert len(unexplained(found, [correction])) == 1
+    assert unexplained([], [correction])
