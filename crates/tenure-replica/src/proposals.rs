@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::command::{
-    AuthChange, Command, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, Put, Txn, Write,
+    AuthChange, Command, Compare, CompareTarget, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, Put,
+    Txn, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
@@ -106,7 +107,11 @@ impl Proposals {
         write: Write,
         now: Nanos,
     ) -> Result<(), Failure> {
-        let bytes = weight(&write);
+        let bytes = weight(&write) + user.as_deref().map_or(0, str::len);
+        // Its entry might not fit into a message to the other members.
+        if bytes > USER_UNCOMMITTED_MAX {
+            return Err(Failure::TooLarge);
+        }
         let own = ticket.is_none();
         let too_many = self.pending.len() >= PENDING_MAX || self.pending_bytes + bytes > USER_UNCOMMITTED_MAX;
         if !own && (too_many || (self.checkpoint_behind && adds(&write))) {
@@ -393,7 +398,8 @@ fn weight(write: &Write) -> usize {
             Write::GrantAll(leases) => leases.iter().map(|lease| new_lease_weight(lease)).sum(),
             Write::Renew(renewal) => renewal.ids.len() * size_of::<LeaseId>(),
             Write::RevokeAll { ids, reason } => ids.len() * size_of::<LeaseId>() + reason.len(),
-            Write::DeleteRange(_) | Write::Compact { .. } | Write::Revoke { .. } | Write::Alarm { .. } => 0,
+            Write::DeleteRange(delete) => range_weight(&delete.range),
+            Write::Compact { .. } | Write::Revoke { .. } | Write::Alarm { .. } => 0,
         }
 }
 
@@ -424,11 +430,14 @@ fn member_weight(change: &MemberChange) -> usize {
     }
 }
 
-fn auth_weight(change: &AuthChange) -> usize {
-    let range_len = |range: &KeyRange| match range {
+fn range_weight(range: &KeyRange) -> usize {
+    match range {
         KeyRange::One(key) | KeyRange::From(key) => key.len(),
         KeyRange::Span { start, end } => start.len() + end.len(),
-    };
+    }
+}
+
+fn auth_weight(change: &AuthChange) -> usize {
     match change {
         AuthChange::Enable | AuthChange::Disable => 0,
         AuthChange::AddUser { name, password } => {
@@ -444,18 +453,19 @@ fn auth_weight(change: &AuthChange) -> usize {
             user.len() + role.len()
         }
         AuthChange::GrantPermission { role, range, access: _ }
-        | AuthChange::RevokePermission { role, range } => role.len() + range_len(range),
+        | AuthChange::RevokePermission { role, range } => role.len() + range_weight(range),
     }
 }
 
 fn txn_weight(txn: &Txn) -> usize {
-    txn.success
-        .iter()
-        .chain(&txn.failure)
-        .map(|op| match op {
-            Op::Put(put) => ENTRY_OVERHEAD + put_weight(put),
-            Op::Txn(txn) => ENTRY_OVERHEAD + txn_weight(txn),
-            Op::Range(_) | Op::DeleteRange(_) => ENTRY_OVERHEAD,
-        })
-        .sum()
+    let compares = txn.compare.iter().map(|Compare { range, target, .. }| {
+        range_weight(range) + if let CompareTarget::Value(value) = target { value.len() } else { 0 }
+    });
+    let ops = txn.success.iter().chain(&txn.failure).map(|op| match op {
+        Op::Put(put) => put_weight(put),
+        Op::Txn(txn) => txn_weight(txn),
+        Op::Range(range) => range_weight(&range.range),
+        Op::DeleteRange(delete) => range_weight(&delete.range),
+    });
+    compares.chain(ops).map(|bytes| ENTRY_OVERHEAD + bytes).sum()
 }

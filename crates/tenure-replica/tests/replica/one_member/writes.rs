@@ -6,7 +6,7 @@ use tenure_replica::ids::Ticket;
 use tenure_replica::input::{Input, Pace};
 use tenure_replica::{Config, Replica, Start};
 use tenure_state::applied::Reply;
-use tenure_state::command::{DeleteRange, Put, PutLease, Write};
+use tenure_state::command::{DeleteRange, Op, Put, PutLease, Range, Txn, Write};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 
@@ -191,6 +191,15 @@ fn writes_that_wait_are_bounded_by_their_bytes_too() {
         .filter(|ticket| matches!(member.answer(*ticket), Some(Err(Failure::TooManyRequests))))
         .count();
     assert_eq!(refused, 60 - 47, "48 MiB are taken, and what belongs to each write counts");
+}
+
+/// The transaction of a Lock call has the name of the lock seven times.
+#[test]
+fn a_write_that_would_not_fit_into_a_message_is_refused() {
+    let mut member = Member::start();
+    let read = Op::Range(Range::plain(KeyRange::One(vec![b'k'; 10 << 20].into())));
+    let ticket = member.ask(Write::txn(Txn { failure: vec![read; 7], ..Txn::default() }));
+    assert!(matches!(member.answer(ticket), Some(Err(Failure::TooLarge))));
 }
 
 #[test]
