@@ -118,7 +118,7 @@ fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
     let LogEntry { term, index, kind, data } = entry;
     let proposal = match Proposal::decode(data) {
         Ok(proposal) => proposal,
-        Err(error) => panic!("log entry {index} cannot be applied: {error}"),
+        Err(error) => panic!("{error}"),
     };
     assert!(proposal.kind() == kind, "log entry {index} is not of the kind that its command is");
     let running = Running {
@@ -131,6 +131,21 @@ fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
         before: state.revision(),
     };
     (running, state.apply(&proposal.into_entry(index, term)))
+}
+
+/// Applies an entry as a member does, but in one go.
+///
+/// # Panics
+///
+/// Where a member would.
+pub fn apply_whole(state: &mut State, entry: LogEntry) -> Applied {
+    let (_, mut progress) = begin(state, entry);
+    loop {
+        match progress {
+            Progress::Done(applied) => return applied,
+            Progress::Unfinished => progress = state.resume(),
+        }
+    }
 }
 
 fn kind_of(proposal: &Proposal) -> Kind {

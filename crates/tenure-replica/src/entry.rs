@@ -99,6 +99,11 @@ pub enum EntryError {
     Malformed(String),
 }
 
+/// The last part of errors about an entry that cannot be applied: what to do about it.
+pub const REMEDY: &str = "`tenure check DIR` describes the entry. Start a version that can apply it, or save everything \
+                          before it with `tenure export DIR --out FILE`, and create a new directory from that with \
+                          `tenure import`";
+
 impl From<prost::DecodeError> for EntryError {
     fn from(error: prost::DecodeError) -> EntryError {
         EntryError::Malformed(error.to_string())
@@ -399,6 +404,11 @@ impl Proposal {
 
 fn checked(write: Result<Write, Flaw>) -> Command {
     write.map_or(Command::Invalid(None), Command::Write)
+}
+
+/// The kind of an encoded entry, for people.
+pub fn kind_name(data: &Bytes) -> String {
+    Kind::of(data).map_or_else(|| "unknown".to_owned(), |kind| format!("{kind:?}"))
 }
 
 /// Takes the name of the user from the end of a header.

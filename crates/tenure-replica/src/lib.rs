@@ -52,6 +52,9 @@ mod turn;
 pub mod wal;
 pub mod watch;
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
 use tenure_state::State;
 use tenure_state::applied::AuthSettings;
 use tenure_state::bugs::{Bug, Bugs};
@@ -84,6 +87,7 @@ use crate::slow_checkpoints::SlowCheckpoints;
 use crate::stalls::Stalls;
 use crate::watch::Hub;
 
+pub use commit::apply_whole;
 pub use config::Config;
 pub use effect::Effect;
 pub use input::Input;
@@ -110,6 +114,7 @@ pub struct Replica {
 
     // What is committed.
     commits: Commits,
+    applying: Arc<AtomicU64>,
     old_versions: OldVersions,
     alarms: Alarms,
     counters: Counters,
@@ -165,6 +170,7 @@ impl Replica {
             hub: Hub::new(config.watch.clone()),
             lease_changes: LeaseWatch::default(),
             commits: Commits::default(),
+            applying: Arc::default(),
             // The state does not say whether old versions are left. The first entry finds out.
             old_versions: OldVersions::new(state.compacted().0 > 0),
             alarms: Alarms::default(),
@@ -227,6 +233,11 @@ impl Replica {
         self.lease_work = self.state.prepare_leases(PREPARE_MAX);
         self.report_denial();
         std::mem::take(&mut self.effects)
+    }
+
+    /// The index of the entry that is being applied at this moment, or 0. Only for the report of a panic.
+    pub fn applying(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.applying)
     }
 
     pub fn state(&self) -> &State {

@@ -5,7 +5,7 @@ use tenure_state::command::{Alarm, AlarmAction, AuthChange, Command, MemberChang
 use tenure_state::ids::MemberId;
 use tenure_state::members::{Member, Members};
 
-use crate::entry::{LogEntry, Proposal};
+use crate::entry::{LogEntry, Proposal, REMEDY};
 
 /// The voters and learners at an applied index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,13 +51,18 @@ pub(crate) fn members_at_end(state: &State, entries: &[LogEntry]) -> Result<Memb
 
 /// The membership changes in a log, each with its index.
 fn changes(entries: &[LogEntry]) -> impl Iterator<Item = Result<(u64, MemberChange), String>> {
-    entries.iter().filter_map(|entry| match Proposal::decode(entry.data.clone()) {
+    entries.iter().filter_map(|entry| match decode(entry) {
         Ok(Proposal { command: Command::Write(Write::Member(change)), .. }) => {
             Some(Ok((entry.index, change)))
         }
         Ok(_) => None,
-        Err(error) => Some(Err(error.to_string())),
+        Err(error) => Some(Err(error)),
     })
+}
+
+fn decode(entry: &LogEntry) -> Result<Proposal, String> {
+    let refusal = |error| format!("entry {} of the log cannot be applied: {error}. {REMEDY}", entry.index);
+    Proposal::decode(entry.data.clone()).map_err(refusal)
 }
 
 /// Whether a member has the alarm that its state differs from the majority's, if the whole log counts as committed.
@@ -68,7 +73,7 @@ pub(crate) fn is_diverged_at_end(
 ) -> Result<bool, String> {
     let mut diverged = state.has_alarm_of(member, Alarm::Diverged);
     for entry in entries {
-        let proposal = Proposal::decode(entry.data.clone()).map_err(|error| error.to_string())?;
+        let proposal = decode(entry)?;
         match proposal.command {
             Command::Write(Write::Alarm { action, member: of, alarm: Alarm::Diverged }) if of == member => {
                 diverged = action == AlarmAction::Activate;

@@ -3,6 +3,8 @@
 //! One thread owns the replica. All decisions are made in `tenure-replica`. The loop reads the clock after it has taken the last input of a
 //! turn.
 
+mod last_words;
+
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;
@@ -87,6 +89,7 @@ impl Driver {
         thread::Builder::new().name("replica".into()).spawn(move || {
             // A panic means a broken invariant or an entry that cannot be applied. The member must exit, and must not answer anything more.
             let abort = AbortOnPanic;
+            last_words::prepare(self.replica.applying());
             Running {
                 driver: self,
                 waiting: HashMap::default(),

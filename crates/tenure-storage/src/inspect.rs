@@ -15,10 +15,12 @@ use crate::store::pages::{Met, walk};
 
 mod check;
 mod export;
+mod replay;
 
 pub use check::{CheckpointReport, Finding, LogReport, Report, check};
 pub(crate) use export::{Contents, current_keys};
-pub use export::{Exported, export};
+pub use export::{Exported, export, export_before};
+pub use replay::{BadEntry, describe, replay};
 
 /// The exit code after damage was found.
 pub const EXIT_DAMAGED: i32 = 65;

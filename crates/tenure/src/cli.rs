@@ -158,6 +158,9 @@ pub enum Command {
     Bench(Bench),
     #[command(hide = true)]
     Supervise(Supervise),
+    /// Apply the log of a stopped server, for check and export
+    #[command(hide = true)]
+    Replay(Check),
 }
 
 /// Start a server. Takes etcd's flags: see tenure serve --help

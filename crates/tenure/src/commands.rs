@@ -25,6 +25,7 @@ mod problem;
 mod program;
 mod progress;
 mod recover;
+mod replay;
 mod restore;
 mod role;
 mod service;
@@ -75,6 +76,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     match command {
         Command::Check(args) => return inspect::check(&args, out),
         Command::Export(args) => return inspect::export(&args),
+        Command::Replay(args) => return replay::replay(&args.dir),
         Command::Import(args) => return import::import(args, out),
         Command::Snapshot(Snapshot::Status(args)) => return snapshot::status(args, out),
         Command::Snapshot(Snapshot::Restore(args)) => return restore::restore(args, out),
@@ -123,6 +125,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             | Command::Dev(_)
             | Command::Check(_)
             | Command::Export(_)
+            | Command::Replay(_)
             | Command::Import(_)
             | Command::Snapshot(_)
             | Command::Version(_)

@@ -1,5 +1,7 @@
 //! Applies committed entries, and tells clients, watchers, the checkpoint and the other parts.
 
+use std::sync::atomic::Ordering;
+
 use tenure_state::Denial;
 use tenure_state::applied::{Applied, Reply};
 use tenure_state::ids::Nanos;
@@ -24,10 +26,13 @@ impl Replica {
         let applied_before = self.state.applied();
         let mut done = Vec::new();
         let mut outcome = Outcome::default();
+        self.applying.store(applied_before + 1, Ordering::Relaxed);
         self.commits.apply(&mut self.state, |state, running, applied| {
             self.divergence.applied(state);
             done.push((running, applied, state.revision(), state.take_denial()));
+            self.applying.store(state.applied() + 1, Ordering::Relaxed);
         });
+        self.applying.store(0, Ordering::Relaxed);
         self.with_divergence(now, |divergence, view, requests| divergence.send_taken(view, requests));
         for (running, mut applied, revision, denial) in done {
             let op = self.counters.applied(&running, &applied, self.role.is_leader);

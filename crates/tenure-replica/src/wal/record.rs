@@ -25,6 +25,17 @@ pub enum Body {
     Idle,
 }
 
+impl Body {
+    /// The size of its record, if it was read with its data.
+    pub fn size(&self) -> usize {
+        match self {
+            Body::Entry(entry) => BodyRef::Entry(entry).size(),
+            Body::HardState(state) => BodyRef::HardState(*state).size(),
+            Body::Idle => BodyRef::Idle.size(),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub body: Body,

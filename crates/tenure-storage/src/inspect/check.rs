@@ -1,5 +1,5 @@
 //! `tenure check`: finds damage in a data directory. It reads everything with the code of a start, so it finds nothing exactly if a
-//! member would start on the directory.
+//! member would open the directory. Whether the member can apply its entries is in `replay.rs`.
 
 use std::fs;
 use std::io;
@@ -10,7 +10,7 @@ use tenure_replica::recover::{self, CHECKPOINT_FILE, LogReader, Place, RecoverEr
 use tenure_replica::row::Row;
 use tenure_replica::wal;
 
-use super::{EXIT_DAMAGED, InspectError, guess_origin};
+use super::{BadEntry, EXIT_DAMAGED, InspectError, guess_origin};
 use crate::datadir::{DataDir, DirError};
 use crate::segments;
 use crate::store::pages::{Met, walk};
@@ -29,6 +29,9 @@ pub struct Report {
     pub log: LogReport,
     /// In the order in which they were found. Empty if a member would start.
     pub findings: Vec<Finding>,
+    /// It is among the findings too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bad_entry: Option<BadEntry>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]

@@ -41,13 +41,20 @@ pub struct Exported {
 /// Writes all keys, leases, users and roles as JSON, one object per line, with bytes in base64. Skips unreadable data: the damaged rows of a
 /// checkpoint with the whole log after it, or the part of the log after damage.
 pub fn export(root: &Path, out: &mut dyn Write) -> Result<Exported, InspectError> {
+    export_before(root, None, out)
+}
+
+/// The same without the entries of the log from index `end` on.
+pub fn export_before(root: &Path, end: Option<u64>, out: &mut dyn Write) -> Result<Exported, InspectError> {
     let (dir, damage) = DataDir::open_read_only(root, guess_origin)?;
     let (contents, is_complete) = match load_checkpoint(&dir) {
         Ok(loaded) => {
             let mut log = LogReader::behind(&loaded);
             let is_complete = read_log(&dir, &mut log)?;
             let mut state = loaded.state;
-            let is_complete = apply(&mut state, log.readable()) && is_complete && damage.is_none();
+            let mut entries = log.readable();
+            entries.retain(|entry| end.is_none_or(|end| entry.index < end));
+            let is_complete = apply(&mut state, entries) && is_complete && damage.is_none() && end.is_none();
             (Contents::of(&state), is_complete)
         }
         Err(_) => (of_rows(&dir)?, false),
@@ -111,7 +118,7 @@ impl Contents {
 }
 
 /// Reads the log up to the first damage. Returns whether there was none.
-fn read_log(dir: &DataDir, log: &mut LogReader) -> io::Result<bool> {
+pub(super) fn read_log(dir: &DataDir, log: &mut LogReader) -> io::Result<bool> {
     let files = segments::headers(&dir.log())?;
     let Ok(plan) = recover::plan(dir.identity.origin, dir.identity.segment, files) else {
         return Ok(false);

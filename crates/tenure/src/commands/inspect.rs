@@ -1,17 +1,17 @@
 //! `check` and `export`: read the data directory of a stopped server.
 
 use std::{
-    io::{self, BufWriter},
+    io::{self, BufWriter, Write},
     path::Path,
 };
 
 use anyhow::Result;
 use tenure_storage::{
     Layout,
-    inspect::{self, Exported, Finding, InspectError, Report},
+    inspect::{self, BadEntry, Exported, Finding, InspectError, Report},
 };
 
-use super::whole::Whole;
+use super::{replay::first_bad_entry, whole::Whole};
 use crate::{
     cli::{Check, Export},
     exit::{self, Failure},
@@ -20,7 +20,14 @@ use crate::{
 
 pub fn check(args: &Check, out: &mut Out) -> Result<()> {
     let dir = Layout::Tenure.locate(&args.dir);
-    let report = inspect::check(&dir).map_err(unwrapped)?;
+    let mut report = inspect::check(&dir).map_err(unwrapped)?;
+    if report.log.entries > 0
+        && let Some((index, cause)) = first_bad_entry(&dir)
+    {
+        let (entry, finding) = inspect::describe(&dir, index, &cause).map_err(unwrapped)?;
+        report.findings.push(finding);
+        report.bad_entry = Some(entry);
+    }
     match out.format() {
         Format::Table => table(&report, &dir, out)?,
         // The names of the damaged files.
@@ -38,7 +45,7 @@ pub fn check(args: &Check, out: &mut Out) -> Result<()> {
 }
 
 fn table(report: &Report, dir: &Path, out: &mut Out) -> Result<()> {
-    let Report { cluster, member, boot, checkpoint, log, findings } = report;
+    let Report { cluster, member, boot, checkpoint, log, findings, bad_entry } = report;
     let rows = [
         ["directory".to_owned(), dir.display().to_string()],
         ["member".to_owned(), format!("{member} of cluster {cluster}, {}", started(*boot))],
@@ -75,7 +82,13 @@ fn table(report: &Report, dir: &Path, out: &mut Out) -> Result<()> {
         return Ok(());
     }
     out.part(Colour::Bad, "damaged")?;
-    for line in format!(": a server refuses to start with it. {}", advice(findings)).lines() {
+    let verdict = match bad_entry {
+        Some(BadEntry { index, .. }) if findings.len() == 1 => format!(
+            ": a server stops at entry {index}. Start a version that can apply it, or export\n         everything before it (tenure export) and import that (tenure import)"
+        ),
+        _ => format!(": a server refuses to start with it. {}", advice(findings)),
+    };
+    for line in verdict.lines() {
         out.line(line)?;
     }
     let row =
@@ -107,12 +120,14 @@ fn started(count: u64) -> String {
 
 pub fn export(args: &Export) -> Result<()> {
     let dir = Layout::Tenure.locate(&args.dir);
+    let end = first_bad_entry(&dir).map(|(index, _)| index);
+    let export = |out: &mut dyn Write| inspect::export_before(&dir, end, out).map_err(unwrapped);
     let exported = match &args.out {
-        None => inspect::export(&dir, &mut BufWriter::new(io::stdout().lock())).map_err(unwrapped)?,
+        None => export(&mut BufWriter::new(io::stdout().lock()))?,
         Some(path) => {
             let whole = Whole::begin(path, args.overwrite)?;
             let mut file = BufWriter::new(whole.create()?);
-            let exported = inspect::export(&dir, &mut file).map_err(unwrapped)?;
+            let exported = export(&mut file)?;
             let file = file.into_inner().map_err(|error| error.into_error())?;
             whole.finish(&file)?;
             exported
@@ -123,7 +138,13 @@ pub fn export(args: &Export) -> Result<()> {
     if is_complete {
         return Ok(());
     }
-    print::warn("the directory is damaged, and the export is incomplete; `tenure check` shows the damage");
+    print::warn(&match end {
+        Some(index) => {
+            format!("entry {index} cannot be applied, so the export ends before it; `tenure check` shows why")
+        }
+        None => "the directory is damaged, and the export is incomplete; `tenure check` shows the damage"
+            .to_owned(),
+    });
     Err(Failure::Silent(exit::DAMAGED).into())
 }
 

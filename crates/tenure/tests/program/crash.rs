@@ -1,6 +1,7 @@
 //! Real servers that are killed, whose disk fails or fills up, or that start on damaged files or on data of earlier
 //! versions. `TENURE_CRASH=full` runs everything. Otherwise, only a sample runs.
 
+mod bad_entries;
 mod descriptors;
 mod full_disk;
 mod kill;

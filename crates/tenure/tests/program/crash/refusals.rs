@@ -158,7 +158,7 @@ fn a_disk_that_cannot_be_written_is_refused() {
 }
 
 /// Computes CRC32C, to give a file of a newer format a valid checksum.
-fn crc32c(bytes: &[u8]) -> u32 {
+pub(super) fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg()))
     })
