@@ -11,7 +11,7 @@ use tenure_state::record::Event;
 use crate::entry::{self, LogEntry, Proposal, Reconfig};
 use crate::ids::ProposalId;
 
-/// The most that one turn applies. An entry weighs one, plus one for each event and for every 16 changes.
+/// The most that one turn applies. See [`weight`].
 const TURN_WEIGHT_MAX: usize = 2000;
 
 /// Entries that are committed but not applied.
@@ -19,7 +19,7 @@ const TURN_WEIGHT_MAX: usize = 2000;
 pub(crate) struct Commits {
     queue: VecDeque<LogEntry>,
     /// The entry that is partly applied.
-    unfinished: Option<Running>,
+    unfinished: Option<(LogEntry, Running)>,
 }
 
 /// An entry that is being applied.
@@ -79,6 +79,14 @@ impl Commits {
         self.unfinished.is_some() || !self.queue.is_empty()
     }
 
+    /// The entry with this index, unless it is completely applied or not committed.
+    pub(crate) fn waiting(&self, index: u64) -> Option<&LogEntry> {
+        let unfinished =
+            self.unfinished.as_ref().map(|(entry, _)| entry).filter(|entry| entry.index == index);
+        unfinished
+            .or_else(|| self.queue.get(usize::try_from(index.checked_sub(self.queue.front()?.index)?).ok()?))
+    }
+
     /// Whether an entry is only partly applied.
     pub(crate) fn is_in_entry(&self) -> bool {
         self.unfinished.is_some()
@@ -91,27 +99,35 @@ impl Commits {
     /// If an entry cannot be decoded. Its checksum was right, so a newer version or a bug wrote it, and this member must not continue
     /// without it.
     pub(crate) fn apply(&mut self, state: &mut State, mut done: impl FnMut(&State, Running, Applied)) {
-        let mut weight = 0;
-        while weight < TURN_WEIGHT_MAX {
-            let (running, progress) = if let Some(running) = self.unfinished.take() {
-                (running, state.resume())
+        let mut total = 0;
+        while total < TURN_WEIGHT_MAX {
+            let (entry, running, progress) = if let Some((entry, running)) = self.unfinished.take() {
+                // Some reads wait for the end of an entry. They could wait forever if the next one began in the same turn.
+                total = TURN_WEIGHT_MAX;
+                (entry, running, state.resume())
             } else if let Some(entry) = self.queue.pop_front() {
-                begin(state, entry)
+                let (running, progress) = begin(state, entry.clone());
+                (entry, running, progress)
             } else {
                 return;
             };
             match progress {
                 Progress::Done(applied) => {
-                    weight += 1 + applied.events.len() + applied.changes.len() / 16;
+                    total += weight(&entry, &applied);
                     done(state, running, applied);
                 }
                 Progress::Unfinished => {
-                    self.unfinished = Some(running);
+                    self.unfinished = Some((entry, running));
                     return;
                 }
             }
         }
     }
+}
+
+/// How long an entry took to decode and apply. A small put weighs two.
+fn weight(entry: &LogEntry, applied: &Applied) -> usize {
+    1 + entry.data.len() / 512 + applied.events.len().max(applied.effort / 4) + applied.changes.len() / 16
 }
 
 fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
@@ -186,4 +202,15 @@ pub(crate) struct Outcome {
     pub(crate) term: Option<u64>,
     /// Then the checkpoint is committed at once. Members that join later start from it, and may be too old to apply a jump.
     pub(crate) has_jump: bool,
+}
+
+impl Outcome {
+    /// Takes the events and changes of an entry. Those of the first one are not copied, because there can be very many.
+    pub(crate) fn take_from(&mut self, applied: &mut Applied) {
+        fn append<T>(all: &mut Vec<T>, more: &mut Vec<T>) {
+            if all.is_empty() { std::mem::swap(all, more) } else { all.append(more) }
+        }
+        append(&mut self.events, &mut applied.events);
+        append(&mut self.changes, &mut applied.changes);
+    }
 }

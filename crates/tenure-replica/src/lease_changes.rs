@@ -15,6 +15,7 @@ use tenure_state::applied::{Applied, Change, EndedLease, Reply};
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::lease::Group;
+use tenure_state::record::Event;
 use tenure_state::refusal::Refusal;
 
 use self::late::LateLeases;
@@ -43,6 +44,8 @@ pub(crate) struct LeaseWatch {
     scan: Option<Option<LeaseId>>,
     late: LateLeases,
     queues: Queues,
+    /// How many events of the unfinished entry are recorded.
+    event_count: usize,
     bugs: Bugs,
 }
 
@@ -123,15 +126,30 @@ impl LeaseWatch {
         };
     }
 
-    /// Records what an entry changed.
-    pub(crate) fn applied(&mut self, state: &State, applied: &Applied) {
+    /// Records the new events of the unfinished entry, so that its last turn need not read them all.
+    pub(crate) fn applying(&mut self, state: &State) {
+        self.keys_changed(state, state.unfinished_events());
+    }
+
+    /// `events` are all events of the current entry so far.
+    fn keys_changed(&mut self, state: &State, events: &[Event]) {
+        let recorded = std::mem::replace(&mut self.event_count, events.len());
         if self.until.is_none() {
             return;
         }
-        for event in &applied.events {
+        for event in &events[recorded..] {
             for id in self.queues.key_changed(event).filter(|id| state.lease(*id).is_some()) {
                 self.recent.push(Changed::Live(id));
             }
+        }
+    }
+
+    /// Records what an entry changed.
+    pub(crate) fn applied(&mut self, state: &State, applied: &Applied) {
+        self.keys_changed(state, &applied.events);
+        self.event_count = 0;
+        if self.until.is_none() {
+            return;
         }
         for change in &applied.changes {
             let Change::Lease(row) = change else { continue };
@@ -161,7 +179,8 @@ impl LeaseWatch {
 
     /// Finds changes that no entry names, and returns the answers that are ready.
     pub(crate) fn turn(&mut self, state: &State, now: Nanos, clock: Nanos) -> Vec<(Ticket, LeaseChanges)> {
-        let Some(until) = self.until else { return Vec::new() };
+        // The changes of an unfinished entry are recorded, but not visible yet.
+        let Some(until) = self.until.filter(|_| !state.is_in_entry()) else { return Vec::new() };
         self.scan(state, clock);
         let late = self.late.turn(state, clock);
         let mut holders = self.queues.turn(state);
@@ -295,6 +314,7 @@ mod tests {
     #[test]
     fn a_lease_is_told_after_the_end_of_an_earlier_one_with_its_id() {
         let (mut state, mut watch) = (State::new(), LeaseWatch::default());
+        state.set_slice_max(usize::MAX);
         let apply = |state: &mut State, watch: &mut LeaseWatch, command: Command| {
             let entry = Entry::new(state.applied() + 1, 1, command);
             let Progress::Done(applied) = state.apply(&entry) else { panic!("it takes one turn") };

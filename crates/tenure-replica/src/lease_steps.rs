@@ -2,7 +2,8 @@
 //! the lease clock.
 //!
 //! One step is in flight at a time. Renewals that arrive meanwhile go into the next one, so many renewals share the cost of one commit.
-//! While a step is not committed, time stops for leases.
+//! While a step is not committed, time stops for leases. If it is committed but waits behind a long entry, *extra* steps follow. They only
+//! renew leases, and members answer them before they are applied.
 
 use tenure_state::State;
 use tenure_state::bugs::{Bug, Bugs};
@@ -12,7 +13,7 @@ use tenure_state::ids::Nanos;
 use crate::ids::ProposalId;
 use crate::lease_clock::LeaseClock;
 use crate::lost_time::LostTime;
-use crate::renewals::Renewals;
+use crate::renewals::{Chunk, Renewals};
 
 /// The duration of a step if the disk is not slow.
 const FLIGHT_USUAL: Nanos = Nanos::from_millis(10);
@@ -33,6 +34,10 @@ pub(crate) struct LeaseSteps {
     take_over_proposed: bool,
     /// Entries of the current step that are not applied yet.
     in_flight: usize,
+    /// The same for the extra steps after it.
+    extra_count: usize,
+    /// The index of the last entry of any step.
+    last_index: u64,
     /// When the last step was proposed.
     stamped: Nanos,
     /// No lease expires before this. The process was paused, so the renewals that wait in the sockets are read first.
@@ -63,6 +68,8 @@ impl LeaseSteps {
             clock: None,
             take_over_proposed: false,
             in_flight: 0,
+            extra_count: 0,
+            last_index: 0,
             stamped: now,
             expiry_held_until: now,
             expiring_proposed: 0,
@@ -196,18 +203,29 @@ impl LeaseSteps {
         }
         let mut chunks = renewals.take();
         if chunks.is_empty() {
-            chunks.push(crate::renewals::Chunk { ids: Vec::new(), batches: Vec::new() });
+            chunks.push(Chunk { ids: Vec::new(), batches: Vec::new() });
         }
-        let count = chunks.len();
-        chunks
-            .into_iter()
-            .enumerate()
-            .map(|(at, chunk)| {
-                let may_expire = may_expire && at + 1 == count;
-                let step = LeaseStep { renew: chunk.ids, limit: EXPIRE_LIMIT, may_expire };
-                LeaseEntry { stamp, command: Command::LeaseStep(step), batches: chunk.batches }
-            })
-            .collect()
+        entries_of(chunks, stamp, may_expire)
+    }
+
+    /// The entries of an extra step. Call this while committed entries wait to be applied.
+    pub(crate) fn propose_extra(
+        &mut self,
+        now: Nanos,
+        term: u64,
+        committed: u64,
+        renewals: &mut Renewals,
+    ) -> Vec<LeaseEntry> {
+        let waits = self.in_flight > 0 && self.last_index <= committed;
+        match self.clock().filter(|_| waits && renewals.propose_at().is_some_and(|at| at <= now)) {
+            Some(clock) => entries_of(renewals.take(), Stamp { term, clock }, false),
+            None => Vec::new(),
+        }
+    }
+
+    /// The log ends at this index after a step was proposed.
+    pub(crate) fn logged(&mut self, index: u64) {
+        self.last_index = index;
     }
 
     /// Reports whether Raft accepted the entries of [`LeaseSteps::propose`].
@@ -222,9 +240,12 @@ impl LeaseSteps {
             self.take_over_proposed = accepted;
             return;
         };
-        if accepted {
+        if accepted && self.in_flight > 0 {
+            self.extra_count += entries.len();
+            self.stamped = now;
+        } else if accepted {
             clock.step_proposed();
-            self.in_flight = entries.len();
+            self.in_flight = std::mem::take(&mut self.extra_count) + entries.len();
             self.stamped = now;
             self.more = false;
             self.expiring_proposed += entries.iter().filter(|entry| may_expire(entry)).count() as u64;
@@ -242,7 +263,8 @@ impl LeaseSteps {
         if term != role_term {
             return;
         }
-        self.in_flight = self.in_flight.checked_sub(1).expect("a step of this leader was on its way");
+        let waiting = if self.in_flight > 0 { &mut self.in_flight } else { &mut self.extra_count };
+        *waiting = waiting.checked_sub(1).expect("a step of this leader was on its way");
         if self.in_flight == 0 {
             clock.step_applied();
         }
@@ -288,6 +310,16 @@ impl LeaseSteps {
         let more = (self.more && self.in_flight == 0).then_some(now.max(self.expiry_held_until));
         [renews, reading, due, more].into_iter().flatten().min()
     }
+}
+
+/// Leases may expire only in the last entry, after all renewals.
+fn entries_of(chunks: Vec<Chunk>, stamp: Stamp, may_expire: bool) -> Vec<LeaseEntry> {
+    let count = chunks.len();
+    let entry = |(number, Chunk { ids, batches })| {
+        let step = LeaseStep { renew: ids, limit: EXPIRE_LIMIT, may_expire: may_expire && number == count };
+        LeaseEntry { stamp, command: Command::LeaseStep(step), batches }
+    };
+    (1..).zip(chunks).map(entry).collect()
 }
 
 fn may_expire(entry: &LeaseEntry) -> bool {

@@ -30,6 +30,7 @@ mod lease_steps;
 mod listed;
 mod liveness;
 mod log_loss;
+mod lookahead;
 mod lost_time;
 pub mod membership;
 mod membership_acks;
@@ -76,6 +77,7 @@ use crate::lease_changes::LeaseWatch;
 use crate::lease_steps::LeaseSteps;
 use crate::liveness::Liveness;
 use crate::log_loss::LogLoss;
+use crate::lookahead::Lookahead;
 use crate::membership_acks::MembershipAcks;
 use crate::message::Message;
 use crate::old_versions::OldVersions;
@@ -115,6 +117,7 @@ pub struct Replica {
     // What is committed.
     commits: Commits,
     applying: Arc<AtomicU64>,
+    lookahead: Option<Lookahead>,
     old_versions: OldVersions,
     alarms: Alarms,
     counters: Counters,
@@ -171,6 +174,7 @@ impl Replica {
             lease_changes: LeaseWatch::default(),
             commits: Commits::default(),
             applying: Arc::default(),
+            lookahead: None,
             // The state does not say whether old versions are left. The first entry finds out.
             old_versions: OldVersions::new(state.compacted().0 > 0),
             alarms: Alarms::default(),
@@ -225,6 +229,7 @@ impl Replica {
         self.propose(now);
         self.take_ready(now);
         self.apply(now);
+        self.renew_ahead();
         self.notice_role(now);
         self.serve_reads(now);
         self.time_out(now);
@@ -247,6 +252,11 @@ impl Replica {
     /// The log entries that the last turn finished to apply, and whether each succeeded.
     pub fn applied_ops(&self) -> &[(Op, bool)] {
         &self.applied_ops
+    }
+
+    /// Whether committed entries wait for the next turn. Renewals are then answered before they are applied.
+    pub fn is_behind(&self) -> bool {
+        self.commits.has_work()
     }
 
     /// Whether this member leads and has applied all entries of earlier leaders.

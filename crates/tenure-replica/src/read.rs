@@ -16,21 +16,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use tenure_state::State;
-use tenure_state::applied::{Change, LeaseRow};
+use tenure_state::applied::Change;
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::command::{Op, Range};
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
 use crate::consensus::Consensus;
-use crate::effect::{Answer, Failure, RangePage, TimeToLive};
+use crate::effect::{Answer, Failure, RangePage};
 use crate::ids::Ticket;
 use crate::input::Read;
-use crate::listed::Listed;
 use crate::read::census::Census;
 use crate::read::ended::EndedRead;
-use crate::read::list::ListRead;
+use crate::read::list::{ListRead, time_to_live};
 use crate::read::long::LongRead;
 use crate::read::queues::QueuesRead;
 use crate::read::range::RangeRead;
@@ -41,6 +40,8 @@ use crate::read::txn::TxnRead;
 const PAGE: Room = Room { records: 1000, bytes: 1 << 20 };
 /// The number of records and index entries that one turn reads for all long reads together. An approximate limit.
 const TURN_LOOKS_MAX: usize = 8 * PAGE.records;
+/// After more changes than this at once, lists of leases and the census start again. Noting the changes would take too long.
+const NOTED_CHANGES_MAX: usize = 50_000;
 /// The census is dropped if no read has needed it for this long.
 const CENSUS_IDLE_MAX: Nanos = Nanos::from_secs(600);
 
@@ -308,16 +309,23 @@ impl Reads {
     }
 
     /// These changes were applied.
-    pub(crate) fn note(&mut self, changes: &[Change]) {
+    pub(crate) fn note(&mut self, state: &State, changes: &[Change]) {
+        if changes.len() > NOTED_CHANGES_MAX {
+            return self.start_again(state);
+        }
         self.long.values_mut().for_each(|long| long.note(changes));
         self.census.note(changes);
     }
 
     /// A snapshot replaced the state.
     pub(crate) fn state_replaced(&mut self, state: &State) {
-        self.long.values_mut().for_each(|long| long.state_replaced(state));
-        self.census = Census::default();
+        self.start_again(state);
         self.restart();
+    }
+
+    fn start_again(&mut self, state: &State) {
+        self.long.values_mut().for_each(|long| long.start_again(state));
+        self.census = Census::default();
     }
 
     /// The role, term or leader changed, so all reads need a new confirmation. Other members retry their requests themselves.
@@ -392,6 +400,10 @@ impl Reads {
             Read::Txn(txn) => self.start(ticket, LongRead::Txn(Box::new(TxnRead::new(txn, state, now)))),
             Read::TimeToLive { id, keys: true } if state.lease_key_count(id) > PAGE.records => {
                 self.start(ticket, LongRead::List(ListRead::keys(user, id, clock)));
+            }
+            Read::TimeToLive { id, keys } if state.is_removing_leases() => {
+                let list = if keys { ListRead::keys(user, id, clock) } else { ListRead::Lease { id, clock } };
+                self.start(ticket, LongRead::List(list));
             }
             Read::TimeToLive { id, keys } => {
                 out(ticket, Ok(Answer::TimeToLive(time_to_live(state, user.as_deref(), id, keys, clock))))
@@ -561,32 +573,4 @@ fn one(state: &State, range: &Range, at: Revision) -> Option<RangePage> {
     let count = i64::from(record.is_some());
     let records = record.filter(|_| !range.count_only).into_iter().cloned().collect();
     Some(RangePage { records, at, count: Some(count) })
-}
-
-fn time_to_live(
-    state: &State,
-    user: Option<&str>,
-    id: LeaseId,
-    keys: bool,
-    clock: Nanos,
-) -> Option<TimeToLive> {
-    let row = state.lease_timing(id)?;
-    Some(TimeToLive {
-        ttl: row.terms.ttl,
-        remaining: remaining(&row, clock),
-        keys: if keys {
-            state
-                .lease_keys(id)
-                .into_iter()
-                .filter(|key| state.sees_key(user, key))
-                .map(|key| (key, ()))
-                .collect()
-        } else {
-            Listed::default()
-        },
-    })
-}
-
-fn remaining(row: &LeaseRow, clock: Nanos) -> Nanos {
-    row.usable_until().saturating_sub(clock).min(row.terms.ttl)
 }

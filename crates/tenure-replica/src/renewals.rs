@@ -1,4 +1,4 @@
-//! Collects renewals in batches, and answers a batch when the step that lists it is applied.
+//! Collects renewals in batches, and answers a batch when the step that lists it is committed, and its result is known.
 //!
 //! Answers are found by batch, never by lease ID, so no member can answer a renewal that is not in the log.
 
@@ -282,6 +282,36 @@ impl Renewals {
                     renewed[from]
                 };
                 answer(waiter.ticket, Answer::Renewed(waiter.ids.iter().map(&mut find).collect()));
+            }
+        }
+    }
+
+    /// Answers renewals of a step that is committed, but not applied. `renewed` has those of its results that are certain, sorted by ID.
+    ///
+    /// A request waits if one of its leases lives but is not whole. The client would get that lease from the table, which is behind.
+    pub(crate) fn answer_ahead(
+        &mut self,
+        batches: &[ProposalId],
+        renewed: &[Renewed],
+        mut answer: impl FnMut(Ticket, Answer),
+    ) {
+        let find = |id: &LeaseId| {
+            let found = renewed[renewed.binary_search_by_key(id, |renewed| renewed.id).ok()?];
+            (found.is_whole || found.remaining.is_none()).then_some(found)
+        };
+        let (member, life) = (self.member, self.life);
+        for batch in batches.iter().filter(|batch| batch.member == member && batch.life == life) {
+            let Entry::Occupied(mut own) = self.own.entry(batch.number) else { continue };
+            own.get_mut().waiters.retain(|waiter| {
+                let Some(mut results) = waiter.ids.iter().map(find).collect::<Option<Vec<_>>>() else {
+                    return true;
+                };
+                results.retain(|renewed| !(waiter.only_exceptions && renewed.is_whole));
+                answer(waiter.ticket, Answer::Renewed(results));
+                false
+            });
+            if own.get().waiters.is_empty() {
+                own.remove();
             }
         }
     }

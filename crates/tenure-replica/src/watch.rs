@@ -7,13 +7,14 @@
 //! needs was compacted.
 //!
 //! The events of a watcher are ordered, unique and without gaps, because the hub keeps the next revision for each watcher and sends only
-//! complete revisions. [`Hub::publish`] must be called right after apply, before any other method. So synced watchers have always received
-//! everything up to the hub's current revision.
+//! complete revisions. [`Hub::publish`] must be called right after apply, before any other method. So synced watchers have received
+//! everything up to the hub's current revision, unless it is still publishing.
 
 mod catch_up;
 mod group;
 mod index;
 mod permissions;
+mod publish;
 mod run;
 mod slab;
 mod stream;
@@ -25,11 +26,13 @@ use std::sync::Arc;
 
 use tenure_state::State;
 use tenure_state::bugs::Bugs;
+use tenure_state::effort::Effort;
 use tenure_state::ids::{Nanos, Revision};
-use tenure_state::record::Event;
 
+use self::catch_up::Scan;
 use self::group::{Groups, Wish};
 use self::index::GroupKey;
+use self::publish::Publishing;
 use self::run::Run;
 use self::slab::Slab;
 use self::stream::Stream;
@@ -46,6 +49,11 @@ pub type Outputs = Vec<(StreamId, WatchOutput)>;
 /// takes at most a few milliseconds. It is low in tests, so that they reach it.
 const WATCHERS_PER_TURN: usize = if cfg!(test) { 3 } else { 4096 };
 
+/// How many events one turn may match with groups, or send to watchers. Each takes less time than the change of a key.
+fn effort_of_turn(state: &State) -> Effort {
+    Effort::new(4 * state.slice_max())
+}
+
 #[derive(Clone, Debug)]
 pub struct WatchConfig {
     /// The limit of bytes that a watch was sent and its client has not read.
@@ -57,7 +65,7 @@ pub struct WatchConfig {
     pub credit_floor: u64,
     /// A watch with progress notifications gets one after this time without events.
     pub progress_interval: Nanos,
-    /// The approximate number of changes that one turn reads from history. Must be at most 1,000, as otherwise a response could contain more
+    /// The number of changes that one scan reads from history, unless one revision has more. Must be at most 1,000, as otherwise a response could contain more
     /// revisions than one of etcd.
     pub replay_limit: usize,
 }
@@ -105,8 +113,9 @@ enum Place {
 #[derive(Default)]
 pub struct Hub {
     config: WatchConfig,
-    /// The current revision. Everything up to it was published.
+    /// The current revision. Everything up to it was published, except for `publishing`.
     revision: Revision,
+    publishing: Option<Publishing>,
     watchers: Slab<Watcher>,
     by_id: BTreeMap<(StreamId, i64), WatcherKey>,
     streams: BTreeMap<StreamId, Stream>,
@@ -118,6 +127,9 @@ pub struct Hub {
     /// The position of the sweep through history, and whether the last scan was part of it. See [`Hub::scan`].
     swept: (Revision, WatcherKey),
     sweeping: bool,
+    /// The scan that continues in the next turn, and how many have begun.
+    scan: Option<Scan>,
+    scan_count: u64,
     /// Watchers that start at a future revision, for [`Hub::answer_progress`].
     future: BTreeSet<(StreamId, Revision, WatcherKey)>,
     notes: BTreeSet<(Nanos, WatcherKey)>,
@@ -179,43 +191,14 @@ impl Hub {
         }
     }
 
-    /// Sends the events of the entries that were just applied to the synced watchers. Must be called after each apply, even without events.
-    pub fn publish(&mut self, state: &State, events: &[Event], out: &mut Outputs) {
-        let before = std::mem::replace(&mut self.revision, state.revision());
-        let (Some(first), Some(last)) = (events.first(), events.last()) else { return };
-        if self.watchers.len() == 0 {
-            return;
-        }
-        assert!(
-            first.record.at.main > before && last.record.at.main <= self.revision,
-            "published {} to {}, but the present went from {before} to {}",
-            first.record.at.main,
-            last.record.at.main,
-            self.revision
-        );
-        let hits = self.groups.hits(events, |group| !group.synced.is_empty());
-        for hits in hits.chunk_by(|a, b| a.group == b.group) {
-            let group = hits[0].group;
-            let mut run = Run::new(events, hits, self.groups[group].wish.prev);
-            let mut slot = 0;
-            while let Some(key) = self.groups[group].synced.get(slot).copied() {
-                match self.send(key, &mut run, None, out) {
-                    None => slot += 1,
-                    // Another watcher takes the position of one that leaves, so `slot` stays the same.
-                    Some(rest) => {
-                        self.leave_synced(key);
-                        self.count_unsynced(key);
-                        self.wait(key, rest);
-                    }
-                }
-            }
-        }
-    }
-
     /// A snapshot replaced the state, so the events in between were not published. Synced watchers read them from history, or get an error
     /// if they were compacted.
-    pub fn jumped(&mut self, state: &State) {
-        let missed = self.revision.next();
+    pub fn jumped(&mut self, state: &State, out: &mut Outputs) {
+        let mut missed = self.revision.next();
+        let mut progress_asked = BTreeSet::new();
+        if let Some(publishing) = self.publishing.take() {
+            (missed, progress_asked) = (publishing.from, publishing.progress_asked);
+        }
         self.revision = state.revision();
         assert!(missed <= self.revision.next(), "a snapshot took the present back");
         let keys: Vec<WatcherKey> = self.watchers.keys().collect();
@@ -228,6 +211,7 @@ impl Hub {
                 }
             }
         }
+        progress_asked.into_iter().for_each(|stream| self.answer_progress(stream, out));
     }
 
     /// The revision jumped to `compacted`, over revisions of a lost history. Synced watchers that asked for an earlier start may come from
@@ -256,10 +240,12 @@ impl Hub {
         self.check_present(state);
         self.drop_closed();
         self.check_permissions(state, out);
+        self.keep_publishing(state, out);
         if self.cancel_compacted(state, out) {
             self.scan(state, out);
         }
-        let notes_left = self.note_progress(now, out);
+        // A progress notification must follow all events up to its revision.
+        let notes_left = self.is_publishing() || self.note_progress(now, out);
         notes_left || !self.behind.is_empty() || !self.closed.is_empty() || self.unchecked.is_some()
     }
 
@@ -408,7 +394,7 @@ impl Hub {
     fn send(
         &mut self,
         key: WatcherKey,
-        run: &mut Run<'_>,
+        run: &mut Run,
         header: Option<Revision>,
         out: &mut Outputs,
     ) -> Option<Revision> {

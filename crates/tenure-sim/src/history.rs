@@ -3,7 +3,7 @@
 //! All times are H, the true time. For most guarantees, the requests and responses are enough. Data that only the simulator knows is marked
 //! with "white box".
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -267,6 +267,8 @@ pub struct History {
     /// If the cluster was restored from a backup: the last revision of the cluster before it.
     pub lost_revision: Option<i64>,
     pub ops: Vec<Op>,
+    /// The renewals among them that a member answered while committed entries waited to be applied (white box).
+    pub renewed_ahead: BTreeSet<usize>,
     pub commits: BTreeMap<i64, Commit>,
     pub leases: BTreeMap<LeaseLife, Lease>,
     /// The leases that members kept after their end, by number (white box).

@@ -67,6 +67,11 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 }
 
 #[test]
+fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
+    finds(Bug::ForecastNotCapped, 1, &["L1"]);
+}
+
+#[test]
 fn finds_expiry_by_id_without_a_look_at_the_deadline() {
     finds(Bug::ExpireById, 1, &["L1", "L4"]);
 }

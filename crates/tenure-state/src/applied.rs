@@ -19,8 +19,9 @@ use crate::refusal::Refusal;
 #[derive(Debug)]
 pub enum Progress {
     Done(Applied),
-    /// The entry deletes more keys than one turn may: call [`crate::State::resume`] until it is done. Until then its changes are
-    /// invisible. Only the lease clock and the renewals of a lease step take effect at once.
+    /// The entry has more work than one turn may do: call [`crate::State::resume`] until it is done. Until then its changes are
+    /// invisible. Only the lease clock and the renewals of a lease step take effect at once, and leases that end are
+    /// [removed a little early](crate::State::is_removing_leases).
     Unfinished,
 }
 
@@ -34,6 +35,8 @@ pub struct Applied {
     pub changes: Vec<Change>,
     /// The leases that ended. Descendants follow their root.
     pub ended: Vec<Arc<EndedLease>>,
+    /// The [effort](crate::effort) of its last turn.
+    pub effort: usize,
 }
 
 /// A changed row of the checkpoint. [`crate::State::meta`] is not listed, because every entry changes it.

@@ -2,33 +2,35 @@
 //!
 //! The result may depend only on the state and the entry. Otherwise members would diverge.
 
-use alloc::collections::BinaryHeap;
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
-use core::mem;
 
 use bytes::Bytes;
 
-use crate::applied::{
-    Applied, Change, DeleteReply, EndCause, EndedLease, Granted, LeaseRow, Progress, PutReply, Reply,
-    StepReply,
-};
+use crate::applied::{Applied, Change, EndCause, Granted, Progress, PutReply, Reply, StepReply};
+use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
 use crate::claim::{claim_key, queue_of};
 use crate::command::{
-    Command, DeleteRange, Entry, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Put, PutLease,
-    RESERVED_FORMAT, Renewal, Valid, Write,
+    AuthChange, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease,
+    Put, PutLease, RESERVED_FORMAT, Renewal, Valid, Write,
 };
+use crate::effort::Effort;
+use crate::ending::{Due, Ending};
 use crate::ids::{LeaseId, Nanos};
-use crate::key::KeyRange;
-use crate::lease::Ended;
+use crate::permission::Checks;
+use crate::record::Event;
 use crate::refusal::Refusal;
-use crate::write::Draft;
+use crate::txn::Executing;
+use crate::write::{Deleting, Draft};
 use crate::{State, Stats};
 
-/// How many keys an entry deletes in one turn. This takes a few milliseconds.
+/// The [effort](crate::effort) of an entry in one turn. This takes a few milliseconds.
 pub(crate) const SLICE_MAX: usize = 4_000;
+
+/// Copying, hashing and sorting this many bytes of a role takes one unit of effort.
+const AUTH_BYTES_PER_UNIT: u64 = 64;
 
 /// An entry that takes several turns.
 pub(crate) struct Job {
@@ -40,27 +42,34 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// How many keys it has changed so far.
-    pub(crate) fn event_count(&self) -> usize {
-        self.draft.events.len()
+    pub(crate) fn events(&self) -> &[Event] {
+        &self.draft.events
+    }
+
+    pub(crate) fn is_removing_leases(&self) -> bool {
+        matches!(&self.work, Work::Trees(ending, _) if ending.is_removing())
     }
 }
 
+/// What an entry has left to do.
 enum Work {
-    Delete {
-        range: KeyRange,
-        /// The key to continue with.
-        next: Option<Bytes>,
-        prev: bool,
-        reply: DeleteReply,
+    /// Everything, if its user passes these checks.
+    Authorize {
+        checks: Checks,
+        entry: Box<Entry>,
+        at: Nanos,
     },
-    /// Leases with their descendants. They stay until their last key is deleted.
-    Trees {
-        roots: Vec<LeaseId>,
-        /// The first key of each lease that still has one.
-        first_keys: BinaryHeap<Reverse<Bytes>>,
-        then: AfterTrees,
+    /// A renewal, once the checks show which leases keep their TTL.
+    Renew {
+        checks: Checks,
+        protected: Vec<LeaseId>,
+        renewal: Renewal,
+        user: Option<Arc<str>>,
+        at: Nanos,
     },
+    Delete(Deleting),
+    Txn(Executing),
+    Trees(Ending, AfterTrees),
 }
 
 /// What ended trees of leases, and how its entry continues.
@@ -70,10 +79,10 @@ enum AfterTrees {
     Step { reply: StepReply, clock: Nanos },
 }
 
-/// The result of the first turn of an entry.
-enum Begun {
+/// The result of one turn of an entry.
+enum Turn {
     Done(Reply),
-    Work(Work),
+    Unfinished(Box<Work>),
 }
 
 impl State {
@@ -82,80 +91,88 @@ impl State {
         assert!(self.job.is_none(), "an unfinished entry is finished before the next one");
         assert!(entry.index > self.applied, "entries are applied in order, each once");
         let stats = self.stats();
-        let mut draft = Draft::new(self.mvcc.revision(), entry.unix_ms);
-        match self.begin(entry, &mut draft) {
-            Ok(Begun::Done(reply)) => self.finish(entry.index, Ok(reply), draft),
-            Ok(Begun::Work(work)) => {
-                self.job = Some(Job { index: entry.index, work, draft, stats });
-                Progress::Unfinished
-            }
-            Err(refusal) => {
-                assert!(draft.changes.is_empty(), "what is refused has changed nothing");
-                self.finish(entry.index, Err(refusal), draft)
-            }
-        }
+        let mut draft = Draft::new(self.mvcc.revision(), entry.unix_ms, Effort::new(self.slice_max));
+        let turn = self.begin(entry, &mut draft);
+        self.end_turn(entry.index, turn, draft, stats)
     }
 
     /// Continues an entry after [`Progress::Unfinished`]. No other entry may be applied before it is done. Reads see the state before
     /// it.
     pub fn resume(&mut self) -> Progress {
-        let mut job = self.job.take().expect("there is an unfinished entry to go on with");
+        let Job { index, work, mut draft, stats } = self.job.take().expect("an entry is unfinished");
         if self.bugs.has(Bug::SlicesShow) || self.bugs.has(Bug::DivergenceUnseen) {
-            job.draft.next_revision();
+            draft.next_revision();
         }
-        match self.work_on(&mut job.work, &mut job.draft) {
-            Some(reply) => self.finish(job.index, Ok(reply), job.draft),
-            None => {
-                self.job = Some(job);
-                Progress::Unfinished
-            }
-        }
+        draft.effort = Effort::new(self.slice_max);
+        let turn = self.work_on(work, &mut draft);
+        self.end_turn(index, turn, draft, stats)
     }
 
-    /// Makes all changes visible at once.
-    fn finish(&mut self, index: u64, reply: Result<Reply, Refusal>, mut draft: Draft) -> Progress {
+    /// After the last turn, makes all changes visible at once.
+    fn end_turn(
+        &mut self,
+        index: u64,
+        turn: Result<Turn, Refusal>,
+        mut draft: Draft,
+        stats: Stats,
+    ) -> Progress {
+        let reply = match turn {
+            Ok(Turn::Unfinished(work)) => {
+                self.job = Some(Job { index, work: *work, draft, stats });
+                return Progress::Unfinished;
+            }
+            Ok(Turn::Done(reply)) => Ok(reply),
+            Err(refusal) => {
+                assert!(draft.changes.is_empty(), "what is refused has changed nothing");
+                Err(refusal)
+            }
+        };
         self.mvcc.publish(draft.revision());
         self.applied = index;
-        let ended =
-            mem::take(&mut draft.ended).into_iter().map(|lease| self.keep(lease, &mut draft)).collect();
-        Progress::Done(Applied { reply, events: draft.events, changes: draft.changes, ended })
+        while self.keep_next(&mut draft) {}
+        let Draft { events, changes, ended, effort, .. } = draft;
+        Progress::Done(Applied { reply, events, changes, ended, effort: effort.spent() })
     }
 
-    /// Keeps an ended lease, unless a member may be too old for that, or the lease is to be forgotten.
-    fn keep(&mut self, lease: EndedLease, draft: &mut Draft) -> Arc<EndedLease> {
-        let is_lost = self.bugs.has(Bug::EndedChildrenLost) && !lease.terms.parent.is_none();
-        if self.format < LEASES_FORMAT || lease.terms.details().forget || is_lost {
-            return Arc::new(lease);
-        }
-        let lease = self.ended.keep(lease);
-        draft.changes.push(Change::LeaseEnded(Arc::clone(&lease)));
-        lease
-    }
-
-    fn begin(&mut self, entry: &Entry, draft: &mut Draft) -> Result<Begun, Refusal> {
+    fn begin(&mut self, entry: &Entry, draft: &mut Draft) -> Result<Turn, Refusal> {
         let at = self.obey_clock(entry)?;
-        self.authorize(entry)?;
+        // Only leaders propose the other commands.
+        if let Command::Write(write) = &entry.command
+            && let Some(mut checks) = self.checks_for(entry.user.as_deref(), write)?
+            && !self.authorize(entry.user.as_deref(), &mut checks, &mut draft.effort)?
+        {
+            return Ok(Turn::Unfinished(Box::new(Work::Authorize {
+                checks,
+                entry: Box::new(entry.clone()),
+                at,
+            })));
+        }
+        self.begin_command(entry, at, draft)
+    }
+
+    fn begin_command(&mut self, entry: &Entry, at: Nanos, draft: &mut Draft) -> Result<Turn, Refusal> {
         self.admit(entry)?;
         if self.format >= RESERVED_FORMAT {
             draft.revoked_by.clone_from(&entry.user);
         }
-        Ok(match &entry.command {
-            Command::Nothing => Begun::Done(Reply::Nothing),
-            Command::Write(write) => self.begin_write(write, entry.user.as_deref(), at, draft)?,
+        let reply = match &entry.command {
+            Command::Nothing => Reply::Nothing,
+            Command::Write(write) => return self.begin_write(write, entry.user.as_ref(), at, draft),
             Command::Invalid(txn) => {
                 let command = self.salvage(txn.as_ref())?.into();
-                self.begin(&Entry { command, ..entry.clone() }, draft)?
+                return self.begin(&Entry { command, ..entry.clone() }, draft);
             }
             Command::Scrub { limit } => {
-                let more = self.mvcc.scrub(*limit as usize, &mut draft.changes);
-                Begun::Done(Reply::Scrub { more })
+                let (limit, by_size) = (*limit as usize, self.format >= BOUNDED_FORMAT);
+                draft.effort.spend(limit);
+                Reply::Scrub { more: self.mvcc.scrub(limit, by_size, &mut draft.changes) }
             }
-            Command::LeaseStep(step) => self.begin_step(step, at, draft),
-            Command::TakeOver { grace } => Begun::Done(self.apply_take_over(*grace, draft)),
+            Command::LeaseStep(step) => return self.begin_step(step, at, draft),
+            Command::TakeOver { grace } => self.apply_take_over(*grace, draft),
             Command::Jump { forced } => {
                 self.apply_jump(*forced, entry.unix_ms);
-                *draft = Draft::new(self.mvcc.revision(), entry.unix_ms);
-                Begun::Done(Reply::Nothing)
+                *draft = Draft::new(self.mvcc.revision(), entry.unix_ms, draft.effort);
+                Reply::Nothing
             }
             Command::UseFormat { format } => {
                 if self.format < LEASES_FORMAT {
@@ -163,35 +180,44 @@ impl State {
                     self.led_since = at;
                 }
                 self.format = self.format.max(*format);
-                Begun::Done(Reply::Nothing)
+                Reply::Nothing
             }
-        })
+        };
+        Ok(Turn::Done(reply))
     }
 
     fn begin_write(
         &mut self,
         write: &Write,
-        user: Option<&str>,
+        user: Option<&Arc<str>>,
         at: Nanos,
         draft: &mut Draft,
-    ) -> Result<Begun, Refusal> {
+    ) -> Result<Turn, Refusal> {
+        let name = user.map(|name| &**name);
         let reply = match write {
             Write::Put(put) => self.apply_put(put, draft)?,
-            Write::DeleteRange(delete) => return Ok(self.begin_delete(delete, draft)),
-            Write::Txn(txn) => Reply::Txn(self.txn(txn, draft)?),
+            Write::DeleteRange(delete) => {
+                return self.work_on(Work::Delete(Deleting::new(delete.clone())), draft);
+            }
+            Write::Txn(txn) => return self.work_on(Work::Txn(Executing::new((**txn).clone())), draft),
             Write::Compact { revision, physical: _ } => {
                 self.mvcc.compact(*revision)?;
                 Reply::Compact { revision: self.mvcc.revision() }
             }
-            Write::Grant(terms) => self.apply_grant(granted_to(user, terms), at, draft)?,
+            Write::Grant(terms) => self.apply_grant(granted_to(name, terms), at, draft)?,
             Write::GrantAll(leases) => {
-                let grant = |lease: &Valid<NewLease>| self.grant_with_keys(lease, user, at, draft);
+                draft.effort.spend(leases.len());
+                let grant = |lease: &Valid<NewLease>| self.grant_with_keys(lease, name, at, draft);
                 let results = leases.iter().map(grant).collect();
                 Reply::GrantAll { results, revision: draft.revision() }
             }
-            Write::Renew(renewal) => self.apply_renewal(renewal, user, at, draft),
+            Write::Renew(renewal) => {
+                let (checks, renewal, user) =
+                    (self.checks_to_shorten(renewal), (**renewal).clone(), user.cloned());
+                return self.work_on(Work::Renew { checks, protected: Vec::new(), renewal, user, at }, draft);
+            }
             Write::Revoke { id } => return self.begin_revoke(*id, draft),
-            Write::RevokeAll { ids, reason } => return Ok(self.begin_revoke_all(ids, reason, draft)),
+            Write::RevokeAll { ids, reason } => return self.begin_revoke_all(ids, reason, draft),
             Write::Alarm { action, member, alarm } => {
                 self.change_alarm(*action, *member, *alarm);
                 Reply::Alarms { alarms: self.alarms_shown(), revision: self.mvcc.revision() }
@@ -206,13 +232,30 @@ impl State {
                 }
                 Reply::Members { members: self.members().cloned().collect(), revision: self.mvcc.revision() }
             }
-            Write::Auth(change) => {
-                let rows = self.auth.change(change, at)?;
-                draft.changes.extend(rows.into_iter().map(Change::Auth));
-                Reply::Auth { revision: self.mvcc.revision() }
-            }
+            Write::Auth(change) => self.apply_auth(change, at, draft)?,
         };
-        Ok(Begun::Done(reply))
+        Ok(Turn::Done(reply))
+    }
+
+    /// Does as much of the work as this turn may.
+    fn work_on(&mut self, mut work: Work, draft: &mut Draft) -> Result<Turn, Refusal> {
+        let reply = match &mut work {
+            Work::Authorize { checks, entry, at } => {
+                if self.authorize(entry.user.as_deref(), checks, &mut draft.effort)? {
+                    return self.begin_command(entry, *at, draft);
+                }
+                None
+            }
+            Work::Renew { checks, protected, renewal, user, at } => self
+                .find_protected(user.as_deref(), checks, protected, &mut draft.effort)
+                .then(|| self.apply_renewal(renewal, protected, *at, draft)),
+            Work::Delete(deleting) => deleting.advance(self, draft).map(Reply::DeleteRange),
+            Work::Txn(executing) => executing.advance(self, draft)?.map(Reply::Txn),
+            Work::Trees(ending, then) => ending
+                .advance(self, draft)
+                .map(|ended| self.after_trees(core::mem::replace(then, AfterTrees::Revoke), ended, draft)),
+        };
+        Ok(reply.map_or_else(|| Turn::Unfinished(Box::new(work)), Turn::Done))
     }
 
     /// Advances the lease clock to the stamp of the entry and returns the time at which the entry happens.
@@ -232,16 +275,13 @@ impl State {
         Ok(Reply::Put(PutReply { revision: draft.revision(), prev: before.filter(|_| put.prev) }))
     }
 
-    fn begin_delete(&mut self, delete: &DeleteRange, draft: &mut Draft) -> Begun {
-        let (range, prev) = (delete.range.clone(), delete.prev);
-        self.begin_work(Work::Delete { range, next: None, prev, reply: DeleteReply::default() }, draft)
-    }
-
-    fn begin_work(&mut self, mut work: Work, draft: &mut Draft) -> Begun {
-        match self.work_on(&mut work, draft) {
-            Some(reply) => Begun::Done(reply),
-            None => Begun::Work(work),
+    fn apply_auth(&mut self, change: &AuthChange, at: Nanos, draft: &mut Draft) -> Result<Reply, Refusal> {
+        let bytes_max = if self.format >= BOUNDED_FORMAT { ROW_BYTES_MAX } else { u64::MAX };
+        for row in self.auth.change(change, at, bytes_max)? {
+            draft.effort.spend((row.bytes() / AUTH_BYTES_PER_UNIT) as usize);
+            draft.changes.push(Change::Auth(row));
         }
+        Ok(Reply::Auth { revision: self.mvcc.revision() })
     }
 
     fn apply_grant(&mut self, terms: LeaseTerms, at: Nanos, draft: &mut Draft) -> Result<Reply, Refusal> {
@@ -297,19 +337,18 @@ impl State {
         if self.bugs.has(Bug::HeldCountsAsFree) {
             return false;
         }
-        self.mvcc.living_in(&queue_of(resource), draft.revision()).next().is_some()
+        self.mvcc.keys_in(&queue_of(resource), None, draft.revision()).any(|(_, record)| record.is_some())
     }
 
     fn apply_renewal(
         &mut self,
         renewal: &Renewal,
-        user: Option<&str>,
+        protected: &[LeaseId],
         at: Nanos,
         draft: &mut Draft,
     ) -> Reply {
         let mut rows = Vec::new();
-        let protected = self.protected_from(user, renewal);
-        let renewed = self.leases.renew_protecting(renewal, &protected, at, &mut rows);
+        let renewed = self.leases.renew_protecting(renewal, protected, at, &mut rows);
         draft.changes.extend(rows.into_iter().map(Change::Lease));
         Reply::Renewed { renewed, revision: draft.revision() }
     }
@@ -324,39 +363,38 @@ impl State {
         Reply::TakeOver
     }
 
-    fn begin_revoke(&mut self, id: LeaseId, draft: &mut Draft) -> Result<Begun, Refusal> {
+    fn begin_revoke(&mut self, id: LeaseId, draft: &mut Draft) -> Result<Turn, Refusal> {
         if !self.leases.contains(id) {
             return Err(Refusal::LeaseNotFound);
         }
-        let why = EndCause::Revoked { reason: "".into() };
-        Ok(self.begin_end(Vec::from([id]), &why, AfterTrees::Revoke, draft))
+        self.begin_end(Vec::from([id]), EndCause::Revoked { reason: "".into() }, AfterTrees::Revoke, draft)
     }
 
-    fn begin_revoke_all(&mut self, ids: &[LeaseId], reason: &str, draft: &mut Draft) -> Begun {
+    fn begin_revoke_all(
+        &mut self,
+        ids: &[LeaseId],
+        reason: &str,
+        draft: &mut Draft,
+    ) -> Result<Turn, Refusal> {
         let not_found = ids.iter().copied().filter(|id| !self.leases.contains(*id)).collect();
         let why = EndCause::Revoked { reason: reason.into() };
-        self.begin_end(self.leases.tops(ids), &why, AfterTrees::RevokeAll { not_found }, draft)
+        self.begin_end(self.leases.tops(ids), why, AfterTrees::RevokeAll { not_found }, draft)
     }
 
-    /// Ends leases with their descendants in one revision, over several turns if there are very many keys.
+    /// Ends leases with their descendants in one revision.
     fn begin_end(
         &mut self,
         roots: Vec<LeaseId>,
-        why: &EndCause,
+        why: EndCause,
         then: AfterTrees,
         draft: &mut Draft,
-    ) -> Begun {
-        let weight: usize = roots.iter().map(|root| self.leases.weight(*root)).sum();
-        if weight > self.slice_max {
-            return self.begin_trees(roots, why, then, draft);
-        }
-        let ended = self.end_trees(&roots, why, draft);
-        Begun::Done(self.after_trees(then, ended, draft))
+    ) -> Result<Turn, Refusal> {
+        self.work_on(Work::Trees(Ending::new(roots, why), then), draft)
     }
 
     /// Renews leases first, so that a lease that is renewed in time does not expire. Then ends what is due, with one revision for
     /// each tree.
-    fn begin_step(&mut self, step: &LeaseStep, clock: Nanos, draft: &mut Draft) -> Begun {
+    fn begin_step(&mut self, step: &LeaseStep, clock: Nanos, draft: &mut Draft) -> Result<Turn, Refusal> {
         let mut rows = Vec::new();
         let expire_first = self.bugs.has(Bug::ExpireById) && step.may_expire;
         let doomed = if expire_first { self.leases.next_due(clock).map(|(root, _)| root) } else { None };
@@ -374,19 +412,19 @@ impl State {
         while step.may_expire
             && let Some((root, _)) = self.leases.next_due(clock)
         {
-            let weight = self.leases.weight(root);
+            let weight = self.leases.weight(root, limit.max(self.slice_max));
             if weight > left && !reply.ended.is_empty() {
                 break;
             }
             // Only the first tree can exceed the limit. Then no other tree ends in this entry.
             if weight > limit && weight > self.slice_max {
                 let then = AfterTrees::Step { reply, clock };
-                return self.begin_trees(Vec::from([root]), &EndCause::NotRenewed, then, draft);
+                return self.begin_end(Vec::from([root]), EndCause::NotRenewed, then, draft);
             }
             reply.ended.extend(self.end_trees(&[root], &EndCause::NotRenewed, draft));
             left = left.saturating_sub(weight);
         }
-        Begun::Done(self.step_reply(reply, clock))
+        Ok(Turn::Done(self.step_reply(reply, clock)))
     }
 
     fn step_reply(&mut self, mut reply: StepReply, clock: Nanos) -> Reply {
@@ -394,71 +432,7 @@ impl State {
         Reply::LeaseStep(reply)
     }
 
-    /// Ends leases with their descendants and all their keys, in one revision. Returns the leases with the times at which they were due.
-    fn end_trees(&mut self, roots: &[LeaseId], why: &EndCause, draft: &mut Draft) -> Vec<(LeaseId, Nanos)> {
-        let (mut leases, mut keys) = (Vec::new(), Vec::new());
-        for root in roots {
-            for Ended { row, due, keys: its_keys } in self.leases.end(*root) {
-                leases.push((row.terms.id, due));
-                self.describe(row, *root, why, its_keys.len(), its_keys.iter(), draft);
-                keys.extend(its_keys);
-            }
-        }
-        keys.sort_unstable();
-        for key in keys {
-            self.bury(&key, draft);
-            if self.bugs.has(Bug::KeysInTwoRevisions) {
-                draft.next_revision();
-            }
-        }
-        draft.next_revision();
-        draft.changes.extend(leases.iter().map(|(id, _)| Change::LeaseGone(*id)));
-        leases
-    }
-
-    fn begin_trees(
-        &mut self,
-        roots: Vec<LeaseId>,
-        why: &EndCause,
-        then: AfterTrees,
-        draft: &mut Draft,
-    ) -> Begun {
-        let mut first_keys = BinaryHeap::new();
-        for root in &roots {
-            for id in &self.leases.subtree(*root) {
-                // Described now, because the keys leave their leases as they are deleted.
-                let row = self.leases.get(*id).expect("the leases of a tree live");
-                let key_count = self.leases.key_count(*id);
-                self.describe(row, *root, why, key_count, self.leases.keys_of(*id), draft);
-                first_keys.extend(self.leases.keys_of(*id).next().cloned().map(Reverse));
-            }
-        }
-        self.begin_work(Work::Trees { roots, first_keys, then }, draft)
-    }
-
-    /// Describes a lease that ends with `root`. Its keys are still in the store.
-    fn describe<'a>(
-        &self,
-        row: LeaseRow,
-        root: LeaseId,
-        why: &EndCause,
-        key_count: usize,
-        keys: impl Iterator<Item = &'a Bytes>,
-        draft: &mut Draft,
-    ) {
-        let cause = if row.terms.id == root { why.clone() } else { why.below() };
-        let mut lease = EndedLease::describe(row, cause);
-        lease.ended_at = self.leases.clock();
-        lease.unix_ms = draft.unix_ms;
-        lease.revoked_by.clone_from(&draft.revoked_by);
-        lease.led_since = self.led_since;
-        lease.revision = if key_count > 0 { draft.upcoming() } else { draft.revision() };
-        lease.key_count = key_count as u64;
-        lease.note_keys(keys, |claim| self.mvcc.latest(claim).expect("a key on a lease lives").create);
-        draft.ended.push(lease);
-    }
-
-    fn after_trees(&mut self, then: AfterTrees, ended: Vec<(LeaseId, Nanos)>, draft: &Draft) -> Reply {
+    fn after_trees(&mut self, then: AfterTrees, ended: Due, draft: &Draft) -> Reply {
         let revision = draft.revision();
         match then {
             AfterTrees::Revoke => Reply::Revoke { revision },
@@ -466,48 +440,6 @@ impl State {
             AfterTrees::Step { mut reply, clock } => {
                 reply.ended.extend(ended);
                 self.step_reply(reply, clock)
-            }
-        }
-    }
-
-    /// Does one slice of the work. Returns the reply after the last one.
-    fn work_on(&mut self, work: &mut Work, draft: &mut Draft) -> Option<Reply> {
-        match work {
-            Work::Delete { range, next, prev, reply } => {
-                // Keys that are already deleted do not count again, because this reads the state before the entry.
-                let visible = self.mvcc.revision();
-                let page = self.mvcc.page(range, next.as_ref(), visible, self.slice_max);
-                let page = page.expect("the present can always be read");
-                for record in &page.records {
-                    self.delete(record, draft);
-                }
-                reply.deleted += page.records.len() as i64;
-                if *prev {
-                    reply.prevs.extend(page.records);
-                }
-                *next = page.next;
-                if next.is_some() {
-                    return None;
-                }
-                reply.revision = draft.revision();
-                Some(Reply::DeleteRange(mem::take(reply)))
-            }
-            Work::Trees { roots, first_keys, then } => {
-                for _ in 0..self.slice_max {
-                    let Some(Reverse(key)) = first_keys.pop() else { break };
-                    let record = self.mvcc.latest(&key).cloned().expect("a key on a lease lives");
-                    self.delete(&record, draft);
-                    first_keys.extend(self.leases.keys_of(record.lease).next().cloned().map(Reverse));
-                }
-                if !first_keys.is_empty() {
-                    return None;
-                }
-                let ended = roots.iter().flat_map(|root| self.leases.end(*root));
-                let ended: Vec<_> = ended.map(|lease| (lease.row.terms.id, lease.due)).collect();
-                draft.next_revision();
-                draft.changes.extend(ended.iter().map(|(id, _)| Change::LeaseGone(*id)));
-                let then = mem::replace(then, AfterTrees::Revoke);
-                Some(self.after_trees(then, ended, draft))
             }
         }
     }
@@ -530,11 +462,12 @@ impl State {
     /// The keys of a lease in ascending order. Empty if there is no such lease.
     pub fn lease_keys(&self, id: LeaseId) -> Vec<Bytes> {
         let mut keys = self.leases.keys(id);
-        // The keys that an unfinished entry has detached are still visible.
-        if let Some(job) = &self.job {
-            let prevs = job.draft.events.iter().filter_map(|event| event.prev.as_ref());
-            keys.extend(prevs.filter(|prev| prev.lease == id).map(|prev| prev.key.clone()));
+        // An unfinished entry has moved keys already, but that is not visible yet.
+        if self.job.is_some() {
+            keys.extend(self.unfinished_events().iter().map(|event| event.record.key.clone()));
+            keys.retain(|key| self.key(key).is_some_and(|record| record.lease == id));
             keys.sort_unstable();
+            keys.dedup();
         }
         keys
     }

@@ -25,6 +25,10 @@ pub const ROOT: &str = "root";
 /// What a user or a role costs in addition to its texts. See [`crate::quota`].
 const ROW_OVERHEAD_BYTES: u64 = 128;
 
+/// The size to which a role can grow, or a user with the names of their roles. Each change copies, hashes and stores the whole row. Since
+/// [`BOUNDED_FORMAT`](crate::command::BOUNDED_FORMAT). Larger ones from before stay, and can shrink.
+pub const ROW_BYTES_MAX: u64 = 512 << 10;
+
 /// All users, roles and tokens.
 #[derive(Default)]
 pub struct Auth {
@@ -90,8 +94,14 @@ impl Auth {
         self.tokens.expire(clock)
     }
 
-    /// Carries out a change at this time. Returns the changed rows. Changes nothing if it refuses.
-    pub(crate) fn change(&mut self, change: &AuthChange, at: Nanos) -> Result<Vec<AuthRow>, Refusal> {
+    /// Carries out a change at this time. Returns the changed rows. Changes nothing if it refuses. No user or role grows beyond
+    /// `bytes_max`.
+    pub(crate) fn change(
+        &mut self,
+        change: &AuthChange,
+        at: Nanos,
+        bytes_max: u64,
+    ) -> Result<Vec<AuthRow>, Refusal> {
         let rows = match change {
             // As in etcd, this does not count as a change of users and roles.
             AuthChange::Enable => {
@@ -115,7 +125,8 @@ impl Auth {
                     return Err(Refusal::UserExists);
                 }
                 let (id, name, password) = (self.next_revision(), name.clone(), password.clone());
-                Vec::from([self.save_user(User { id, name, password, roles: BTreeSet::new() })])
+                let user = User { id, name, password, roles: BTreeSet::new() };
+                Vec::from([self.save_user(user.within(bytes_max)?)])
             }
             AuthChange::DeleteUser { name } => {
                 self.keep_root(name)?;
@@ -142,7 +153,7 @@ impl Auth {
                 if !user.roles.insert(role.clone()) {
                     return Ok(Vec::new());
                 }
-                Vec::from([self.save_user(user)])
+                Vec::from([self.save_user(user.within(bytes_max)?)])
             }
             AuthChange::RevokeRole { user, role } => {
                 if user == ROOT {
@@ -162,7 +173,9 @@ impl Auth {
                     return Err(Refusal::RoleExists);
                 }
                 let (id, name) = (self.next_revision(), name.clone());
-                Vec::from([self.save_role(Role { id, name, permissions: BTreeMap::new() })])
+                Vec::from(
+                    [self.save_role(Role { id, name, permissions: BTreeMap::new() }.within(bytes_max)?)],
+                )
             }
             AuthChange::DeleteRole { name } => {
                 self.keep_root(name)?;
@@ -182,8 +195,8 @@ impl Auth {
                     return Err(Refusal::InvalidAuthManagement);
                 }
                 let mut role = self.known_role(role)?;
-                role.permissions.insert(range.clone(), *access);
-                Vec::from([self.save_role(role)])
+                let is_new = role.permissions.insert(range.clone(), *access).is_none();
+                Vec::from([self.save_role(if is_new { role.within(bytes_max)? } else { role })])
             }
             AuthChange::RevokePermission { role, range } => {
                 let mut role = self.known_role(role)?;
@@ -381,7 +394,7 @@ impl User {
 }
 
 /// What users, roles and tokens have in common.
-trait Row {
+trait Row: Sized {
     /// Passes all fields to a hash. Lengths come before content.
     fn feed(&self, feed: &mut dyn FnMut(&[u8]));
 
@@ -389,6 +402,10 @@ trait Row {
         let mut bytes = ROW_OVERHEAD_BYTES;
         self.feed(&mut |part| bytes += part.len() as u64);
         bytes
+    }
+
+    fn within(self, bytes_max: u64) -> Result<Self, Refusal> {
+        if self.bytes() > bytes_max { Err(Refusal::AuthRowTooLarge) } else { Ok(self) }
     }
 }
 

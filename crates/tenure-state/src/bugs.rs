@@ -52,6 +52,8 @@ pub enum Bug {
     RenewalByFollower,
     /// L2, L14: each take-over extends leases by their whole TTL, as in etcd.
     TakeOverRefills,
+    /// L1: a renewal that is answered before its entry is applied gets the whole TTL, even if its parent or its lifetime ends earlier.
+    ForecastNotCapped,
     /// K7: each turn of a large entry gets its own revision. Members may cut entries differently, so their states differ.
     SlicesShow,
     /// S5: the same as [`Bug::SlicesShow`], and members do not compare their states.
@@ -90,7 +92,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 39] = [
+    pub const ALL: [Bug; 40] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -113,6 +115,7 @@ impl Bug {
         Bug::RenewalByDeposed,
         Bug::RenewalByFollower,
         Bug::TakeOverRefills,
+        Bug::ForecastNotCapped,
         Bug::SlicesShow,
         Bug::DivergenceUnseen,
         Bug::CommitForgotten,

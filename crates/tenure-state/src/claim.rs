@@ -43,6 +43,27 @@ pub fn queue_of(resource: &[u8]) -> KeyRange {
     KeyRange::Span { start: with(b'/'), end: with(b'/' + 1) }
 }
 
+/// The resources of a sorted set whose queues contain `key`, longest first. `last_up_to` gets a prefix of the key, and returns the
+/// greatest resource up to it. The cost depends on the resources, and not on the number of slashes in the key.
+pub fn resources_above<'a>(
+    key: &[u8],
+    last_up_to: impl Fn(&[u8]) -> Option<&'a Bytes>,
+) -> impl Iterator<Item = &'a Bytes> {
+    // Resources that are still to be found are shorter than this.
+    let mut len = key.len();
+    core::iter::from_fn(move || {
+        loop {
+            let probe = &key[..key[..len].iter().rposition(|byte| *byte == b'/')?];
+            let resource = last_up_to(probe)?;
+            if resource == probe {
+                len = probe.len();
+                return Some(resource);
+            }
+            len = 1 + resource.iter().zip(probe).take_while(|(a, b)| a == b).count();
+        }
+    })
+}
+
 /// Sorts leases like the names of their claims on one resource. Claims that were created together queue in this order.
 pub fn name_order(lease: LeaseId) -> impl Ord {
     let digits = lease.0.unsigned_abs();
@@ -120,6 +141,23 @@ mod tests {
     fn other_keys_on_a_lease_are_no_claims() {
         for key in ["2a", "/2a", "a2a", "locks/002a", "locks/2A", "locks/2a/", "locks/2a/x", ""] {
             assert_eq!(resource_of(&key.into(), LeaseId(0x2a)), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_in_the_queues_of_all_resources_above_it() {
+        use alloc::collections::BTreeSet;
+        use core::ops::Bound::{Included, Unbounded};
+
+        let names = ["/", "a", "a-", "a/", "a/b", "a/b/c", "a/bb", "a/c", "b"];
+        for chosen in 0..1 << names.len() {
+            let resources = (0..).zip(names).filter(|(bit, _)| chosen >> bit & 1 == 1);
+            let resources: BTreeSet<Bytes> = resources.map(|(_, name)| name.into()).collect();
+            let last_up_to = |end: &[u8]| resources.range::<[u8], _>((Unbounded, Included(end))).next_back();
+            for key in ["", "//", "a", "a/", "a//1", "a/b/c/1", "a/bb/1", "a/bc/1", "a-/b/1", "c/1"] {
+                let expected = resources.iter().rev().filter(|name| queue_of(name).contains(key.as_bytes()));
+                assert!(resources_above(key.as_bytes(), last_up_to).eq(expected), "{key} in {resources:?}");
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crc::{CRC_32_ISCSI, CRC_64_XZ, Crc, Table};
 
 use crate::command::LEASES_FORMAT;
+use crate::effort::{self, Effort};
 use crate::fingerprint::feed_lease;
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
@@ -21,7 +22,7 @@ static CRC_64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_XZ);
 const DIGEST_BLOCK: usize = 4096;
 
 impl State {
-    /// etcd's HashKV: a CRC32C of all keys at revision `at` (0 or less: the current one), in pages of about `limit` keys. Pass the
+    /// etcd's HashKV: a CRC32C of all keys at revision `at` (0 or less: the current one), in pages of about `limit` small keys. Pass the
     /// returned cursor again until it is done. Old versions do not count, so a compaction does not change the hash of a revision.
     pub fn hash_kv(&self, cursor: HashKv, limit: usize) -> Result<HashKv, Refusal> {
         let at = self.resolve(cursor.at.0)?;
@@ -36,12 +37,19 @@ impl State {
             hash.at = at;
             digest.update(&at.0.to_le_bytes());
         }
-        let page = self.mvcc.page(&KeyRange::From(Bytes::new()), hash.next.as_ref(), at, limit.max(1))?;
-        for record in &page.records {
-            feed_record(record, &mut |bytes| digest.update(bytes));
+        let (all, from) = (KeyRange::From(Bytes::new()), hash.next.take());
+        let mut effort = Effort::new(limit.max(1));
+        for (key, record) in self.mvcc.keys_in(&all, from.as_ref(), at) {
+            if effort.is_spent() {
+                hash.next = Some(key.clone());
+                break;
+            }
+            effort.spend(record.map_or(1, |record| effort::of_record(record)));
+            if let Some(record) = record {
+                feed_record(record, &mut |bytes| digest.update(bytes));
+            }
         }
-        hash.done = page.next.is_none();
-        hash.next = page.next;
+        hash.done = hash.next.is_none();
         hash.hash = digest.finalize();
         Ok(hash)
     }

@@ -8,6 +8,8 @@
 //! always sorted first.
 
 mod check;
+mod copy;
+mod descent;
 mod extend;
 mod groups;
 mod index;
@@ -21,6 +23,7 @@ mod wheel;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+pub(crate) use self::descent::Descent;
 pub use self::groups::Group;
 use self::groups::Groups;
 use self::index::Index;
@@ -255,22 +258,10 @@ impl LeaseTable {
         ready.into_iter().chain(self.wheel.next_start()).min()
     }
 
-    /// How many leases and keys end with this lease: itself, its descendants, and all their keys.
-    pub fn weight(&self, id: LeaseId) -> usize {
-        match self.find(id) {
-            None => 0,
-            Some(lease) if !lease.has_children => 1 + lease.keys.len(),
-            Some(_) => {
-                let leases = self.subtree(id);
-                leases.iter().map(|&id| 1 + self.living(id).keys.len()).sum()
-            }
-        }
-    }
-
     /// The leases of `ids` that exist and are not below another of them, sorted by ID.
     pub(crate) fn tops(&self, ids: &[LeaseId]) -> Vec<LeaseId> {
         let found: BTreeSet<LeaseId> = ids.iter().copied().filter(|id| self.contains(*id)).collect();
-        let is_top = |id: &LeaseId| !self.above(*id).any(|lease| found.contains(&lease.terms.id));
+        let is_top = |id: &LeaseId| !self.ancestors(*id).any(|above| found.contains(&above));
         found.iter().copied().filter(is_top).collect()
     }
 
@@ -280,9 +271,9 @@ impl LeaseTable {
         core::iter::successors(self.find(id).as_ref().and_then(parent), parent)
     }
 
-    /// Whether `id` is below `ancestor` in a tree.
-    pub(crate) fn is_below(&self, id: LeaseId, ancestor: LeaseId) -> bool {
-        self.above(id).any(|lease| lease.terms.id == ancestor)
+    /// Their IDs.
+    pub(crate) fn ancestors(&self, id: LeaseId) -> impl Iterator<Item = LeaseId> {
+        self.above(id).map(|lease| lease.terms.id)
     }
 
     /// The lease whose times count for this one: itself, or the nearest lease above it that has a TTL.
@@ -292,7 +283,7 @@ impl LeaseTable {
         timed.map(Lease::row)
     }
 
-    /// Removes a lease and its descendants. Returns them in the order of [`LeaseTable::subtree`].
+    /// Removes a lease and its descendants. Returns them in the order of a [`Descent`].
     pub fn end(&mut self, id: LeaseId) -> Vec<Ended> {
         let Some(lease) = self.find(id) else { return Vec::new() };
         let (parent, deadline, has_children) = (lease.terms.parent, lease.deadline, lease.has_children);
@@ -302,26 +293,8 @@ impl LeaseTable {
         if !has_children {
             return Vec::from([self.remove(id, deadline)]);
         }
-        let leases = self.subtree(id);
+        let leases: Vec<LeaseId> = self.subtree(id).collect();
         leases.into_iter().map(|id| self.remove(id, deadline)).collect()
-    }
-
-    /// A lease and its descendants, level by level, each level sorted by ID.
-    pub(crate) fn subtree(&self, root: LeaseId) -> Vec<LeaseId> {
-        let mut leases = Vec::from([root]);
-        let mut level_start = 0;
-        while level_start < leases.len() {
-            let level_end = leases.len();
-            for position in level_start..level_end {
-                let id = leases[position];
-                if self.living(id).has_children {
-                    leases.extend(&self.children[&id]);
-                }
-            }
-            leases[level_end..].sort_unstable();
-            level_start = level_end;
-        }
-        leases
     }
 
     /// Removes `child` from the children of its parent.

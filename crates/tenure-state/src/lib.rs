@@ -9,7 +9,9 @@ extern crate alloc;
 
 mod apply;
 mod ended;
+mod ending;
 mod fingerprint;
+mod forecast;
 mod invariants;
 mod loader;
 mod mvcc;
@@ -22,6 +24,7 @@ pub mod auth;
 pub mod bugs;
 pub mod claim;
 pub mod command;
+pub mod effort;
 pub mod ids;
 pub mod jump;
 pub mod key;
@@ -34,6 +37,7 @@ pub mod txn;
 
 pub use crate::ended::{FIRST_POSITION, Fact, KEPT_MAX, Kept, Sketch};
 pub use crate::fingerprint::FINGERPRINT_FORM;
+pub use crate::forecast::Forecast;
 pub use crate::loader::Loader;
 pub use crate::permission::{Denial, Need};
 
@@ -45,11 +49,12 @@ use core::cell::Cell;
 
 use bytes::Bytes;
 
-use crate::applied::{EndedLease, LeaseRow, Meta, RangeReply, Token, TxnReply};
+use crate::applied::{EndedLease, LeaseRow, Meta, RangeReply, Token};
 use crate::apply::{Job, SLICE_MAX};
 use crate::auth::Auth;
 use crate::bugs::Bugs;
-use crate::command::{Alarm, LeaseTerms, Range, TokenHash, Txn};
+use crate::command::{Alarm, LeaseTerms, Range, TokenHash};
+use crate::effort::Effort;
 use crate::ended::EndedLeases;
 use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use crate::jump::Jump;
@@ -122,11 +127,15 @@ impl State {
         self.leases.set_bugs(bugs);
     }
 
-    /// Sets how many keys an entry may delete in one turn. The default is 4,000. It does not change results, so members may have
+    /// Sets how much [`effort`] an entry may take in one turn. The default is 4,000. It does not change results, so members may have
     /// different values. Tests use small values to reach [`Progress::Unfinished`](applied::Progress::Unfinished) quickly.
-    pub fn set_slice_max(&mut self, keys: usize) {
-        assert!(keys > 0, "a slice of nothing never ends");
-        self.slice_max = keys;
+    pub fn set_slice_max(&mut self, units: usize) {
+        assert!(units > 0, "a slice of nothing never ends");
+        self.slice_max = units;
+    }
+
+    pub fn slice_max(&self) -> usize {
+        self.slice_max
     }
 
     /// Sets the seed of the hash that finds leases. Clients must not know it, or they could choose IDs that collide. Must be called
@@ -142,7 +151,8 @@ impl State {
 
     /// Reads a whole range. For long ranges use [`State::range_page`].
     pub fn range(&self, range: &Range) -> Result<RangeReply, Refusal> {
-        self.mvcc.range(range, self.mvcc.revision())
+        let mut reading = self.mvcc.read(range.clone(), self.mvcc.revision())?;
+        Ok(reading.advance(&self.mvcc, &mut { Effort::UNLIMITED }).expect("the effort is not limited"))
     }
 
     /// The revision at which a read of revision `asked` reads. 0 or less is the current one.
@@ -179,20 +189,14 @@ impl State {
         self.mvcc.count_page(range, from, at, limit)
     }
 
-    /// Evaluates a read-only transaction at once.
-    pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, Refusal> {
-        self.evaluate(txn)
+    /// All changes from this position on, in order. Fails if it is below the compact revision.
+    pub fn history(&self, from: RevisionAt) -> Result<impl Iterator<Item = &Arc<Record>>, Refusal> {
+        self.mvcc.history(from)
     }
 
-    /// Reads about `limit` changes from revision `from` on, in whole revisions, and returns the events of the wanted keys. Fails if `from`
-    /// is below the compact revision.
-    pub fn replay(
-        &self,
-        from: Revision,
-        limit: usize,
-        is_wanted: impl Fn(&[u8]) -> bool,
-    ) -> Result<Replay, Refusal> {
-        self.mvcc.replay(from, limit, is_wanted)
+    /// The event for a change in [`State::history`]. It needs a search in the index, which costs much more than skipping a change.
+    pub fn event_of(&self, record: &Arc<Record>) -> Event {
+        self.mvcc.event_of(record)
     }
 
     /// The first revision from `from` on that has changed a key in `range`, or else the one after the current revision. `None` if the range
@@ -204,6 +208,17 @@ impl State {
     /// Whether an entry is unfinished. The state has no digest and no fingerprint then.
     pub fn is_in_entry(&self) -> bool {
         self.job.is_some()
+    }
+
+    /// Whether an unfinished entry has begun to remove leases. Unlike its other changes, this is visible. So until the entry is done, a
+    /// missing lease may still have keys, and an ended one may have a future revision.
+    pub fn is_removing_leases(&self) -> bool {
+        self.job.as_ref().is_some_and(Job::is_removing_leases)
+    }
+
+    /// The events of the unfinished entry so far.
+    pub fn unfinished_events(&self) -> &[Event] {
+        self.job.as_ref().map_or(&[], Job::events)
     }
 
     /// Index of the last entry that was applied.
@@ -239,15 +254,15 @@ impl State {
         self.leases.page(end)
     }
 
-    /// The first `limit` keys of a lease after `last` (`None`: from the start) in ascending order. Keys that an unfinished entry has
-    /// detached are missing.
+    /// The first `limit` keys of a lease after `last` (`None`: from the start) in ascending order. It includes the changes of an
+    /// unfinished entry.
     pub fn lease_keys_page(&self, id: LeaseId, last: Option<&Bytes>, limit: usize) -> Vec<Bytes> {
         self.leases.keys_behind(id, last, limit)
     }
 
     /// An upper bound for the number of keys on a lease. It is exact unless an entry is unfinished.
     pub fn lease_key_count(&self, id: LeaseId) -> usize {
-        self.leases.key_count(id) + self.job.as_ref().map_or(0, Job::event_count)
+        self.leases.key_count(id) + self.unfinished_events().len()
     }
 
     /// The lease whose times count for this one: itself, or the nearest lease above it that has a TTL.
@@ -257,7 +272,7 @@ impl State {
 
     /// Whether a lease is below `ancestor` in a tree.
     pub fn is_lease_below(&self, id: LeaseId, ancestor: LeaseId) -> bool {
-        self.leases.is_below(id, ancestor)
+        self.leases.ancestors(id).any(|above| above == ancestor)
     }
 
     /// The current version of a key.
@@ -439,14 +454,6 @@ pub struct CountPage {
     pub next: Option<Bytes>,
     /// How many index entries were looked at.
     pub looks: usize,
-}
-
-/// A part of the history.
-#[derive(Debug, Default)]
-pub struct Replay {
-    pub events: Vec<Event>,
-    /// The revision to continue with. `None` after the current revision.
-    pub next: Option<Revision>,
 }
 
 /// The progress of a HashKV request.

@@ -7,15 +7,14 @@
 mod compaction;
 mod history;
 mod index;
+mod read;
 mod tree;
 
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::applied::RangeReply;
-use crate::command::Range;
+pub(crate) use self::read::Reading;
 use crate::fingerprint::{self, Sum};
 use crate::ids::{Revision, RevisionAt};
 use crate::key::KeyRange;
@@ -23,10 +22,9 @@ use crate::mvcc::history::History;
 use crate::mvcc::index::living_at;
 use crate::mvcc::tree::{Found, Key, Tree};
 use crate::quota;
-use crate::range;
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
-use crate::{CountPage, LoadError, Page, Replay};
+use crate::{CountPage, LoadError, Page};
 
 pub(crate) struct Mvcc {
     index: Tree,
@@ -185,12 +183,20 @@ impl Mvcc {
         living_at(self.index.versions(key)?, revision)
     }
 
-    /// All versions in `range` at `revision`, in key order.
-    pub fn living_in(&self, range: &KeyRange, revision: Revision) -> impl Iterator<Item = &Arc<Record>> {
-        self.index
-            .walk(range, None, revision)
-            .keys()
-            .filter_map(move |key| living_at(&key.versions, revision))
+    /// The keys in `range` that were not deleted for good by revision `at`, in key order, starting with `from`. Each has its version at
+    /// that revision, if there is one. All members have the same keys here.
+    pub fn keys_in<'a, 'b>(
+        &'a self,
+        range: &'b KeyRange,
+        from: Option<&'b Bytes>,
+        at: Revision,
+    ) -> impl Iterator<Item = (&'a Bytes, Option<&'a Arc<Record>>)> + use<'a, 'b> {
+        self.index.walk(range, from, at).keys().map(move |key| (&key.name, living_at(&key.versions, at)))
+    }
+
+    /// Fails if a scrub may have deleted versions of this revision.
+    pub fn check_readable(&self, at: Revision) -> Result<(), Refusal> {
+        if at < self.intact_from { Err(Refusal::Compacted) } else { Ok(()) }
     }
 
     /// The revision at which a read of revision `asked` reads, if that is allowed. `current` is the latest revision that the read can see:
@@ -209,25 +215,6 @@ impl Mvcc {
         }
     }
 
-    /// Reads a range with all of its options.
-    pub fn range(&self, range: &Range, current: Revision) -> Result<RangeReply, Refusal> {
-        let at = self.resolve(range.revision, current)?;
-        let needed = range::needed(range);
-        let mut records = Vec::new();
-        let mut count = 0;
-        for record in self.living_in(&range.range, at) {
-            if records.len() == needed {
-                count += self.count(&range.range, Some(&record.key), at, usize::MAX).count as i64;
-                break;
-            }
-            records.push(Arc::clone(record));
-            range::trim(&mut records, range);
-            count += 1;
-        }
-        let (records, more) = range::finish(records, range);
-        Ok(RangeReply { revision: current, records, count, more, shown: range::shown(range) })
-    }
-
     pub fn page(
         &self,
         range: &KeyRange,
@@ -238,19 +225,17 @@ impl Mvcc {
         if at > self.revision {
             return Err(Refusal::FutureRevision);
         }
-        if at < self.intact_from {
-            return Err(Refusal::Compacted);
-        }
+        self.check_readable(at)?;
         let mut page = Page::default();
         // Keys that were created after the revision cost one look each, and there may be many of them.
         let looks_max = limit.saturating_mul(PAGE_LOOKS_PER_RECORD).saturating_add(PAGE_LOOKS_MIN);
-        for Key { name, versions, .. } in self.index.walk(range, from, at).keys() {
+        for (key, record) in self.keys_in(range, from, at) {
             if page.records.len() >= limit || page.looks >= looks_max {
-                page.next = Some(name.clone());
+                page.next = Some(key.clone());
                 break;
             }
             page.looks += 1;
-            page.records.extend(living_at(versions, at).cloned());
+            page.records.extend(record.cloned());
         }
         Ok(page)
     }
@@ -263,13 +248,11 @@ impl Mvcc {
         at: Revision,
         limit: usize,
     ) -> Result<CountPage, Refusal> {
-        if at < self.intact_from {
-            return Err(Refusal::Compacted);
-        }
+        self.check_readable(at)?;
         Ok(self.count(range, from, at, limit))
     }
 
-    fn count(&self, range: &KeyRange, from: Option<&Bytes>, at: Revision, limit: usize) -> CountPage {
+    pub fn count(&self, range: &KeyRange, from: Option<&Bytes>, at: Revision, limit: usize) -> CountPage {
         let mut page = CountPage::default();
         for found in self.index.walk(range, from, at).counting() {
             page.count += match found {
@@ -285,34 +268,12 @@ impl Mvcc {
         page
     }
 
-    pub fn replay(
-        &self,
-        from: Revision,
-        limit: usize,
-        is_wanted: impl Fn(&[u8]) -> bool,
-    ) -> Result<Replay, Refusal> {
-        if from < self.compacted {
+    /// The visible records from this position on.
+    pub fn history(&self, from: RevisionAt) -> Result<impl Iterator<Item = &Arc<Record>>, Refusal> {
+        if from.main < self.compacted {
             return Err(Refusal::Compacted);
         }
-        let mut replay = Replay::default();
-        let mut running = from;
-        for (looks, record) in self.history.from(RevisionAt { main: from, sub: 0 }).enumerate() {
-            if record.at.main > self.revision {
-                break;
-            }
-            if record.at.main > running {
-                if looks >= limit.max(1) {
-                    replay.next = Some(record.at.main);
-                    break;
-                }
-                running = record.at.main;
-            }
-            // An event needs a search in the index, which costs much more than skipping a record.
-            if is_wanted(&record.key) {
-                replay.events.push(Event { record: Arc::clone(record), prev: self.prev_of(record) });
-            }
-        }
-        Ok(replay)
+        Ok(self.history.from(from).take_while(|record| record.at.main <= self.revision))
     }
 
     pub fn next_change(&self, range: &KeyRange, from: Revision, keys_max: usize) -> Option<Revision> {
@@ -324,11 +285,12 @@ impl Mvcc {
         keys.next().is_none().then_some(first)
     }
 
-    /// The version before the revision of `record`. `None` if a compaction allows deleting it, even if no scrub has done so yet. Otherwise
-    /// the result would depend on the progress of scrubs.
-    fn prev_of(&self, record: &Record) -> Option<Arc<Record>> {
-        let known = record.at.main > self.compacted;
-        known.then(|| self.get(&record.key, record.at.main.before()).cloned()).flatten()
+    /// The event has no previous version if a compaction allows deleting it, even if no scrub has done so yet. Otherwise the result would
+    /// depend on the progress of scrubs.
+    pub fn event_of(&self, record: &Arc<Record>) -> Event {
+        let is_known = record.at.main > self.compacted;
+        let prev = is_known.then(|| self.get(&record.key, record.at.main.before()).cloned()).flatten();
+        Event { record: Arc::clone(record), prev }
     }
 }
 

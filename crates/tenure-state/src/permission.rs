@@ -6,22 +6,25 @@
 //! Once users must log in, an entry without a user is refused, unless members propose such entries themselves. Clients that had not logged
 //! in can have proposed the others before that, or through a member that did not know it yet.
 
+mod checks;
 mod visibility;
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::fmt;
+use core::task::Poll;
 
+pub(crate) use self::checks::Checks;
 use crate::State;
 use crate::applied::User;
-use crate::auth::End;
 use crate::bugs::Bug;
 use crate::claim::queue_of;
 use crate::command::{
-    Access, Alarm, AlarmAction, Command, DeleteRange, Entry, LeaseTerms, MemberChange, NewLease, Op, Put,
-    PutLease, RESERVED_FORMAT, Renewal, Txn, Write,
+    Alarm, AlarmAction, DeleteRange, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease, RESERVED_FORMAT,
+    Renewal, Txn, Write,
 };
+use crate::effort::Effort;
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
 use crate::refusal::Refusal;
@@ -35,7 +38,7 @@ pub struct Denial {
 }
 
 /// What a user needs for a request. The role `root` has all of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     Root,
     Read(KeyRange),
@@ -170,21 +173,26 @@ fn needs_no_user(write: &Write) -> bool {
 }
 
 impl State {
-    /// Refuses an entry whose user lacks a permission for any part of it.
-    pub(crate) fn authorize(&self, entry: &Entry) -> Result<(), Refusal> {
-        match &entry.command {
-            Command::Write(write) if entry.user.is_none() && needs_no_user(write) => Ok(()),
-            Command::Write(Write::Txn(_)) if self.bugs.has(Bug::TxnUnchecked) => Ok(()),
-            Command::Write(write) => self.may(entry.user.as_deref(), || needs(write)),
-            // What is left of it is checked as a write.
-            Command::Invalid(_) => Ok(()),
-            // Only leaders propose these.
-            Command::Nothing
-            | Command::Scrub { .. }
-            | Command::LeaseStep(_)
-            | Command::TakeOver { .. }
-            | Command::UseFormat { .. }
-            | Command::Jump { .. } => Ok(()),
+    /// The checks that a write of this user must pass. `None` if it needs none. Refuses it if the user is unknown.
+    pub(crate) fn checks_for(&self, user: Option<&str>, write: &Write) -> Result<Option<Checks>, Refusal> {
+        let is_unchecked = matches!(write, Write::Txn(_)) && self.bugs.has(Bug::TxnUnchecked);
+        if is_unchecked || (user.is_none() && needs_no_user(write)) {
+            return Ok(None);
+        }
+        let limited = self.limited(user).map_err(|missing| self.deny(user, missing))?;
+        Ok(limited.map(|_| Checks::new(needs(write))))
+    }
+
+    /// Continues the checks of a write. Returns whether all have passed, and refuses the write if one fails.
+    pub(crate) fn authorize(
+        &self,
+        user: Option<&str>,
+        checks: &mut Checks,
+        effort: &mut Effort,
+    ) -> Result<bool, Refusal> {
+        match self.next_missing(user, checks, effort) {
+            Poll::Ready(Some(need)) => Err(self.deny(user, Some(need))),
+            result => Ok(result.is_ready()),
         }
     }
 
@@ -202,26 +210,42 @@ impl State {
         })
     }
 
-    /// Whether a user may renew a lease. The answer can change with the keys of the lease, and with [`crate::applied::AuthSettings`].
-    pub fn may_renew(&self, user: Option<&str>, lease: LeaseId) -> Result<(), Refusal> {
-        self.may(user, || Vec::from([Need::Lease(lease)]))
+    /// Whether a user may renew all these leases. The answer can change with their keys, and with [`crate::applied::AuthSettings`].
+    pub fn may_renew(&self, user: Option<&str>, ids: &[LeaseId]) -> Result<(), Refusal> {
+        self.may(user, || ids.iter().copied().map(Need::Lease).collect())
     }
 
     /// The leases of `ids` that a user may not renew. Records no denial.
     pub fn unrenewable(&self, user: Option<&str>, ids: &[LeaseId]) -> BTreeSet<LeaseId> {
-        ids.iter().copied().filter(|id| !self.has(user, Need::Lease(*id))).collect()
+        let mut ids: BTreeSet<LeaseId> = ids.iter().copied().collect();
+        ids.retain(|id| !self.has(user, Need::Lease(*id)));
+        ids
     }
 
-    /// The leases that keep their TTL in a renewal, in ascending order. A shorter TTL would end them before their holder's next renewal, so it
-    /// needs the permission to revoke them. Refusing the renewal instead would let a key on a child block the renewals of its parent.
-    pub(crate) fn protected_from(&self, user: Option<&str>, renewal: &Renewal) -> Vec<LeaseId> {
-        let Some(ttl) = renewal.ttl.filter(|_| self.format >= RESERVED_FORMAT && self.auth.is_enabled())
-        else {
-            return Vec::new();
-        };
-        let is_longer = |id: &LeaseId| self.leases.terms(*id).is_some_and(|terms| terms.ttl > ttl);
+    /// The checks that decide which leases keep their TTL in a renewal. A shorter TTL would end them before their holder's next renewal, so
+    /// it needs the permission to revoke them. Refusing the renewal instead would let a key on a child block the renewals of its parent.
+    pub(crate) fn checks_to_shorten(&self, renewal: &Renewal) -> Checks {
+        let ttl = renewal.ttl.filter(|_| self.format >= RESERVED_FORMAT && self.auth.is_enabled());
+        let is_longer =
+            |id: &LeaseId| ttl.zip(self.leases.terms(*id)).is_some_and(|(ttl, old)| old.ttl > ttl);
         let longer: BTreeSet<LeaseId> = renewal.ids.iter().copied().filter(is_longer).collect();
-        longer.into_iter().filter(|id| !self.has(user, Need::Tree(*id))).collect()
+        Checks::new(longer.into_iter().map(Need::Tree).collect())
+    }
+
+    /// Continues these checks, and adds the leases that keep their TTL, in ascending order. Returns whether all are known.
+    pub(crate) fn find_protected(
+        &self,
+        user: Option<&str>,
+        checks: &mut Checks,
+        protected: &mut Vec<LeaseId>,
+        effort: &mut Effort,
+    ) -> bool {
+        loop {
+            match self.next_missing(user, checks, effort) {
+                Poll::Ready(Some(Need::Tree(id))) => protected.push(id),
+                result => return result.is_ready(),
+            }
+        }
     }
 
     /// Whether somebody has logged in. That is enough for what tells nothing about keys, leases and users.
@@ -250,10 +274,13 @@ impl State {
     }
 
     fn may(&self, user: Option<&str>, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Refusal> {
-        let Err(missing) = self.check(user, needs) else { return Ok(()) };
-        let user = user.ok_or(Refusal::UserEmpty)?.to_string();
-        self.denial.set(Some(Denial { user, missing }));
-        Err(Refusal::PermissionDenied)
+        self.check(user, needs).map_err(|missing| self.deny(user, missing))
+    }
+
+    fn deny(&self, user: Option<&str>, missing: Option<Need>) -> Refusal {
+        let Some(user) = user else { return Refusal::UserEmpty };
+        self.denial.set(Some(Denial { user: user.to_string(), missing }));
+        Refusal::PermissionDenied
     }
 
     fn has(&self, user: Option<&str>, need: Need) -> bool {
@@ -262,64 +289,32 @@ impl State {
 
     /// Fails with what is missing. `None`: nobody has logged in, or the user does not exist.
     fn check(&self, user: Option<&str>, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Option<Need>> {
+        let Some(user) = self.limited(user)? else { return Ok(()) };
+        match Checks::new(needs()).next_missing(self, user, &mut { Effort::UNLIMITED }) {
+            Poll::Ready(Some(need)) => Err(Some(need)),
+            Poll::Ready(None) => Ok(()),
+            Poll::Pending => unreachable!("the effort is not limited"),
+        }
+    }
+
+    /// The user whose permissions count. `None` if the user may do everything. Fails like [`State::check`].
+    fn limited(&self, user: Option<&str>) -> Result<Option<&User>, Option<Need>> {
         if !self.auth.is_enabled() {
-            return Ok(());
+            return Ok(None);
         }
         // The user may have been deleted since the request.
         let user = user.and_then(|name| self.auth.user(name)).ok_or(None)?;
-        if user.is_root() {
-            return Ok(());
-        }
-        let missing = needs().into_iter().find(|need| !self.allows(user, need));
-        missing.map_or(Ok(()), |need| Err(Some(need)))
+        Ok(Some(user).filter(|user| !user.is_root()))
     }
 
-    fn allows(&self, user: &User, need: &Need) -> bool {
-        match need {
-            Need::Root => false,
-            Need::Read(range) => self.auth.covers(user, Access::Read, range),
-            Need::Write(range) => self.auth.covers(user, Access::Write, range),
-            Need::Lease(id) => {
-                !self.is_reserved_for_other(user, *id) && self.covers_keys_of(user, Access::Write, *id)
-            }
-            Need::Attach(id) if self.format < RESERVED_FORMAT || self.is_granted_to(user, *id) => {
-                self.allows(user, &Need::Lease(*id))
-            }
-            Need::Tree(id) | Need::Attach(id) => {
-                let tree = if self.leases.contains(*id) { self.leases.subtree(*id) } else { Vec::new() };
-                tree.into_iter().all(|lease| self.allows(user, &Need::Lease(lease)))
-            }
-            // If the same entry grants the parent, so does the same user.
-            Need::Parent(id) => !self.leases.contains(*id) || self.is_granted_to(user, *id),
-            Need::See(id) => {
-                let is_bare = self.leases.key_from(*id, &[]).is_none();
-                let is_owned = self.leases.terms(*id).is_some_and(|terms| !terms.details().user.is_empty());
-                self.is_granted_to(user, *id)
-                    || !(is_bare && is_owned) && self.covers_keys_of(user, Access::Read, *id)
-            }
-        }
-    }
-
-    fn is_granted_to(&self, user: &User, lease: LeaseId) -> bool {
-        self.leases.terms(lease).is_some_and(|terms| terms.details().user == user.name)
-    }
-
-    fn is_reserved_for_other(&self, user: &User, lease: LeaseId) -> bool {
-        let details = self.leases.terms(lease).map(LeaseTerms::details);
-        details.is_some_and(|details| details.reserved && details.user != user.name)
-            && !self.bugs.has(Bug::ReservationIgnored)
-    }
-
-    /// Skips keys that one permission covers, because a lease may have very many.
-    fn covers_keys_of(&self, user: &User, access: Access, lease: LeaseId) -> bool {
-        let mut next = self.leases.key_from(lease, &[]);
-        while let Some(key) = next {
-            match self.auth.reach(user, access, key) {
-                None => return false,
-                Some(End::Never) => return true,
-                Some(End::Before(end)) => next = self.leases.key_from(lease, end),
-            }
-        }
-        true
+    /// For a user that [`State::checks_for`] has accepted.
+    fn next_missing(
+        &self,
+        user: Option<&str>,
+        checks: &mut Checks,
+        effort: &mut Effort,
+    ) -> Poll<Option<Need>> {
+        let limited = self.limited(user).expect("users do not change during an entry");
+        limited.map_or(Poll::Ready(None), |user| checks.next_missing(self, user, effort))
     }
 }

@@ -56,11 +56,11 @@ pub fn trim(records: &mut Vec<Arc<Record>>, range: &Range) {
     if records.len() < TRIM_MIN || !is_cut_after_sort(range) {
         return;
     }
-    // One more than the limit shows whether there are more.
-    let keep = usize::try_from(range.limit).unwrap_or(usize::MAX).saturating_add(1);
-    if records.len() < keep.saturating_mul(2) {
+    if records.len() < kept_max(range) {
         return;
     }
+    // One more than the limit shows whether there are more.
+    let keep = kept_max(range) / 2;
     if has_bounds(range) {
         records.retain(|record| is_within_bounds(record, range));
     }
@@ -70,6 +70,22 @@ pub fn trim(records: &mut Vec<Arc<Record>>, range: &Range) {
         }
         records.truncate(keep);
     }
+}
+
+/// Whether [`finish`] must reorder the records.
+pub(crate) fn is_sorted(range: &Range) -> bool {
+    !range.count_only && !is_sorted_as_stored(range.sort)
+}
+
+/// How many records [`trim`] leaves at most, if there are many.
+pub(crate) fn kept_max(range: &Range) -> usize {
+    let limit = usize::try_from(range.limit).ok().filter(|limit| *limit > 0);
+    limit.map_or(usize::MAX, |limit| limit.saturating_add(1).saturating_mul(2))
+}
+
+/// The additional [effort](crate::effort) of sorting values of this size. Each is compared many times.
+pub(crate) fn sort_effort(range: &Range, value_bytes: usize) -> usize {
+    if is_sorted(range) && range.sort.target == SortTarget::Value { value_bytes / 64 } else { 0 }
 }
 
 /// Fewer records than this are not trimmed.

@@ -31,6 +31,12 @@ pub enum Refusal {
     /// A key with the name of the claim exists without the lease.
     #[error("the key of the claim already exists")]
     ClaimExists,
+    /// See [`crate::txn::KEYS_READ_MAX`].
+    #[error("transaction reads too many keys")]
+    TxnReadsTooMuch,
+    /// See [`crate::auth::ROW_BYTES_MAX`].
+    #[error("user or role is too large")]
+    AuthRowTooLarge,
     #[error("database space exceeded")]
     NoSpace,
     /// Members differ, and no majority agrees.

@@ -1,15 +1,17 @@
 //! Writes and deletes keys. Only this file creates records and events, and attaches keys to leases.
 
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::mem;
 
 use bytes::Bytes;
 
 use crate::State;
-use crate::applied::{Change, EndedLease};
-use crate::command::{Put, PutLease};
+use crate::applied::{Change, DeleteReply, EndedLease};
+use crate::command::{DeleteRange, Put, PutLease};
+use crate::effort::{self, Effort};
 use crate::ids::{LeaseId, Revision, RevisionAt};
-use crate::key::KeyRange;
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
 
@@ -23,11 +25,13 @@ pub(crate) struct Draft {
     main: Revision,
     /// How many records this revision has.
     sub: u32,
-    /// How many records the reads of a transaction have returned.
-    pub read_count: usize,
+    /// The work of this turn.
+    pub effort: Effort,
     pub events: Vec<Event>,
     pub changes: Vec<Change>,
-    pub ended: Vec<EndedLease>,
+    /// The leases that end. They move to `ended` when the state keeps them.
+    pub described: VecDeque<EndedLease>,
+    pub ended: Vec<Arc<EndedLease>>,
     /// The date of the entry.
     pub unix_ms: u64,
     /// The user to name in the leases that the entry ends.
@@ -35,14 +39,15 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    pub fn new(current: Revision, unix_ms: u64) -> Draft {
+    pub fn new(current: Revision, unix_ms: u64, effort: Effort) -> Draft {
         let (events, changes, ended) = (Vec::new(), Vec::new(), Vec::new());
         Draft {
             main: current.next(),
             sub: 0,
-            read_count: 0,
+            effort,
             events,
             changes,
+            described: VecDeque::new(),
             ended,
             unix_ms,
             revoked_by: None,
@@ -63,6 +68,49 @@ impl Draft {
     pub fn next_revision(&mut self) {
         self.main = self.revision().next();
         self.sub = 0;
+    }
+
+    /// Makes room for more records. Otherwise, one turn would have to copy all earlier ones.
+    pub fn reserve(&mut self, record_count: usize) {
+        self.events.reserve(record_count);
+        self.changes.reserve(record_count);
+    }
+}
+
+/// A range that is being deleted, over several turns if it has many keys.
+pub(crate) struct Deleting {
+    delete: DeleteRange,
+    /// The key to continue with.
+    next: Option<Bytes>,
+    reply: DeleteReply,
+}
+
+impl Deleting {
+    pub(crate) fn new(delete: DeleteRange) -> Deleting {
+        Deleting { delete, next: None, reply: DeleteReply::default() }
+    }
+
+    /// Returns the reply once all keys are deleted.
+    pub(crate) fn advance(&mut self, state: &mut State, draft: &mut Draft) -> Option<DeleteReply> {
+        let (range, from) = (&self.delete.range, self.next.take());
+        let (mut records, mut planned) = (Vec::new(), draft.effort);
+        for (key, record) in state.mvcc.keys_in(range, from.as_ref(), draft.revision()) {
+            if planned.is_spent() {
+                self.next = Some(key.clone());
+                let rest = state.mvcc.count(range, Some(key), draft.revision(), usize::MAX);
+                draft.reserve(records.len() + rest.count as usize);
+                break;
+            }
+            planned.spend(effort::of_key(key.len()));
+            records.extend(record.cloned());
+        }
+        records.iter().for_each(|record| state.delete(record, draft));
+        self.reply.deleted += records.len() as i64;
+        if self.delete.prev {
+            self.reply.prevs.extend(records);
+        }
+        self.reply.revision = draft.revision();
+        self.next.is_none().then(|| mem::take(&mut self.reply))
     }
 }
 
@@ -96,15 +144,6 @@ impl State {
         let lease_before = before.as_ref().map_or(LeaseId::NONE, |before| before.lease);
         self.move_key(&record.key, lease_before, record.lease);
         Ok(before)
-    }
-
-    /// Deletes all keys of `range` and returns the deleted versions in key order.
-    pub(crate) fn delete_range(&mut self, range: &KeyRange, draft: &mut Draft) -> Vec<Arc<Record>> {
-        let living: Vec<_> = self.mvcc.living_in(range, draft.revision()).cloned().collect();
-        for record in &living {
-            self.delete(record, draft);
-        }
-        living
     }
 
     /// Deletes a key. `record` is its current version.
@@ -152,6 +191,7 @@ impl State {
         let is_again = before.as_ref().is_some_and(|before| before.at.main == draft.main);
         let before = before.filter(|before| !before.is_tombstone());
         let prev = if is_again { self.mvcc.get(key, draft.main.before()).cloned() } else { before.clone() };
+        draft.effort.spend(effort::of_record(&record));
         draft.changes.push(Change::Record(Arc::clone(&record)));
         draft.events.push(Event { record: Arc::clone(&record), prev });
         (record, before)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::claim::{queue_of, resource_of};
+use tenure_state::claim::{queue_of, resource_of, resources_above};
 use tenure_state::command::LeaseTerms;
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::record::{Event, Record};
@@ -61,16 +61,14 @@ impl Queues {
 
     /// A key was in the queues for all resources above it.
     fn key_left(&mut self, key: &Bytes, lease: LeaseId, create: Revision) {
-        let claimed = resource_of(key, lease);
-        for (end, _) in key.iter().enumerate().filter(|(_, byte)| **byte == b'/') {
-            let resource = key.slice(..end);
-            let first = (resource, LeaseId(i64::MIN));
-            let is_wanted = self.leases.range(&first..).next().is_some_and(|(wanted, _)| *wanted == first.0);
-            // Leases of etcd's clients are not in the list, but they queue for each other.
-            if is_wanted || claimed.as_ref() == Some(&first.0) {
-                let oldest = self.left.entry(first.0).or_insert(create);
-                *oldest = create.min(*oldest);
-            }
+        let last_up_to = |end: &[u8]| {
+            let last = self.leases.range(..=(key.slice(..end.len()), LeaseId(i64::MAX))).next_back();
+            last.map(|(resource, _)| resource)
+        };
+        // Leases of etcd's clients are not in the list, but they queue for each other.
+        for resource in resources_above(key, last_up_to).cloned().chain(resource_of(key, lease)) {
+            let oldest = self.left.entry(resource).or_insert(create);
+            *oldest = create.min(*oldest);
         }
     }
 

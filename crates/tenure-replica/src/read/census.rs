@@ -6,12 +6,13 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
 use tenure_state::applied::{Change, LeaseRow};
-use tenure_state::claim::{queue_of, resource_of};
+use tenure_state::claim::{queue_of, resource_of, resources_above};
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::lease::Group;
 use tenure_state::record::Record;
@@ -127,10 +128,11 @@ impl Census {
                     next.queues.remove(&self.forget(*id).unwrap_or_default());
                 }
                 Change::Record(record) => {
-                    // A key is in the queues for all resources above it.
-                    let slashes = record.key.iter().enumerate().filter(|(_, byte)| **byte == b'/');
-                    let queues = slashes.filter_map(|(end, _)| self.queues.get_key_value(&record.key[..end]));
-                    next.queues.extend(queues.map(|(resource, _)| resource.clone()));
+                    let last_up_to = |end: &[u8]| {
+                        let last = self.queues.range::<[u8], _>((Unbounded, Included(end))).next_back();
+                        last.map(|(resource, _)| resource)
+                    };
+                    next.queues.extend(resources_above(&record.key, last_up_to).cloned());
                 }
                 _ => {}
             }

@@ -1,13 +1,13 @@
-//! Reads all leases, or the keys on one, in pages.
+//! Reads all leases, or the keys on one, in pages. The answer waits for the end of an unfinished entry.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::applied::Change;
+use tenure_state::applied::{Change, LeaseRow};
 use tenure_state::ids::{LeaseId, Nanos};
 
-use super::{PAGE, remaining};
+use super::PAGE;
 use crate::effect::{Answer, TimeToLive};
 use crate::listed::Listed;
 
@@ -17,6 +17,8 @@ pub(super) enum ListRead {
     Leases { user: Option<Arc<str>>, end: usize, list: Listed<LeaseId, Nanos> },
     /// The keys behind `last` are missing. `clock` is the lease clock when they were asked for.
     Keys { user: Option<Arc<str>>, id: LeaseId, clock: Nanos, last: Option<Bytes>, list: Listed<Bytes, ()> },
+    /// One lease without its keys, which only waits.
+    Lease { id: LeaseId, clock: Nanos },
 }
 
 impl ListRead {
@@ -28,11 +30,12 @@ impl ListRead {
         ListRead::Keys { user, id, clock, last: None, list: Listed::default() }
     }
 
-    /// Another state took the place of the one that was read.
+    /// Forgets what was read.
     pub(super) fn restart(&mut self) {
         *self = match self {
             ListRead::Leases { user, .. } => ListRead::leases(user.take()),
             ListRead::Keys { user, id, clock, .. } => ListRead::keys(user.take(), *id, *clock),
+            ListRead::Lease { .. } => return,
         };
     }
 
@@ -55,6 +58,7 @@ impl ListRead {
                     _ => None,
                 }))
             }
+            ListRead::Lease { .. } => {}
         }
     }
 
@@ -94,6 +98,38 @@ impl ListRead {
                     }))
                 })
             }
+            ListRead::Lease { id, clock } => (!state.is_in_entry()).then(|| {
+                Answer::TimeToLive(time_to_live(state, None, *id, false, (*clock).max(state.clock())))
+            }),
         }
     }
+}
+
+/// The answer for a lease with few keys.
+pub(super) fn time_to_live(
+    state: &State,
+    user: Option<&str>,
+    id: LeaseId,
+    keys: bool,
+    clock: Nanos,
+) -> Option<TimeToLive> {
+    let row = state.lease_timing(id)?;
+    Some(TimeToLive {
+        ttl: row.terms.ttl,
+        remaining: remaining(&row, clock),
+        keys: if keys {
+            state
+                .lease_keys(id)
+                .into_iter()
+                .filter(|key| state.sees_key(user, key))
+                .map(|key| (key, ()))
+                .collect()
+        } else {
+            Listed::default()
+        },
+    })
+}
+
+fn remaining(row: &LeaseRow, clock: Nanos) -> Nanos {
+    row.usable_until().saturating_sub(clock).min(row.terms.ttl)
 }

@@ -49,6 +49,10 @@ impl LongRead {
                 *looks = looks.saturating_sub(PAGE.records);
                 read.advance(state)
             }
+            LongRead::Ended(_) if state.is_removing_leases() => {
+                *looks = looks.saturating_sub(PAGE.records);
+                None
+            }
             LongRead::Ended(read) => read.advance(state, looks).map(Answer::LeaseTable),
             // While an entry is partly applied, there is no fingerprint, and leases still exist whose keys may be gone.
             LongRead::Table(_) | LongRead::Queues(_) | LongRead::Fingerprint if state.is_in_entry() => {
@@ -97,12 +101,12 @@ impl LongRead {
         }
     }
 
-    /// A snapshot replaced the state.
-    pub(super) fn state_replaced(&mut self, state: &State) {
+    /// The state has changed in ways that were not noted.
+    pub(super) fn start_again(&mut self, state: &State) {
         match self {
             LongRead::List(list) => list.restart(),
             LongRead::Table(read) => read.restart(state),
-            // The others read what is the same in both states, or notice if it is gone.
+            // The others read what does not change, or notice if it is gone.
             LongRead::Range(_)
             | LongRead::Txn(_)
             | LongRead::HashKv(_)

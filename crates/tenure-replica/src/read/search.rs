@@ -146,8 +146,9 @@ impl Search {
             Source::Prefix(next) => {
                 let range = KeyRange::prefix(self.query.key_prefix.clone());
                 let page = state.range_page(&range, next.as_ref(), at, PAGE.records)?;
-                for record in page.records.iter().filter(|record| !record.lease.is_none()) {
-                    self.consider(state, census, record.lease.0, record.lease);
+                let leases: BTreeSet<LeaseId> = page.records.iter().map(|record| record.lease).collect();
+                for id in leases.into_iter().filter(|id| !id.is_none()) {
+                    self.consider(state, census, id.0, id);
                 }
                 (page.next.map(|next| Source::Prefix(Some(next))), page.looks)
             }

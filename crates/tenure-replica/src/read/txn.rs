@@ -5,20 +5,17 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::command::{Compare, CompareTarget, Op, Txn};
+use tenure_state::command::{Op, Txn};
+use tenure_state::effort::Effort;
 use tenure_state::ids::{Nanos, Revision};
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
-use tenure_state::txn::{check_revision, holds_for};
+use tenure_state::txn::{Comparing, check_revision};
 
 use super::Room;
 use super::range::RangeRead;
 use crate::effect::{RangePage, TxnPage};
-
-/// Comparing this number of bytes takes as long as reading one record.
-const LOOK_BYTES: usize = 256;
 
 pub(super) struct TxnRead {
     at: Revision,
@@ -38,16 +35,8 @@ pub(super) struct TxnRead {
 }
 
 enum Phase {
-    Compare(Comparing),
+    Compare(Txn, Comparing),
     Read(Reading),
-}
-
-struct Comparing {
-    txn: Txn,
-    /// The current comparison, the key to continue from, and whether its range contained any key so far.
-    place: usize,
-    next: Option<Bytes>,
-    found: bool,
 }
 
 struct Reading {
@@ -72,7 +61,7 @@ impl TxnRead {
             oldest: asked.filter(|asked| *asked >= compacted).fold(at, Revision::min),
             since,
             ranges: 0,
-            phase: Phase::Compare(Comparing { txn, place: 0, next: None, found: false }),
+            phase: Phase::Compare(txn, Comparing::default()),
             page: Vec::new(),
             page_records: 0,
             page_bytes: 0,
@@ -87,9 +76,12 @@ impl TxnRead {
         room: Room,
         looks: &mut usize,
     ) -> Result<Option<TxnPage>, Refusal> {
-        if let Phase::Compare(comparing) = &mut self.phase {
-            let Some(succeeded) = comparing.advance(state, self.at, room, looks)? else { return Ok(None) };
-            let txn = std::mem::take(&mut comparing.txn);
+        if let Phase::Compare(txn, comparing) = &mut self.phase {
+            let mut effort = Effort::new(*looks);
+            let decided = comparing.advance(state, &txn.compare, self.at, &mut effort)?;
+            *looks = effort.left();
+            let Some(succeeded) = decided else { return Ok(None) };
+            let txn = std::mem::take(txn);
             self.ranges = txn.branch(succeeded).len();
             self.phase = Phase::Read(self.begin_reading(txn, succeeded)?);
         }
@@ -129,48 +121,6 @@ impl TxnRead {
         }
         rest.reverse();
         Ok(Reading { succeeded, current: rest.pop(), rest })
-    }
-}
-
-impl Comparing {
-    /// Whether all comparisons are true. `None` if this is not known yet.
-    fn advance(
-        &mut self,
-        state: &State,
-        at: Revision,
-        room: Room,
-        looks: &mut usize,
-    ) -> Result<Option<bool>, Refusal> {
-        while let Some(compare) = self.txn.compare.get(self.place) {
-            if *looks == 0 {
-                return Ok(None);
-            }
-            // Comparing values can take much longer than reading a record.
-            let look_cost = 1 + value_bytes(compare) / LOOK_BYTES;
-            let limit = room.records.min(*looks / look_cost).max(1);
-            let page = state.range_page(&compare.range, self.next.as_ref(), at, limit)?;
-            *looks = looks.saturating_sub(page.looks.max(1) + page.records.len() * (look_cost - 1));
-            if !page.records.iter().all(|record| holds_for(Some(record), compare)) {
-                return Ok(Some(false));
-            }
-            self.found |= !page.records.is_empty();
-            self.next = page.next;
-            if self.next.is_none() {
-                if !self.found && !holds_for(None, compare) {
-                    return Ok(Some(false));
-                }
-                self.place += 1;
-                self.found = false;
-            }
-        }
-        Ok(Some(true))
-    }
-}
-
-fn value_bytes(compare: &Compare) -> usize {
-    match &compare.target {
-        CompareTarget::Value(value) => value.len(),
-        _ => 0,
     }
 }
 

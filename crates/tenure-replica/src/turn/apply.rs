@@ -12,13 +12,14 @@ use crate::commit::{Kind, Outcome, Running};
 use crate::effect::{Answer, Checkpoint, Effect, Failure, Halt};
 use crate::entry::Reconfig;
 use crate::ids::ProposalId;
+use crate::lookahead::Lookahead;
 use crate::proposals::Pending;
 use crate::{Replica, watch};
 
 impl Replica {
     /// Applies as many entries as a turn may.
     pub(crate) fn apply(&mut self, now: Nanos) {
-        if !self.commits.has_work() {
+        if !self.commits.has_work() || self.hub.is_publishing() {
             return;
         }
         // Renewals of this turn. The next denials are those of entries.
@@ -41,19 +42,19 @@ impl Replica {
             self.lease_changes.applied(&self.state, &applied);
             outcome.term = Some(running.term);
             outcome.has_jump |= matches!(running.kind, Kind::Jump { .. });
-            outcome.events.append(&mut applied.events);
-            outcome.changes.append(&mut applied.changes);
+            outcome.take_from(&mut applied);
             if !applied.ended.is_empty() {
                 self.effects.push(Effect::LeasesEnded(std::mem::take(&mut applied.ended)));
             }
             self.entry_applied(now, running, applied, revision, denial);
         }
-        self.reads.note(&outcome.changes);
+        self.lease_changes.applying(&self.state);
+        self.reads.note(&self.state, &outcome.changes);
         let mut outputs = watch::Outputs::new();
         if self.tell_auth() {
             self.hub.permissions_changed(&self.state, &mut outputs);
         }
-        self.hub.publish(&self.state, &outcome.events, &mut outputs);
+        self.hub.publish(&self.state, outcome.events, &mut outputs);
         self.tell_watchers(outputs);
         if let Some(term) = outcome.term {
             self.consensus.applied(self.state.applied());
@@ -71,6 +72,23 @@ impl Replica {
         // After the rows that must be in it.
         if self.old_versions.take_flush() || outcome.has_jump {
             self.effects.push(Effect::FlushCheckpoint);
+        }
+    }
+
+    /// Answers renewals whose step is committed, but waits behind other entries.
+    pub(crate) fn renew_ahead(&mut self) {
+        self.lookahead.take_if(|lookahead| lookahead.is_outdated(&self.state));
+        if !self.is_behind() || self.renewals.waiting_since().is_none() {
+            return;
+        }
+        let start = || Lookahead::new(&self.state, self.consensus.committed());
+        let mut answers = Vec::new();
+        for (batches, renewed) in self.lookahead.get_or_insert_with(start).advance(&self.state, &self.commits)
+        {
+            self.renewals.answer_ahead(&batches, &renewed, |ticket, answer| answers.push((ticket, answer)));
+        }
+        for (ticket, answer) in answers {
+            self.answer(ticket, Ok(answer));
         }
     }
 

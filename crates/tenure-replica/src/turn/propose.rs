@@ -67,7 +67,7 @@ impl Replica {
         if self.reads.wants_step(self.lease_steps.expiring_proposed()) {
             self.lease_steps.want_another();
         }
-        let entries = self.lease_steps.propose(
+        let mut entries = self.lease_steps.propose(
             now,
             self.role.term,
             self.config.grace,
@@ -75,6 +75,10 @@ impl Replica {
             &mut self.state,
             &mut self.renewals,
         );
+        if entries.is_empty() && self.is_behind() {
+            let committed = self.consensus.committed();
+            entries = self.lease_steps.propose_extra(now, self.role.term, committed, &mut self.renewals);
+        }
         if !entries.is_empty() {
             let leader = self.leader_values(now, None);
             let jump = self.jump_before_take_over(now);
@@ -84,6 +88,7 @@ impl Replica {
             });
             let accepted = self.consensus.propose(jump.into_iter().chain(data).collect());
             self.answer_early(&entries);
+            self.lease_steps.logged(self.consensus.last().1);
             self.lease_steps.proposed(now, entries, accepted, &mut self.renewals);
         }
     }

@@ -44,8 +44,7 @@ impl Replica {
             }
             Input::Renew { ticket, ids, pace, only_exceptions } => {
                 // Renewals have no log entry of their own that could be refused.
-                let permit = |id| self.state.may_renew(user.as_deref(), id);
-                if let Err(refusal) = ids.iter().copied().try_for_each(permit) {
+                if let Err(refusal) = self.state.may_renew(user.as_deref(), &ids) {
                     return self.answer(ticket, Err(refusal.into()));
                 }
                 let delay = Delay::of(pace, &ids, &self.delay_view(now));
@@ -284,13 +283,14 @@ impl Replica {
         self.replace_state(state);
         self.divergence.replaced();
         self.commits.clear();
+        self.lookahead = None;
         self.checkpointed = applied;
-        self.hub.jumped(&self.state);
+        let mut outputs = watch::Outputs::new();
+        self.hub.jumped(&self.state, &mut outputs);
         if self.tell_auth() {
-            let mut outputs = watch::Outputs::new();
             self.hub.permissions_changed(&self.state, &mut outputs);
-            self.tell_watchers(outputs);
         }
+        self.tell_watchers(outputs);
         // The snapshot may contain what clients wait for, or not.
         self.give_up_unknown();
         for ticket in self.old_versions.restart(self.state.compacted().0 > 0) {

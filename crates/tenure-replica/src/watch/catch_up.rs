@@ -1,21 +1,30 @@
 //! Serves watchers that are behind from history, and sends progress notifications.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use tenure_state::State;
 use tenure_state::bugs::Bug;
-use tenure_state::ids::{Nanos, Revision};
+use tenure_state::ids::{Nanos, Revision, RevisionAt};
 
-use super::group::Hit;
-use super::index::GroupKey;
-use super::run::Run;
-use super::{Hub, Outputs, Place, WATCHERS_PER_TURN, WatcherKey};
+use super::run::Runs;
+use super::{Hub, Outputs, Place, WATCHERS_PER_TURN, WatcherKey, effort_of_turn};
 use crate::effect::WatchOutput;
 use crate::ids::StreamId;
 
 /// Looking at this many keys costs less than reading a part of history.
 const SKIP_KEYS_MAX: usize = 128;
+
+/// A part of history that is being read. It has whole revisions.
+pub(super) struct Scan {
+    from: Revision,
+    /// The revision after the part.
+    end: Revision,
+    /// Where to continue.
+    next: RevisionAt,
+    /// The watchers that it serves, as in [`Hub::behind`].
+    served: Vec<(Revision, WatcherKey)>,
+    runs: Runs,
+}
 
 impl Hub {
     /// Ends the watchers whose next revision was compacted. Returns false if there are more of them.
@@ -38,12 +47,27 @@ impl Hub {
         false
     }
 
-    /// Reads a part of history for all watchers that need it.
-    ///
+    /// Reads a part of history for all watchers that need it. If there are very many events, the next calls continue with it.
+    pub(super) fn scan(&mut self, state: &State, out: &mut Outputs) {
+        let unfinished = self.scan.take().filter(|scan| scan.from >= state.compacted());
+        let Some(mut scan) = unfinished.or_else(|| self.begin_scan(state)) else { return };
+        let records = state.history(scan.next).expect("the scan is not below the compact revision");
+        let mut effort = effort_of_turn(state);
+        for record in records.take_while(|record| record.at.main < scan.end) {
+            if effort.is_spent() {
+                self.scan = Some(Scan { next: record.at, ..scan });
+                return;
+            }
+            let (event, number) = (|| state.event_of(record), self.scan_count);
+            self.groups.add(record, event, |group| group.scan == number, &mut scan.runs, &mut effort);
+        }
+        self.finish_scan(scan, state, out);
+    }
+
     /// Every other call continues a sweep from the oldest needed revision to the current one. The sweep serves all watchers that it meets,
     /// so many watchers at different revisions cost no more than the one that is furthest behind. The calls in between serve the watchers
     /// that are closest to the current revision, so that they need not wait for the sweep.
-    pub(super) fn scan(&mut self, state: &State, out: &mut Outputs) {
+    fn begin_scan(&mut self, state: &State) -> Option<Scan> {
         self.sweeping = !self.sweeping;
         let place = if self.sweeping {
             let rest = (Bound::Excluded(self.swept), Bound::Unbounded);
@@ -51,11 +75,13 @@ impl Hub {
         } else {
             self.behind.last()
         };
-        let Some((from, _)) = place.copied() else { return };
-        let part = state
-            .replay(from, self.config.replay_limit, |key| self.groups.has_unsynced(key))
-            .expect("whoever needs what was compacted is not behind any more");
-        let end = part.next.unwrap_or(self.revision.next());
+        let (from, _) = place.copied()?;
+        let next = RevisionAt { main: from, sub: 0 };
+        let records = state.history(next).expect("watchers that need compacted revisions are cancelled");
+        let mut revisions = records.map(|record| record.at.main);
+        let (first, beyond) = (revisions.next(), revisions.nth(self.config.replay_limit - 1));
+        // A revision with more changes than the limit is a part by itself.
+        let end = first.zip(beyond).map_or(self.revision.next(), |(first, beyond)| beyond.max(first.next()));
         assert!(end > from, "a part of history without a revision");
 
         let served: Vec<(Revision, WatcherKey)> =
@@ -66,26 +92,24 @@ impl Hub {
                 _ => (end.before(), WatcherKey::MAX),
             };
         }
+        self.scan_count += 1;
+        for (_, key) in &served {
+            self.groups[self.watchers[*key].group].scan = self.scan_count;
+        }
+        Some(Scan { from, end, next, served, runs: Runs::new() })
+    }
 
-        let mark = |hub: &mut Hub, scanning| {
-            for (_, key) in &served {
-                let group = hub.watchers[*key].group;
-                hub.groups[group].scanning = scanning;
-            }
-        };
-        mark(self, true);
-        let hits = self.groups.hits(&part.events, |group| group.scanning);
-        mark(self, false);
-        let mut runs: BTreeMap<GroupKey, Run<'_>> = hits
-            .chunk_by(|a: &Hit, b: &Hit| a.group == b.group)
-            .map(|hits| {
-                let group = hits[0].group;
-                (group, Run::new(&part.events, hits, self.groups[group].wish.prev))
-            })
-            .collect();
-
+    fn finish_scan(&mut self, scan: Scan, state: &State, out: &mut Outputs) {
+        let Scan { end, served, mut runs, .. } = scan;
         for (place, (next, key)) in served.into_iter().enumerate() {
-            self.behind.remove(&(next, key));
+            // In an earlier turn, the watcher may have left, and another one may have got its key.
+            let is_scanned = self
+                .watchers
+                .get(key)
+                .is_some_and(|watcher| self.groups[watcher.group].scan == self.scan_count);
+            if !is_scanned || !self.behind.remove(&(next, key)) {
+                continue;
+            }
             let run = runs.get_mut(&self.watchers[key].group);
             let rest = run.and_then(|run| self.send(key, run, Some(self.revision), out));
             // Only one watcher, so that the turn stays short.
@@ -117,6 +141,10 @@ impl Hub {
     pub(super) fn answer_progress(&mut self, stream: StreamId, out: &mut Outputs) {
         let Some(on) = self.streams.get_mut(&stream) else { return };
         if !on.progress_asked || on.unsynced > 0 {
+            return;
+        }
+        if let Some(publishing) = &mut self.publishing {
+            publishing.progress_asked.insert(stream);
             return;
         }
         on.progress_asked = false;

@@ -1,10 +1,12 @@
 //! Groups watchers with the same range and options. Each event is matched, counted and encoded once for the whole group.
 
+use tenure_state::effort::{self, Effort};
 use tenure_state::key::KeyRange;
-use tenure_state::record::Event;
+use tenure_state::record::{Event, Record};
 
 use super::WatcherKey;
 use super::index::{GroupKey, Index, Shape};
+use super::run::Runs;
 use super::slab::Slab;
 
 /// The options that all watchers of a group share.
@@ -16,8 +18,8 @@ pub(super) struct Wish {
 }
 
 impl Wish {
-    fn admits(self, event: &Event) -> bool {
-        if event.record.is_tombstone() { self.deletes } else { self.puts }
+    fn admits(self, record: &Record) -> bool {
+        if record.is_tombstone() { self.deletes } else { self.puts }
     }
 }
 
@@ -28,22 +30,14 @@ pub(super) struct Group {
     watchers: u32,
     /// The synced watchers. Each knows its position here.
     pub synced: Vec<WatcherKey>,
-    /// A watcher of this group takes part in the current scan of history.
-    pub scanning: bool,
+    /// The number of the last scan of history for a watcher of this group. 0 if there was none.
+    pub scan: u64,
 }
 
 impl Group {
     pub(super) fn range(&self) -> KeyRange {
         self.shape.range()
     }
-}
-
-/// An event that a group gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Hit {
-    pub group: GroupKey,
-    /// The position in the list of events.
-    pub event: u32,
 }
 
 #[derive(Default)]
@@ -60,8 +54,7 @@ impl Groups {
         let key = match same {
             Some(key) => *key,
             None => {
-                let group =
-                    Group { shape: shape.clone(), wish, watchers: 0, synced: Vec::new(), scanning: false };
+                let group = Group { shape: shape.clone(), wish, watchers: 0, synced: Vec::new(), scan: 0 };
                 let key = self.groups.insert(group);
                 self.index.insert(&shape, key);
                 key
@@ -87,29 +80,28 @@ impl Groups {
         }
     }
 
-    /// Whether a watcher of this key is not synced, and so may need its history.
-    pub(super) fn has_unsynced(&self, key: &[u8]) -> bool {
-        let mut found = false;
-        self.index.matches(key, |group| {
-            let group = &self.groups[group];
-            found |= group.watchers as usize > group.synced.len();
-        });
-        found
+    /// The synced watchers of a group, which need not exist any more.
+    pub(super) fn synced(&self, key: GroupKey) -> &[WatcherKey] {
+        self.groups.get(key).map_or(&[], |group| &group.synced)
     }
 
-    /// Which events the selected groups get, sorted by group and then by the order of events.
-    pub(super) fn hits(&self, events: &[Event], want: impl Fn(&Group) -> bool) -> Vec<Hit> {
-        let mut hits = Vec::new();
-        for (event, number) in events.iter().zip(0..) {
-            self.index.matches(&event.record.key, |key| {
-                let group = &self.groups[key];
-                if want(group) && group.wish.admits(event) {
-                    hits.push(Hit { group: key, event: number });
-                }
-            });
-        }
-        hits.sort_unstable();
-        hits
+    /// Adds the event for a record to the runs of those selected groups that get it. Calls `event` at most once.
+    pub(super) fn add(
+        &self,
+        record: &Record,
+        event: impl Fn() -> Event,
+        is_selected: impl Fn(&Group) -> bool,
+        runs: &mut Runs,
+        effort: &mut Effort,
+    ) {
+        let mut made = None;
+        let looks = self.index.matches(&record.key, |key| {
+            let group = &self.groups[key];
+            if is_selected(group) && group.wish.admits(record) {
+                runs.entry(key).or_default().push(made.get_or_insert_with(&event).clone(), group.wish.prev);
+            }
+        });
+        effort.spend(effort::of_key(record.key.len()) + looks);
     }
 }
 

@@ -115,17 +115,23 @@ impl Index {
         }
     }
 
-    /// Calls `found` for each group whose range contains `key`.
-    pub(super) fn matches(&self, key: &[u8], mut found: impl FnMut(GroupKey)) {
-        let mut all = |groups: &Groups| groups.iter().for_each(|group| found(*group));
+    /// Calls `found` for each group whose range contains `key`. Returns how many ranges it has looked at.
+    pub(super) fn matches(&self, key: &[u8], mut found: impl FnMut(GroupKey)) -> usize {
+        let (mut matched, mut started) = (0, 0);
+        let mut all = |groups: &Groups| {
+            matched += 1;
+            groups.iter().for_each(|group| found(*group));
+        };
         if let Some(groups) = self.ones.get(key) {
             all(groups);
         }
         self.prefixes_of(key, &mut all);
         self.froms.range::<[u8], _>((Unbounded, Included(key))).for_each(|(_, groups)| all(groups));
         for (_, ends) in self.spans.range::<[u8], _>((Unbounded, Included(key))) {
+            started += 1;
             ends.range::<[u8], _>((Excluded(key), Unbounded)).for_each(|(_, groups)| all(groups));
         }
+        matched + started
     }
 
     /// Finds all prefixes of `key`, longest first. If the greatest prefix up to `probe` does not match, then no prefix that is longer than

@@ -7,16 +7,19 @@ use std::sync::Arc;
 use tenure_state::ids::Revision;
 use tenure_state::record::{Event, Record};
 
-use super::group::Hit;
+use super::index::GroupKey;
 use crate::effect::WatchBatch;
 
 /// The size of an event without its keys and values: pointers in memory and framing on the wire.
 const EVENT_OVERHEAD_BYTES: u64 = 64;
 
-pub(super) struct Run<'a> {
-    events: &'a [Event],
-    /// The events for this group. Never empty.
-    hits: &'a [Hit],
+pub(super) type Runs = BTreeMap<GroupKey, Run>;
+
+#[derive(Default)]
+pub(super) struct Run {
+    /// The events move to `whole` when the first part is taken. So a very large revision is not copied.
+    events: Vec<Event>,
+    whole: Option<Arc<WatchBatch>>,
     /// One for each revision, in ascending order.
     cuts: Vec<Cut>,
     /// The parts that were already created, by their first and last cut.
@@ -26,8 +29,8 @@ pub(super) struct Run<'a> {
 /// The end of one revision in a run.
 struct Cut {
     revision: Revision,
-    /// The number of hits and bytes up to here.
-    hits: usize,
+    /// The number of events and bytes up to here.
+    count: usize,
     bytes: u64,
 }
 
@@ -38,20 +41,14 @@ pub(super) struct Part {
     pub last: Revision,
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn new(events: &'a [Event], hits: &'a [Hit], prev: bool) -> Run<'a> {
-        let mut cuts: Vec<Cut> = Vec::new();
-        let mut bytes = 0;
-        for (hit, number) in hits.iter().zip(1..) {
-            let event = &events[hit.event as usize];
-            bytes += cost(event, prev);
-            let revision = event.record.at.main;
-            match cuts.last_mut().filter(|cut| cut.revision == revision) {
-                Some(cut) => (cut.hits, cut.bytes) = (number, bytes),
-                None => cuts.push(Cut { revision, hits: number, bytes }),
-            }
-        }
-        Run { events, hits, cuts, packed: BTreeMap::new() }
+impl Run {
+    /// Adds the next event. `prev`: the group gets previous versions.
+    pub(super) fn push(&mut self, event: Event, prev: bool) {
+        let (revision, count) = (event.record.at.main, self.events.len() + 1);
+        let bytes = self.cuts.last().map_or(0, |cut| cut.bytes) + cost(&event, prev);
+        self.cuts.pop_if(|cut| cut.revision == revision);
+        self.cuts.push(Cut { revision, count, bytes });
+        self.events.push(event);
     }
 
     /// Returns the complete revisions from `next` on that fit into `room`, and the first revision that does not fit. With `force`, the
@@ -63,8 +60,8 @@ impl<'a> Run<'a> {
         force: bool,
     ) -> (Option<Part>, Option<Revision>) {
         let from = self.cuts.partition_point(|cut| cut.revision < next);
-        let (hits_before, bytes_before) =
-            from.checked_sub(1).map_or((0, 0), |before| (self.cuts[before].hits, self.cuts[before].bytes));
+        let (count_before, bytes_before) =
+            from.checked_sub(1).map_or((0, 0), |before| (self.cuts[before].count, self.cuts[before].bytes));
         let mut to =
             self.cuts.partition_point(|cut| cut.bytes <= bytes_before.saturating_add(room)).max(from);
         if to == from && force {
@@ -75,11 +72,11 @@ impl<'a> Run<'a> {
             return (None, rest);
         }
         let end = &self.cuts[to - 1];
-        let hits = &self.hits[hits_before..end.hits];
-        let batch = self.packed.entry((from, to)).or_insert_with(|| {
-            let events = hits.iter().map(|hit| self.events[hit.event as usize].clone());
-            Arc::new(WatchBatch::new(events.collect()))
-        });
+        let whole =
+            self.whole.get_or_insert_with(|| Arc::new(WatchBatch::new(std::mem::take(&mut self.events))));
+        let copy = || Arc::new(WatchBatch::new(whole.events[count_before..end.count].to_vec()));
+        let is_whole = to - from == self.cuts.len();
+        let batch = if is_whole { &*whole } else { self.packed.entry((from, to)).or_insert_with(copy) };
         let part = Part { batch: Arc::clone(batch), bytes: end.bytes - bytes_before, last: end.revision };
         (Some(part), rest)
     }

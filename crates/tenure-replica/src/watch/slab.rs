@@ -27,6 +27,10 @@ impl<T> Slab<T> {
         self.rows[key as usize].take().expect("a listed key is in use")
     }
 
+    pub(super) fn get(&self, key: u32) -> Option<&T> {
+        self.rows.get(key as usize)?.as_ref()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.rows.len() - self.free.len()
     }

@@ -5,6 +5,7 @@ mod lease_clock;
 mod lease_states;
 mod lease_table;
 mod leases;
+mod long_entries;
 mod member;
 mod reads;
 mod renewals;

@@ -1,8 +1,10 @@
 //! Maps all errors to etcd's exact messages and codes. Clients match on the text, so every letter is part of the API.
 
 use tenure_replica::effect::Failure;
+use tenure_state::auth::ROW_BYTES_MAX;
 use tenure_state::command::Flaw;
 use tenure_state::refusal::Refusal;
+use tenure_state::txn::KEYS_READ_MAX;
 use tonic::{Code, Status};
 
 /// An invalid request. These errors do not depend on the state, and are found before the request costs anything.
@@ -15,6 +17,10 @@ pub(crate) enum Invalid {
     ValueProvided,
     LeaseProvided,
     TooManyOps,
+    /// Each list is short enough, but not all together.
+    TooManyNestedOps {
+        total_max: usize,
+    },
     DuplicateKey,
     SortOption,
     TooLarge,
@@ -55,6 +61,12 @@ impl From<Invalid> for Status {
             Invalid::ValueProvided => (Code::InvalidArgument, "etcdserver: value is provided"),
             Invalid::LeaseProvided => (Code::InvalidArgument, "etcdserver: lease is provided"),
             Invalid::TooManyOps => (Code::InvalidArgument, "etcdserver: too many operations in txn request"),
+            Invalid::TooManyNestedOps { total_max } => {
+                let text = format!(
+                    "tenure: a transaction may have up to {total_max} operations and comparisons, including nested ones"
+                );
+                return Status::new(Code::InvalidArgument, text);
+            }
             Invalid::DuplicateKey => {
                 (Code::InvalidArgument, "etcdserver: duplicate key given in txn request")
             }
@@ -93,6 +105,20 @@ pub(crate) fn refusal(refusal: Refusal) -> Status {
         // Only in results of tenure.v1, which have their own texts.
         Refusal::LeaseDiffers | Refusal::ClaimExists => (Code::AlreadyExists, "tenure: lease already exists"),
         Refusal::ResourceHeld => (Code::FailedPrecondition, "tenure: resource is held"),
+        Refusal::TxnReadsTooMuch => {
+            let text = format!(
+                "tenure: a transaction that writes or is nested may compare and read up to {KEYS_READ_MAX} keys; read in a \
+                 separate request"
+            );
+            return Status::new(Code::InvalidArgument, text);
+        }
+        Refusal::AuthRowTooLarge => {
+            let text = format!(
+                "tenure: a user or role may have up to {} KiB; use a prefix instead of single keys, or several roles",
+                ROW_BYTES_MAX >> 10
+            );
+            return Status::new(Code::FailedPrecondition, text);
+        }
         // The replica proposes such an entry again and returns the result of that.
         Refusal::StaleTerm => return leader_changed(),
         Refusal::MemberExists => (Code::FailedPrecondition, "etcdserver: member ID already exist"),

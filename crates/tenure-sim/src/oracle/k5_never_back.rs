@@ -14,17 +14,19 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         }
     }
     // A restarted member may return a past state for serializable reads.
-    let sure = evidence
-        .history
-        .ops
-        .iter()
-        .filter(|op| op.ok().is_some() && !matches!(op.ask, Ask::Read(_, Consistency::Serializable)));
+    let sure =
+        evidence.history.ops.iter().enumerate().filter(|(_, op)| {
+            op.ok().is_some() && !matches!(op.ask, Ask::Read(_, Consistency::Serializable))
+        });
     let mut by_recv = Vec::new();
     let mut by_send = Vec::new();
-    for op in sure {
+    for (index, op) in sure {
         let (header, _) = op.ok().expect("only those were kept");
         by_recv.push((op.recv.unwrap_or(u64::MAX), header.revision.0));
-        by_send.push((op.send, header.revision.0));
+        // Such a renewal has the revision that its member has reached. K8 checks that.
+        if !evidence.history.renewed_ahead.contains(&index) {
+            by_send.push((op.send, header.revision.0));
+        }
     }
     by_recv.sort_unstable();
     by_send.sort_unstable();

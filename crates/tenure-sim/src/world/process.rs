@@ -200,7 +200,12 @@ impl World {
                 // Another transfer is still running.
                 Effect::Answer { ticket: MOVE_TICKET, answer: Err(Failure::TransferPending), .. } => {}
                 Effect::Answer { ticket: MOVE_TICKET, .. } => self.moving_until = h,
-                Effect::Answer { ticket, header, answer } => self.answer(ticket, header, answer),
+                Effect::Answer { ticket, header, answer } => {
+                    if matches!(answer, Ok(Answer::Renewed(_))) && process.replica.is_behind() {
+                        self.history.renewed_ahead.insert(ticket.0 as usize);
+                    }
+                    self.answer(ticket, header, answer);
+                }
                 Effect::Send { to, message } => self.send_message(id, to.0, message),
                 Effect::SendSnapshot { to } => self.want_snapshot(id, to.0),
                 Effect::InstallSnapshot { applied, hard_state } => {

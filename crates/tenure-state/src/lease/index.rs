@@ -25,6 +25,11 @@ impl Index {
         Index { hash: Seeded::new(seed), places: HashTable::new() }
     }
 
+    /// An index with the same seed, but without leases.
+    pub fn empty_copy(&self) -> Index {
+        Index { hash: self.hash, places: HashTable::new() }
+    }
+
     /// The slot of a lease.
     pub fn get(&self, slab: &Slab, id: LeaseId) -> Option<u32> {
         let hash = self.hash.of(id);

@@ -9,6 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::applied::Change;
+use crate::effort;
 use crate::fingerprint;
 use crate::ids::{Revision, RevisionAt};
 use crate::mvcc::Mvcc;
@@ -34,12 +35,12 @@ impl Mvcc {
         Ok(())
     }
 
-    /// Deletes superseded records up to the compact revision. Looks at about `limit` records. Returns whether some are left for another
-    /// scrub.
+    /// Deletes superseded records up to the compact revision. Looks at about `limit` records. If `by_size` is set, large ones count as
+    /// several. Returns whether some are left for another scrub.
     ///
     /// Invariant: a record before `scrubbed` that is older than the compact revision is not a tombstone, and there is no older version of
     /// its key.
-    pub fn scrub(&mut self, limit: usize, changes: &mut Vec<Change>) -> bool {
+    pub fn scrub(&mut self, limit: usize, by_size: bool, changes: &mut Vec<Change>) -> bool {
         self.intact_from = self.compacted;
         let mut looks_left = limit.max(1);
         while looks_left > 0 {
@@ -50,7 +51,7 @@ impl Mvcc {
             }
             for record in batch {
                 if looks_left > 0 {
-                    looks_left = self.settle(&record, looks_left, changes);
+                    looks_left = self.settle(&record, looks_left, by_size, changes);
                 }
             }
         }
@@ -80,14 +81,27 @@ impl Mvcc {
 
     /// Deletes superfluous versions of the key of `record`, oldest first: at least those up to `record`, and more if `looks_left` allows
     /// it. Deleting many at once avoids moving the remaining versions for each of them. Returns how many looks are left.
-    fn settle(&mut self, record: &Record, looks_left: usize, changes: &mut Vec<Change>) -> usize {
+    fn settle(
+        &mut self,
+        record: &Record,
+        looks_left: usize,
+        by_size: bool,
+        changes: &mut Vec<Change>,
+    ) -> usize {
         let versions = self.index.versions(&record.key).map_or(&[][..], |versions| versions);
         let Ok(place) = versions.binary_search_by_key(&record.at, |version| version.at) else {
             // An earlier record of the batch already deleted it. It must not count. Otherwise the deletions of one entry would depend on
             // the batch size.
             return looks_left;
         };
-        let count = superfluous_count(versions, self.compacted).min(looks_left.max(place + 1));
+        let (mut count, mut looks) = (0, 0);
+        for version in &versions[..superfluous_count(versions, self.compacted)] {
+            if count > place && looks >= looks_left {
+                break;
+            }
+            count += 1;
+            looks += if by_size { effort::of_record(version) } else { 1 };
+        }
         if count > 0 {
             self.index.drop_oldest(&record.key, count, |dropped| {
                 self.history.remove(dropped.at);
@@ -98,7 +112,7 @@ impl Mvcc {
             });
         }
         self.scrubbed = RevisionAt { main: record.at.main, sub: record.at.sub + 1 };
-        looks_left.saturating_sub(count.max(1))
+        looks_left.saturating_sub(looks.max(1))
     }
 }
 

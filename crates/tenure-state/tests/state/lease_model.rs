@@ -327,7 +327,7 @@ fn expire(model: &mut Model, tables: &mut [LeaseTable; 2], limit: usize) {
             assert_eq!(table.next_due(now), due);
         }
         let Some((id, _)) = due else { break };
-        let weights = tables.each_ref().map(|table| table.weight(id));
+        let weights = tables.each_ref().map(|table| table.weight(id, usize::MAX));
         let expected = model.end(id);
         for (table, weight) in tables.iter_mut().zip(weights) {
             let ended = gone(table.end(id));

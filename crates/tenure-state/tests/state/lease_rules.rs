@@ -158,9 +158,9 @@ fn a_tree_ends_level_by_level_with_its_keys_in_order() {
     for name in ["c", "a", "b"] {
         table.attach(key(name), NONE, id(20));
     }
-    assert_eq!(table.weight(id(50)), 9);
-    assert_eq!(table.weight(id(30)), 5);
-    assert_eq!(table.weight(id(1)), 0);
+    assert_eq!(table.weight(id(50), usize::MAX), 9);
+    assert_eq!(table.weight(id(30), usize::MAX), 5);
+    assert_eq!(table.weight(id(1), usize::MAX), 0);
     let ended = table.end(id(50));
     let ids: Vec<_> = ended.iter().map(|ended| ended.row.terms.id.0).collect();
     assert_eq!(ids, [50, 30, 40, 10, 15, 20]);

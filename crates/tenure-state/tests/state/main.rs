@@ -10,3 +10,4 @@ mod model;
 mod permissions;
 mod scripts;
 mod txn_check;
+mod work;

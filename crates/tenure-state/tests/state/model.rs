@@ -1,8 +1,9 @@
 //! Applies random commands and compares all replies, events and revisions with a simple model of the same rules.
 //!
-//! Two more states get the same commands. One deletes a single key in each turn. The other is rebuilt from the rows of a checkpoint
+//! Two more states get the same commands. One does as little as possible in each turn. The other is rebuilt from the rows of a checkpoint
 //! halfway. All of them must stay equal.
 
+mod forecast;
 mod naive;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
 use tenure_state::lease::Group;
 use tenure_state::members::Member;
-use tenure_state::record::Record;
+use tenure_state::record::{Event, Record};
 use tenure_state::refusal::Refusal;
 use tenure_state::{FIRST_POSITION, HashKv, State, range};
 
@@ -156,16 +157,20 @@ fn apply_sliced(state: &mut State, entry: &Entry, model: &Model) -> Applied {
                 let now = state.range(&everything(0)).expect("the present can be read");
                 assert!(now.records.iter().eq(model.at(model.revision()).values()), "nothing is seen yet");
                 for id in model.leases.keys() {
-                    assert!(state.lease(*id).is_some());
+                    assert!(state.lease(*id).is_some() || state.is_removing_leases());
                     assert_eq!(state.lease_keys(*id), model.lease_keys(*id));
                 }
-                let replay =
-                    state.replay(Revision(model.revision() + 1), 10, |_| true).expect("the future is empty");
-                assert!(replay.events.is_empty());
+                assert_eq!(events_from(state, model.revision() + 1), Ok(Vec::new()));
                 progress = state.resume();
             }
         }
     }
+}
+
+/// The events of all revisions from this one on.
+pub fn events_from(state: &State, revision: i64) -> Result<Vec<Event>, Refusal> {
+    let records = state.history(RevisionAt { main: Revision(revision), sub: 0 })?;
+    Ok(records.map(|record| state.event_of(record)).collect())
 }
 
 fn everything(revision: i64) -> Range {
@@ -248,11 +253,14 @@ fn run(steps: &[Step], split: usize, login: Option<&Login>) {
     let mut rebuilt: Option<State> = None;
     let first = model.members.iter().map(|(id, member)| (*id, Some(member.clone())));
     let mut rows = Rows { members: first.collect(), ..Rows::default() };
+    let mut log = Vec::new();
+    let first = State::first(model.members.values().cloned());
     if let Some(Login { permissions, .. }) = login {
         for change in require_login(permissions) {
             let entry = Entry::new(state.applied() + 1, 5, Write::Auth(change));
             assert_eq!(apply(&mut sliced, &entry).reply, Ok(Reply::Auth { revision: Revision(1) }));
             rows.fold(&apply(&mut state, &entry).changes);
+            log.push(forecast::Logged::new(entry, None));
         }
         model.permissions = Some(permissions.clone());
     }
@@ -305,7 +313,9 @@ fn run(steps: &[Step], split: usize, login: Option<&Login>) {
         for other in [&loaded, &sliced, &state] {
             fingerprints.see(other);
         }
+        log.push(forecast::Logged::new(entry, applied.reply.as_ref().ok()));
     }
+    forecast::check(first, &log);
     compare_past(&state, &model);
     if let Some(rebuilt) = rebuilt {
         assert_eq!(rebuilt.digest(), state.digest(), "a rebuilt state stays equal");
@@ -438,7 +448,7 @@ fn compare_past(state: &State, model: &Model) {
     for revision in 1..=model.revision() {
         let read = state.range(&everything(revision));
         let page = state.range_page(&everything(0).range, None, Revision(revision), 1000);
-        let replay = state.replay(Revision(revision), usize::MAX, |_| true);
+        let replay = events_from(state, revision);
         if revision < model.compacted {
             assert_eq!(read, Err(Refusal::Compacted));
             assert_eq!(replay.map(|_| ()), Err(Refusal::Compacted));
@@ -448,7 +458,6 @@ fn compare_past(state: &State, model: &Model) {
         assert!(read.expect("it may be read").records.iter().eq(keys.values()), "revision {revision}");
         assert!(page.expect("it may be read").records.iter().eq(keys.values()), "revision {revision}");
         let told = replay.expect("it may be told");
-        assert_eq!(told.next, None);
         let mut expected =
             model.events[revision as usize - 1..].iter().flatten().cloned().collect::<Vec<_>>();
         for event in &mut expected {
@@ -456,7 +465,7 @@ fn compare_past(state: &State, model: &Model) {
                 event.prev = None;
             }
         }
-        assert_eq!(told.events, expected, "history from {revision}");
+        assert_eq!(told, expected, "history from {revision}");
         let ones = model.events.iter().flatten().map(|event| KeyRange::One(event.record.key.clone()));
         for range in ones.take(4).chain([everything(0).range]) {
             let first = expected.iter().find(|event| range.contains(&event.record.key));
@@ -464,25 +473,16 @@ fn compare_past(state: &State, model: &Model) {
             assert_eq!(state.next_change(&range, Revision(revision), usize::MAX), Some(first));
             assert!(state.next_change(&range, Revision(revision), 1).is_none_or(|found| found == first));
         }
-        compare_pages(state, model, revision, expected.len());
+        compare_pages(state, model, revision, &expected);
     }
 }
 
 /// Reads, replays and hashes in small pages must have the same results as at once.
-fn compare_pages(state: &State, model: &Model, revision: i64, event_count: usize) {
-    let (mut from, mut count) = (Some(Revision(revision)), 0);
-    while let Some(next) = from {
-        let part = state.replay(next, 1, |_| true).expect("it may be told");
-        let is_odd = |key: &[u8]| key.last().is_some_and(|byte| byte % 2 == 1);
-        let some = state.replay(next, 1, is_odd).expect("it may be told");
-        assert!(some.events.iter().eq(part.events.iter().filter(|event| is_odd(&event.record.key))));
-        assert_eq!(some.next, part.next, "skipped changes count towards the limit");
-        let first = part.events.first().map(|event| event.record.at.main);
-        assert!(part.events.iter().all(|event| Some(event.record.at.main) == first), "one revision a part");
-        count += part.events.len();
-        from = part.next;
+fn compare_pages(state: &State, model: &Model, revision: i64, events: &[Event]) {
+    for (place, event) in events.iter().enumerate() {
+        let rest = state.history(event.record.at).expect("it may be told");
+        assert!(rest.eq(events[place..].iter().map(|event| &event.record)), "history from {place}");
     }
-    assert_eq!(count, event_count);
     let (mut from, mut records) = (None, Vec::new());
     loop {
         let page = state.range_page(&everything(0).range, from.as_ref(), Revision(revision), 1);

@@ -326,7 +326,7 @@ fn users_see_their_own_leases_and_those_whose_keys_they_may_read() {
     let state = store(&[(one("theirs"), Access::Read), (one("bound"), Access::Read)]);
     assert!(may_see(&state, THEIRS));
     let state = store(&[(span("b", "u"), Access::Write)]);
-    assert!(!may_see(&state, THEIRS) && state.may_renew(Some("ann"), THEIRS).is_ok());
+    assert!(!may_see(&state, THEIRS) && state.may_renew(Some("ann"), &[THEIRS]).is_ok());
     // It has no keys.
     assert!(!may_see(&state, ABOVE) && state.may_see(Some("root"), ABOVE).is_ok());
 }
@@ -417,7 +417,7 @@ fn only_its_user_and_root_change_a_reserved_lease() {
         {
             let mut state = upgraded(store(&[(span("a", "z"), Access::ReadWrite)]));
             done(&mut state, owner, reserve(OWN, id));
-            assert_eq!(state.may_renew(Some(user), id).err(), refusal);
+            assert_eq!(state.may_renew(Some(user), &[id]).err(), refusal);
             assert_eq!(
                 apply(&mut state, Some(user), write.clone()).reply.err(),
                 refusal,

@@ -1,11 +1,13 @@
 //! Compares transactions that are read in pages with the same transactions evaluated at once.
 
+use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use tenure_state::applied::{OpReply, Progress, RangeReply, TxnReply};
 use tenure_state::command::{
-    Command, CompareResult, DeleteRange, Entry, Put, PutLease, Range, Sort, SortOrder, SortTarget, Write,
+    Command, Compare, CompareResult, CompareTarget, DeleteRange, Entry, Put, PutLease, Range, Sort,
+    SortOrder, SortTarget, Write,
 };
 use tenure_state::ids::LeaseId;
 use tenure_state::key::KeyRange;

@@ -101,8 +101,9 @@ fn slices(turn: &[Vec<Change>]) -> Vec<&[Change]> {
     turn.iter().map(Vec::as_slice).collect()
 }
 
-fn run(steps: Vec<Step>) -> World {
+fn run(steps: Vec<Step>, slice_max: usize) -> World {
     let mut world = World::new(config());
+    world.state.set_slice_max(slice_max);
     // Closed streams are never used again.
     let mut streams: Vec<u64> = (0..STREAMS).collect();
     for step in steps {
@@ -161,11 +162,15 @@ fn check_all(world: &World, complete: Option<Revision>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_watch_keeps_every_promise(steps in prop::collection::vec(step(), 1..120)) {
-        let mut world = run(steps);
+    fn every_watch_keeps_every_promise(
+        steps in prop::collection::vec(step(), 1..120),
+        // With small slices, other steps come between the turns of a scan, or of new events.
+        slice_max in prop::sample::select(&[1, 3, 1000, 1000][..]),
+    ) {
+        let mut world = run(steps, slice_max);
         check_all(&world, None);
 
         world.settle();

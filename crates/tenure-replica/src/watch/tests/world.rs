@@ -101,7 +101,13 @@ impl World {
     fn apply(&mut self, command: impl Into<Command>) -> Vec<Event> {
         self.index += 1;
         let entry = Entry { user: Some("root".into()), ..Entry::new(self.index, 1, command) };
-        let Progress::Done(applied) = self.state.apply(&entry) else { panic!("entries of tests are small") };
+        let mut progress = self.state.apply(&entry);
+        let applied = loop {
+            match progress {
+                Progress::Done(applied) => break applied,
+                Progress::Unfinished => progress = self.state.resume(),
+            }
+        };
         for event in &applied.events {
             // The previous version according to earlier events.
             let before = self.living.remove(&event.record.key);
@@ -114,11 +120,19 @@ impl World {
         applied.events
     }
 
+    /// A member does this before it applies the next entry.
+    fn finish_publishing(&mut self) {
+        while self.hub.is_publishing() {
+            self.turn();
+        }
+    }
+
     /// Writes in one turn. Each list is a revision.
     pub(super) fn write(&mut self, revisions: &[&[Change]]) {
+        self.finish_publishing();
         let events: Vec<Event> = revisions.iter().flat_map(|changes| self.apply(write(changes))).collect();
         let mut out = Outputs::new();
-        self.hub.publish(&self.state, &events, &mut out);
+        self.hub.publish(&self.state, events, &mut out);
         self.told(out);
     }
 
@@ -134,20 +148,23 @@ impl World {
         if compact > self.state.compacted().0 {
             self.apply(Write::compact(Revision(compact)));
         }
-        self.hub.jumped(&self.state);
+        let mut out = Outputs::new();
+        self.hub.jumped(&self.state, &mut out);
+        self.told(out);
     }
 
     pub(super) fn compact(&mut self, revision: i64) {
+        self.finish_publishing();
         self.apply(Write::compact(Revision(revision)));
         self.apply(Command::Scrub { limit: 2 });
-        self.hub.publish(&self.state, &[], &mut Outputs::new());
+        self.hub.publish(&self.state, Vec::new(), &mut Outputs::new());
     }
 
     pub(super) fn change_auth(&mut self, change: AuthChange) {
         self.apply(Write::Auth(change));
         let mut out = Outputs::new();
         self.hub.permissions_changed(&self.state, &mut out);
-        self.hub.publish(&self.state, &[], &mut out);
+        self.hub.publish(&self.state, Vec::new(), &mut out);
         self.told(out);
     }
 

@@ -13,6 +13,9 @@ use tenure_state::key::KeyRange;
 
 use crate::edge::errors::Invalid;
 
+/// The operations and comparisons of a transaction and all nested ones. The main loop encodes and decodes an entry in one turn.
+const TXN_OPS_TOTAL_MAX: usize = 20_000;
+
 /// Shorter values are copied out of the network buffer. Otherwise a small value would keep a large buffer in memory for as long as the key
 /// exists.
 const SHARED_BYTES_MIN: usize = 4096;
@@ -155,7 +158,15 @@ pub(crate) fn txn(
     ops_max: usize,
     message_bytes: usize,
 ) -> Result<Valid<Txn>, Invalid> {
-    Ok(branches(request, ops_max, message_bytes)?.validate(ops_max)?)
+    let txn = branches(request, ops_max, message_bytes)?.validate(ops_max)?;
+    // A transaction without nested ones has three lists.
+    let total_max = TXN_OPS_TOTAL_MAX.max(3 * ops_max);
+    if op_count(&txn) > total_max { Err(Invalid::TooManyNestedOps { total_max }) } else { Ok(txn) }
+}
+
+fn op_count(txn: &Txn) -> usize {
+    let count = |op: &Op| if let Op::Txn(nested) = op { 1 + op_count(nested) } else { 1 };
+    txn.compare.len() + txn.success.iter().chain(&txn.failure).map(count).sum::<usize>()
 }
 
 /// Checks each operation by itself, and the sizes of all lists, in one pass.

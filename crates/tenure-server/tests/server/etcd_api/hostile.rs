@@ -72,6 +72,32 @@ async fn the_largest_transaction_is_validated() {
 }
 
 #[tokio::test]
+async fn transactions_that_would_block_others_for_long_are_refused_with_their_limit() {
+    let served = Served::start().await;
+    let nested = |op: pb::RequestOp, counts: &[usize]| {
+        then(vec![counts.iter().fold(op, |op, count| nest(then(vec![op; *count])))])
+    };
+    let puts =
+        (0..10).map(|batch| nest(then((0..100).map(|key| op_put(format!("k{batch}/{key}"), "")).collect())));
+    served.kv().txn(then(puts.collect())).await.expect("a transaction");
+    let range = pb::RangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        limit: 1,
+        sort_order: 2,
+        ..Default::default()
+    };
+    let read = pb::RequestOp { request: Some(pb::request_op::Request::RequestRange(range)) };
+
+    served.kv().txn(nested(read.clone(), &[10, 10])).await.expect("a transaction");
+    let text = "tenure: a transaction that writes or is nested may compare and read up to 1000000 keys; read in a \
+                separate request";
+    check(served.kv().txn(nested(read.clone(), &[40, 40])).await, Code::InvalidArgument, text);
+    let text = "tenure: a transaction may have up to 20000 operations and comparisons, including nested ones";
+    check(served.kv().txn(nested(read, &[40, 40, 20])).await, Code::InvalidArgument, text);
+}
+
+#[tokio::test]
 async fn unknown_enum_values_are_refused_as_on_etcd() {
     let served = Served::start().await;
     let of = |sort_order, sort_target| pb::RangeRequest {

@@ -173,10 +173,8 @@ impl Session {
             }
             "members" => self.state.members().map(print::member).collect(),
             "replay" => {
-                let from = Revision(language::number(&words.next()?)?);
-                answer(self.state.replay(from, usize::MAX, |_| true), |replay| {
-                    replay.events.iter().map(print::event).collect()
-                })
+                let events = crate::model::events_from(&self.state, language::number(&words.next()?)?);
+                answer(events, |events| events.iter().map(print::event).collect())
             }
             "hash" => {
                 let at = Revision(language::number(&words.next()?)?);

@@ -71,9 +71,10 @@ fn snapshots_of_all_versions_keep_keys_and_history() {
         assert_eq!(key(b"large", 14), Some((vec![b'x'; 10_000], [11, 11, 1, 0])));
         assert_eq!(key(b"\0\xff", 14), Some((b"\xff\0".into(), [12, 12, 1, 0])));
         assert_eq!([key(b"gone", 5), key(b"revoked", 10), key(b"many/199", 14)], [None, None, None]);
-        let events = state.replay(Revision(13), usize::MAX, |_| true).expect("it is not compacted").events;
+        let from = tenure_state::ids::RevisionAt { main: Revision(13), sub: 0 };
+        let records = state.history(from).expect("it is not compacted");
         let keys = (100..200).chain([199]).map(|number| format!("many/{number}"));
-        assert!(events.iter().map(|event| event.record.key.clone()).eq(keys), "{name}");
+        assert!(records.map(|record| record.key.clone()).eq(keys), "{name}");
     }
 }
 

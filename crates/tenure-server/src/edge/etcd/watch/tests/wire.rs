@@ -40,7 +40,7 @@ fn replica(to_loop: Receiver<ToLoop>) {
                 index += 1;
                 let entry = Entry::new(index, 5, Write::Put(put));
                 let Progress::Done(applied) = state.apply(&entry) else { panic!("a put is small") };
-                hub.publish(&state, &applied.events, &mut out);
+                hub.publish(&state, applied.events, &mut out);
                 let header = Header { revision: state.revision(), term: 5 };
                 let reply = applied.reply.expect("a put is not refused");
                 let _ = answer.send(Ok((header, Answer::Applied(reply))));

@@ -1,0 +1,143 @@
+//! Works out the results of renewals before their entries are applied, so that they need not wait for a long entry.
+//!
+//! The entries are committed, so their results are already determined. Most renewals do not depend on the entries before them. Those are
+//! carried out on a copy of their leases. If an earlier entry may concern a lease, its renewal gets no result here.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::State;
+use crate::applied::Renewed;
+use crate::bugs::Bug;
+use crate::claim::claim_key;
+use crate::command::{Command, Entry, LeaseStep, Op, Txn, Write};
+use crate::ids::{LeaseId, Nanos};
+use crate::key::KeyRange;
+use crate::lease::LeaseTable;
+
+/// Each claim is compared with all deleted ranges. If there are more than this, all claims count as deleted.
+const RANGES_MAX: usize = 64;
+
+/// What the entries after the applied one will do to leases.
+pub struct Forecast {
+    /// The leases that were renewed so far, and those above them.
+    leases: LeaseTable,
+    /// The leases that may be granted, changed or ended. This also concerns those below them.
+    doubted: BTreeSet<LeaseId>,
+    /// The keys that may be written or deleted.
+    keys: BTreeSet<Bytes>,
+    ranges: Vec<KeyRange>,
+    /// Leases with a deadline up to this time may expire.
+    expired_until: Option<Nanos>,
+}
+
+impl Forecast {
+    pub fn new(state: &State) -> Forecast {
+        let (leases, doubted, keys) = (state.leases.empty_copy(), BTreeSet::new(), BTreeSet::new());
+        Forecast { leases, doubted, keys, ranges: Vec::new(), expired_until: None }
+    }
+
+    /// Takes the next entry, beginning with the unfinished one if there is one. `state` may advance between calls, but not beyond this
+    /// entry. For a lease step, returns those of its results that are certain, sorted by ID.
+    pub fn add(&mut self, state: &State, entry: &Entry) -> Vec<Renewed> {
+        match entry.stamp {
+            Some(stamp) if stamp.term != entry.term => return Vec::new(),
+            Some(stamp) => self.leases.advance(stamp.clock),
+            None => {}
+        }
+        match &entry.command {
+            Command::LeaseStep(step) => {
+                return self.renew(state, step, entry.stamp.map_or(self.leases.clock(), |stamp| stamp.clock));
+            }
+            Command::Write(write) => self.add_write(write),
+            Command::Nothing | Command::Scrub { .. } | Command::UseFormat { .. } => {}
+            Command::TakeOver { .. } | Command::Jump { .. } | Command::Invalid(_) => {
+                self.expired_until = Some(Nanos::MAX);
+            }
+        }
+        Vec::new()
+    }
+
+    fn add_write(&mut self, write: &Write) {
+        match write {
+            Write::Put(put) => self.add_key(&put.key),
+            Write::DeleteRange(delete) => self.add_range(&delete.range),
+            Write::Txn(txn) => self.add_txn(txn),
+            Write::Grant(terms) => self.doubted.extend([terms.id]),
+            Write::GrantAll(leases) => {
+                self.doubted.extend(leases.iter().map(|lease| lease.terms.id));
+                leases.iter().flat_map(|lease| &lease.keys).for_each(|(key, _)| self.add_key(key));
+            }
+            Write::Renew(renewal) => self.doubted.extend(&renewal.ids),
+            Write::Revoke { id } => self.doubted.extend([id]),
+            Write::RevokeAll { ids, reason: _ } => self.doubted.extend(ids),
+            Write::Compact { .. } | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => {}
+        }
+    }
+
+    fn add_txn(&mut self, txn: &Txn) {
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                Op::Range(_) => {}
+                Op::Put(put) => self.add_key(&put.key),
+                Op::DeleteRange(delete) => self.add_range(&delete.range),
+                Op::Txn(nested) => self.add_txn(nested),
+            }
+        }
+    }
+
+    fn add_key(&mut self, key: &Bytes) {
+        self.keys.insert(key.clone());
+    }
+
+    fn add_range(&mut self, range: &KeyRange) {
+        match range {
+            KeyRange::One(key) => self.add_key(key),
+            _ if self.ranges.len() == RANGES_MAX => self.ranges = Vec::from([KeyRange::From(Bytes::new())]),
+            _ => self.ranges.push(range.clone()),
+        }
+    }
+
+    fn renew(&mut self, state: &State, step: &LeaseStep, at: Nanos) -> Vec<Renewed> {
+        // All are copied, because the renewal of a parent matters for its children.
+        let ids: Vec<LeaseId> = step.renew.iter().copied().filter(|id| self.copy(state, *id)).collect();
+        let mut renewed = self.leases.renew(&ids, at, &mut Vec::new());
+        if state.bugs.has(Bug::ForecastNotCapped) {
+            for Renewed { id, remaining, is_whole } in &mut renewed {
+                (*remaining, *is_whole) = (self.leases.timing(*id).map(|row| row.terms.ttl), true);
+            }
+        }
+        renewed.retain(|renewed| !self.may_change_claim(renewed.id));
+        if step.may_expire {
+            self.expired_until = self.expired_until.max(Some(at));
+        }
+        renewed
+    }
+
+    /// Makes sure that the copy has a lease if it exists. Returns false if earlier entries may change that, or its times.
+    fn copy(&mut self, state: &State, id: LeaseId) -> bool {
+        if self.doubted.contains(&id) || state.leases.ancestors(id).any(|above| self.doubted.contains(&above))
+        {
+            return false;
+        }
+        if !state.leases.contains(id) {
+            return !self.leases.contains(id) && !state.is_removing_leases();
+        }
+        self.leases.copy_from(&state.leases, id);
+        let may_expire = self.leases.timing(id).is_some_and(|row| Some(row.deadline) <= self.expired_until);
+        if may_expire {
+            self.doubted.insert(id);
+        }
+        !may_expire
+    }
+
+    fn may_change_claim(&self, id: LeaseId) -> bool {
+        let resource = self.leases.terms(id).map(|terms| &terms.details().resource);
+        resource.filter(|resource| !resource.is_empty()).is_some_and(|resource| {
+            let claim = claim_key(resource, id);
+            self.keys.contains(&claim) || self.ranges.iter().any(|range| range.contains(&claim))
+        })
+    }
+}

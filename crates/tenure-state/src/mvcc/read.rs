@@ -1,0 +1,80 @@
+//! Reads a range with all of its options, over several turns if it has many keys. The store must not change meanwhile.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem;
+
+use bytes::Bytes;
+
+use super::Mvcc;
+use crate::applied::RangeReply;
+use crate::command::Range;
+use crate::effort::Effort;
+use crate::ids::Revision;
+use crate::range;
+use crate::record::Record;
+use crate::refusal::Refusal;
+
+/// A range that is being read.
+pub(crate) struct Reading {
+    range: Range,
+    /// The revision to read, and the one to report.
+    at: Revision,
+    current: Revision,
+    /// The key to continue with.
+    next: Option<Bytes>,
+    records: Vec<Arc<Record>>,
+    count: u64,
+}
+
+impl Mvcc {
+    /// Begins a read. See [`Mvcc::resolve`] for `current`.
+    pub fn read(&self, range: Range, current: Revision) -> Result<Reading, Refusal> {
+        let at = self.resolve(range.revision, current)?;
+        Ok(Reading { range, at, current, next: None, records: Vec::new(), count: 0 })
+    }
+}
+
+impl Reading {
+    /// Returns the reply once the range is complete.
+    pub(crate) fn advance(&mut self, mvcc: &Mvcc, effort: &mut Effort) -> Option<RangeReply> {
+        if self.records.len() < range::needed(&self.range) {
+            self.collect(mvcc, effort);
+            if self.next.is_none() {
+                return Some(self.finish(effort));
+            }
+        }
+        if effort.is_spent() {
+            return None;
+        }
+        let page = mvcc.count(&self.range.range, self.next.as_ref(), self.at, effort.left());
+        effort.spend(page.looks);
+        self.count += page.count;
+        self.next = page.next;
+        self.next.is_none().then(|| self.finish(effort))
+    }
+
+    /// Stops when it has all records that it needs. The other keys are only counted.
+    fn collect(&mut self, mvcc: &Mvcc, effort: &mut Effort) {
+        let (from, needed) = (self.next.take(), range::needed(&self.range));
+        for (key, record) in mvcc.keys_in(&self.range.range, from.as_ref(), self.at) {
+            if self.records.len() == needed || effort.is_spent() {
+                self.next = Some(key.clone());
+                return;
+            }
+            effort.spend(1 + range::sort_effort(&self.range, record.map_or(0, |record| record.value.len())));
+            if let Some(record) = record {
+                self.count += 1;
+                self.records.push(Arc::clone(record));
+                range::trim(&mut self.records, &self.range);
+            }
+        }
+    }
+
+    fn finish(&mut self, effort: &mut Effort) -> RangeReply {
+        effort.spend(self.records.len());
+        let (records, more) = range::finish(mem::take(&mut self.records), &self.range);
+        let (count, shown) = (self.count as i64, range::shown(&self.range));
+        RangeReply { revision: self.current, records, count, more, shown }
+    }
+}

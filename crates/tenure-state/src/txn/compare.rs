@@ -1,0 +1,101 @@
+//! Evaluates the comparisons of a transaction, over several turns if their ranges have many keys.
+
+use core::cmp::Ordering;
+use core::mem;
+
+use bytes::Bytes;
+
+use crate::State;
+use crate::command::{Compare, CompareResult, CompareTarget};
+use crate::effort::{self, Effort};
+use crate::ids::Revision;
+use crate::record::Record;
+use crate::refusal::Refusal;
+
+/// How far a list of comparisons is evaluated.
+#[derive(Default)]
+pub struct Comparing {
+    /// The current comparison, the key to continue with, and whether its range had any key so far.
+    place: usize,
+    next: Option<Bytes>,
+    has_keys: bool,
+}
+
+impl Comparing {
+    /// Whether each comparison is true for all keys of its range at revision `at`. `None` if `effort` is spent first. All turns together
+    /// spend the same on each member.
+    pub fn advance(
+        &mut self,
+        state: &State,
+        compares: &[Compare],
+        at: Revision,
+        effort: &mut Effort,
+    ) -> Result<Option<bool>, Refusal> {
+        while let Some(compare) = compares.get(self.place) {
+            if effort.is_spent() {
+                return Ok(None);
+            }
+            state.mvcc.check_readable(at)?;
+            let from = self.next.take();
+            for (key, record) in state.mvcc.keys_in(&compare.range, from.as_ref(), at) {
+                if effort.is_spent() {
+                    self.next = Some(key.clone());
+                    return Ok(None);
+                }
+                effort.spend(effort::of_key(record.map_or(0, |record| compared_bytes(record, compare))));
+                if record.is_some_and(|record| !holds_for(Some(record), compare)) {
+                    return Ok(Some(false));
+                }
+                self.has_keys |= record.is_some();
+            }
+            if !mem::take(&mut self.has_keys) {
+                effort.spend(1);
+                if !holds_for(None, compare) {
+                    return Ok(Some(false));
+                }
+            }
+            self.place += 1;
+        }
+        Ok(Some(true))
+    }
+}
+
+impl State {
+    /// Evaluates comparisons at once, on the current keys.
+    pub(crate) fn holds(&self, compares: &[Compare]) -> bool {
+        let result =
+            Comparing::default().advance(self, compares, self.revision(), &mut { Effort::UNLIMITED });
+        result == Ok(Some(true))
+    }
+}
+
+fn compared_bytes(record: &Record, compare: &Compare) -> usize {
+    if let CompareTarget::Value(value) = &compare.target { value.len().min(record.value.len()) } else { 0 }
+}
+
+/// Whether a comparison is true for a current key. `None`: no key of the range exists.
+fn holds_for(record: Option<&Record>, compare: &Compare) -> bool {
+    // A missing key has no value, so no comparison with its value is true. Its numbers are 0.
+    ordering(&compare.target, record).is_some_and(|order| is_wanted(compare.result, order))
+}
+
+/// Compares the record with the target.
+fn ordering(target: &CompareTarget, record: Option<&Record>) -> Option<Ordering> {
+    let number = |of: fn(&Record) -> i64, wanted: &i64| Some(record.map_or(0, of).cmp(wanted));
+    match target {
+        CompareTarget::Version(wanted) => number(|record| record.version, wanted),
+        CompareTarget::Create(wanted) => number(|record| record.create.0, wanted),
+        CompareTarget::Mod(wanted) => number(|record| record.at.main.0, wanted),
+        CompareTarget::Lease(wanted) => number(|record| record.lease.0, wanted),
+        CompareTarget::Value(wanted) => record.map(|record| record.value.cmp(wanted)),
+    }
+}
+
+fn is_wanted(result: CompareResult, order: Ordering) -> bool {
+    match result {
+        CompareResult::Equal => order.is_eq(),
+        CompareResult::NotEqual => order.is_ne(),
+        CompareResult::Greater => order.is_gt(),
+        CompareResult::Less => order.is_lt(),
+    }
+}
