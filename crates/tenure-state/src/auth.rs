@@ -130,6 +130,7 @@ impl Auth {
             }
             AuthChange::DeleteUser { name } => {
                 self.keep_root(name)?;
+                self.keep_last_admin(name)?;
                 let user = self.users.remove(name).ok_or(Refusal::UserNotFound)?;
                 self.forget(&user);
                 let mut rows = self.tokens.remove_all(name);
@@ -158,6 +159,9 @@ impl Auth {
             AuthChange::RevokeRole { user, role } => {
                 if user == ROOT {
                     self.keep_root(role)?;
+                }
+                if role == ROOT {
+                    self.keep_last_admin(user)?;
                 }
                 let mut user = self.known_user(user)?;
                 if !user.roles.remove(role) {
@@ -234,6 +238,14 @@ impl Auth {
     fn keep_root(&self, name: &str) -> Result<(), Refusal> {
         let is_needed = self.settings.enabled && name == ROOT;
         if is_needed { Err(Refusal::InvalidAuthManagement) } else { Ok(()) }
+    }
+
+    /// Matters only for data from etcd before 3.2, which allowed deleting the user `root`.
+    fn keep_last_admin(&self, name: &str) -> Result<(), Refusal> {
+        let is_last = self.settings.enabled
+            && self.user(name).is_some_and(User::is_root)
+            && !self.users().any(|user| user.is_root() && user.name != name);
+        if is_last { Err(Refusal::InvalidAuthManagement) } else { Ok(()) }
     }
 
     fn known_user(&self, name: &str) -> Result<User, Refusal> {
@@ -357,7 +369,7 @@ impl Auth {
         if !self.tokens.iter().all(|token| self.users.contains_key(&token.user)) {
             return Err("a token belongs to a user who does not exist");
         }
-        if self.is_enabled() && !self.user(ROOT).is_some_and(User::is_root) {
+        if self.is_enabled() && !self.users().any(User::is_root) {
             return Err("users must log in, but there is no root user");
         }
         Ok(())

@@ -312,7 +312,7 @@ impl Mvcc {
             for record in versions {
                 assert!(record.key == *name, "versions belong to their key");
                 assert!(before.is_none_or(|before| before.at < record.at), "versions are in order");
-                assert_eq!(index::follows(before, record), Ok(()));
+                assert_eq!(record.follows(before.map(Arc::as_ref)), Ok(()));
                 let found = self.history.from(record.at).next();
                 assert!(found.is_some_and(|found| Arc::ptr_eq(found, record)), "history has each version");
                 bytes += quota::record_bytes(record);

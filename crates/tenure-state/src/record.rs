@@ -26,6 +26,46 @@ impl Record {
     pub fn is_tombstone(&self) -> bool {
         self.version == 0
     }
+
+    /// Checks whether this record can follow `before`, the previous known version of its key.
+    pub fn follows(&self, before: Option<&Record>) -> Result<(), &'static str> {
+        if self.key.is_empty() {
+            return Err("an empty key");
+        }
+        if before.is_some_and(|before| before.at >= self.at) {
+            return Err("it is out of order");
+        }
+        if self.is_tombstone() {
+            let bare = self.create == Revision::ZERO && self.value.is_empty() && self.lease.is_none();
+            if !bare {
+                return Err("a tombstone that carries something");
+            }
+            return match before {
+                Some(before) if before.is_tombstone() => Err("a tombstone after a tombstone"),
+                _ => Ok(()),
+            };
+        }
+        if self.version < 1 || self.create > self.at.main {
+            return Err("a version that cannot be");
+        }
+        // The reverse is possible: `etcdctl migrate` gave version 1 to keys that had changed since their creation.
+        if self.version > 1 && self.create == self.at.main {
+            return Err("a later version that created its key");
+        }
+        match before {
+            Some(before) if before.is_tombstone() && self.version != 1 => {
+                Err("a key that lives on after its deletion")
+            }
+            Some(before) if !before.is_tombstone() => {
+                if self.version == before.version + 1 && self.create == before.create {
+                    Ok(())
+                } else {
+                    Err("a gap in the versions of a key")
+                }
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// A change as watchers see it: the new record and the version before it.

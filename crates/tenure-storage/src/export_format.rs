@@ -94,10 +94,8 @@ impl KeyLine {
         if create_revision > mod_revision {
             return Err("create_revision is above mod_revision".to_owned());
         }
-        if (version == 1) != (create_revision == mod_revision) {
-            return Err(
-                "version must be 1 if create_revision equals mod_revision, and greater if not".to_owned()
-            );
+        if version > 1 && create_revision == mod_revision {
+            return Err("version must be 1 if create_revision equals mod_revision".to_owned());
         }
         Ok(Record {
             key: bytes("key", &not_empty("key", key)?)?,

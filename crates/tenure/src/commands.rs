@@ -43,7 +43,7 @@ use std::{env, ffi::OsString, os::unix::ffi::OsStringExt};
 use anyhow::Result;
 use tenure_client::KeyRange;
 
-pub use self::{restore::restore, snapshot::summary};
+pub use self::restore::restore;
 use crate::{
     abandoned, bench, child,
     cli::{Auth, Cli, Command, Keys, Snapshot},

@@ -4,13 +4,17 @@ mod status;
 
 use std::{
     ffi::{OsStr, OsString},
+    ops::ControlFlow,
     path::{Path, PathBuf},
 };
 
 use anyhow::Result;
-use clap::{ArgAction, Args, Parser, Subcommand};
+use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum as _};
 use tenure_server::identity::{ETCD_CLUSTER_MINOR, ETCD_VERSION};
-use tenure_storage::{Layout, backup::HashCheck};
+use tenure_storage::{
+    Layout,
+    backup::{self, HashCheck},
+};
 
 use self::status::WriteOut;
 use crate::{
@@ -39,11 +43,12 @@ Examples:
 pub struct Etcdutl {
     #[command(subcommand)]
     command: Command,
-    /// Output format of snapshot status
-    #[arg(long, short, global = true, value_enum, default_value = "simple", value_name = "FORMAT")]
-    write_out: WriteOut,
+    /// Output format of snapshot status: simple, json, table or fields
+    // As with etcdutl, other commands take any value.
+    #[arg(long, short, global = true, default_value = "simple", value_name = "FORMAT")]
+    write_out: String,
     /// Has no effect
-    #[arg(long, global = true, value_name = "TIME")]
+    #[arg(long, global = true, value_name = "TIME", allow_hyphen_values = true)]
     timeout: Option<String>,
     #[command(flatten)]
     restore: RestoreFlags,
@@ -96,7 +101,7 @@ struct RestoreFlags {
     #[arg(long, global = true, value_name = "BOOL", value_parser = switch, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = ArgAction::Set)]
     skip_hash_check: Option<bool>,
     /// Add this number to the revision, instead of the jump to the current time
-    #[arg(long, global = true, value_name = "N", default_value_t = 0)]
+    #[arg(long, global = true, value_name = "N", value_parser = number, default_value_t = 0)]
     bump_revision: u64,
     /// Has no effect: history counts as compacted whenever the revision changes
     #[arg(long, global = true, value_name = "BOOL", value_parser = switch, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = ArgAction::Set)]
@@ -108,8 +113,14 @@ struct RestoreFlags {
     #[arg(long, global = true, value_name = "DIR")]
     wal_dir: Option<OsString>,
     /// Has no effect
-    #[arg(long, global = true, value_name = "BYTES")]
+    #[arg(long, global = true, value_name = "BYTES", value_parser = number)]
     initial_memory_map_size: Option<u64>,
+}
+
+/// Go's flags also take `0x40`, `0100` and `1_000`, as YAML 1.1 does.
+fn number(text: &str) -> Result<u64, &'static str> {
+    let number = tenure_text::yaml::integer(text).or_else(|| text.parse().ok());
+    number.and_then(|number| number.try_into().ok()).ok_or("it must be a whole number, 0 or more")
 }
 
 /// Whether the program was started under this name, for example through a symbolic link.
@@ -121,11 +132,21 @@ pub fn run(args: Etcdutl, out: &mut Out) -> Result<()> {
     child::init::exit_on_signals()?;
     match args.command {
         Command::Snapshot(Snapshot::Status { file }) => {
+            let format = WriteOut::from_str(&args.write_out, false).map_err(|_| {
+                Failure::Usage(format!(
+                    "--write-out {:?} must be simple, json, table or fields",
+                    args.write_out
+                ))
+            })?;
             // As with etcdutl, this needs no flag for member/snap/db.
             let skips = args.restore.skip_hash_check == Some(true);
-            let summary =
-                commands::summary(file, if skips { HashCheck::Skip } else { HashCheck::IfPresent })?;
-            status::print(&summary, args.write_out, out)
+            let hash_check = if skips { HashCheck::Skip } else { HashCheck::IfPresent };
+            // Under `docker exec -t`, scripts get standard error together with the output. So there is no progress bar, and JSON stands alone.
+            let summary = backup::status(&file, hash_check, &mut |_| ControlFlow::Continue(()))?;
+            if !matches!(format, WriteOut::Json) {
+                summary.warnings.iter().for_each(|warning| print::warn(warning));
+            }
+            status::print(&summary, format, out)
         }
         Command::Snapshot(Snapshot::Restore { file }) => commands::restore(args.restore.of(file)?, out),
         Command::Version => {
@@ -150,8 +171,11 @@ impl RestoreFlags {
         }
         let data_dir = self.data_dir.filter(|dir| !dir.is_empty());
         let data_dir = data_dir.unwrap_or_else(|| format!("{}.etcd", self.name).into());
+        let data_dir = PathBuf::from(data_dir);
+        // To etcdutl, `~` is an ordinary name.
+        let data_dir = if data_dir.starts_with("~") { Path::new(".").join(data_dir) } else { data_dir };
         let member = NewMember {
-            data_dir: Some(Layout::Etcd.locate(data_dir.as_ref())),
+            data_dir: Some(Layout::Etcd.locate(&data_dir)),
             name: self.name,
             initial_cluster: self.initial_cluster,
             initial_cluster_token: self.initial_cluster_token,

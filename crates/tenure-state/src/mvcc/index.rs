@@ -1,4 +1,4 @@
-//! The versions of each key, oldest first, and the rules for their order.
+//! The versions of each key, oldest first.
 
 use alloc::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Tree {
         self.change(key, |versions| {
             let before = versions.last().cloned();
             let record = Arc::new(make(before.as_deref()));
-            follows(before.as_ref(), &record)?;
+            record.follows(before.as_deref())?;
             versions.push(Arc::clone(&record));
             Ok((record, before))
         })
@@ -47,43 +47,4 @@ pub(super) fn living_at(versions: &Versions, revision: Revision) -> Option<&Arc<
         versions.get(count.checked_sub(1)?)?
     };
     (!record.is_tombstone()).then_some(record)
-}
-
-/// Checks whether `record` can follow `before`, the previous known version of its key.
-pub(super) fn follows(before: Option<&Arc<Record>>, record: &Record) -> Result<(), &'static str> {
-    if record.key.is_empty() {
-        return Err("an empty key");
-    }
-    if before.is_some_and(|before| before.at >= record.at) {
-        return Err("it is out of order");
-    }
-    if record.is_tombstone() {
-        let bare = record.create == Revision::ZERO && record.value.is_empty() && record.lease.is_none();
-        if !bare {
-            return Err("a tombstone that carries something");
-        }
-        return match before {
-            Some(before) if before.is_tombstone() => Err("a tombstone after a tombstone"),
-            _ => Ok(()),
-        };
-    }
-    if record.version < 1 || record.create > record.at.main {
-        return Err("a version that cannot be");
-    }
-    if (record.version == 1) != (record.create == record.at.main) {
-        return Err("a first version that did not create its key, or a later one that did");
-    }
-    match before {
-        Some(before) if before.is_tombstone() && record.version != 1 => {
-            Err("a key that lives on after its deletion")
-        }
-        Some(before) if !before.is_tombstone() => {
-            if record.version == before.version + 1 && record.create == before.create {
-                Ok(())
-            } else {
-                Err("a gap in the versions of a key")
-            }
-        }
-        _ => Ok(()),
-    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tenure_state::applied::{AuthSettings, EndCause, EndedLease, LeaseRow, Meta, Role, User};
-use tenure_state::command::{Alarm, LEASES_FORMAT, LeaseTerms};
+use tenure_state::command::{Alarm, AuthChange, Command, Entry, LEASES_FORMAT, LeaseTerms, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
@@ -161,10 +161,7 @@ fn records_must_follow_each_other() {
     );
     refused(|rows| rows.records[4].key = Bytes::new(), "record 6.0: an empty key");
     refused(|rows| rows.records[4].create = Revision(7), "record 6.0: a version that cannot be");
-    refused(
-        |rows| rows.records[4].create = Revision(5),
-        "record 6.0: a first version that did not create its key, or a later one that did",
-    );
+    refused(|rows| rows.records[4].version = 2, "record 6.0: a later version that created its key");
 }
 
 #[test]
@@ -252,4 +249,21 @@ fn users_and_roles_must_be_complete() {
     refused(|rows| drop(rows.roles.pop()), "a user has a role that does not exist");
     refused(|rows| drop(rows.users.remove(0)), "users must log in, but there is no root user");
     refused(|rows| rows.users[0].roles.clear(), "users must log in, but there is no root user");
+}
+
+/// etcd before 3.2 allowed deleting the user `root`.
+#[test]
+fn without_the_user_root_the_last_user_with_its_role_stays() {
+    let mut rows = sound();
+    rows.users[0].name = "admin".to_owned();
+    let mut state = load(rows).expect("somebody can administer it");
+    let (name, role) = ("admin".to_owned(), "root".to_owned());
+    for change in
+        [AuthChange::DeleteUser { name: name.clone() }, AuthChange::RevokeRole { user: name.clone(), role }]
+    {
+        let entry = Entry::new(state.applied() + 1, 1, Command::Write(Write::Auth(change)));
+        let applied = format!("{:?}", state.apply(&Entry { user: Some(name.as_str().into()), ..entry }));
+        assert!(applied.contains("InvalidAuthManagement"), "{applied}");
+        state.assert_invariants();
+    }
 }

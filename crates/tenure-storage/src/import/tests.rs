@@ -132,7 +132,7 @@ fn a_wrong_line_is_refused_with_its_number_and_the_cause() {
         (2, "key", json!(""), "key is empty"),
         (2, "value", json!("plain text"), "value is not base64"),
         (2, "version", json!(0), "version is 0"),
-        (2, "version", json!(1), "version must be 1 if"),
+        (2, "create_revision", json!(7), "version must be 1 if"),
         (2, "create_revision", json!(8), "create_revision is above"),
         (2, "mod_revision", json!(i64::MAX), "mod_revision is 9223372036854775807; the maximum"),
         (3, "lease", json!(1), "invalid type: integer `1`, expected a string"),

@@ -80,7 +80,7 @@ async fn receive(client: &Client, whole: &Whole<'_>) -> Result<(File, u64)> {
 }
 
 /// Verifies a backup, and prints its warnings.
-pub fn summary(file: PathBuf, hash_check: HashCheck) -> Result<Summary> {
+fn summary(file: PathBuf, hash_check: HashCheck) -> Result<Summary> {
     let summary = interruptible::run(move |on_progress| Ok(backup::status(&file, hash_check, on_progress)?))?;
     summary.warnings.iter().for_each(|warning| print::warn(warning));
     Ok(summary)

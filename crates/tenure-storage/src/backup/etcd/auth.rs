@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use bytes::Bytes;
 use prost::Message;
 use tenure_proto::authpb::{self, permission::Type};
 use tenure_state::applied::{AuthSettings, Role, User};
@@ -26,41 +27,81 @@ pub(super) struct Rows {
     pub roles: Vec<Role>,
 }
 
+/// `authpb.User`, but with any bytes as the names of roles. etcd before 3.7 does not check that they are UTF-8.
+#[derive(Message)]
+struct StoredUser {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    password: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    roles: Vec<Bytes>,
+    #[prost(message, optional, tag = "4")]
+    options: Option<authpb::UserAddOptions>,
+}
+
+/// What Tenure cannot represent is left out, so a user may lose a permission, but never gains one.
 pub(super) fn read(database: &Database<'_>, warnings: &mut Vec<String>) -> Result<Rows, BackupError> {
-    let invalid =
-        |offset, what| database.input().damaged(offset, format!("{what} is invalid, or a name is not UTF-8"));
+    let invalid = |offset, what| database.input().damaged(offset, format!("{what} is invalid"));
     // Our users and roles have the auth revision that created them as their ID. etcd does not store it.
     let mut last_id = AuthSettings::default().revision;
     let mut roles = BTreeMap::new();
-    database.for_each(bucket::ROLES, |row| {
+    database.for_each_optional(bucket::ROLES, |row| {
+        let stored = authpb::Role::decode(row.value).ok().filter(|role| row.key == role.name);
+        let stored = stored.ok_or_else(|| invalid(row.offset, "a role"))?;
+        let Some(name) = name_of("role", &stored.name, warnings) else { return Ok(()) };
         last_id += 1;
-        let role = decode_role(last_id, &row.value, warnings).filter(|role| row.key == role.name);
-        roles.insert(row.key, role.ok_or_else(|| invalid(row.offset, "a role"))?);
+        let permissions = permissions(&name, stored.key_permission, warnings);
+        roles.insert(name.clone(), Role { id: last_id, name, permissions });
         Ok(())
     })?;
     let mut users = Vec::new();
-    database.for_each(bucket::USERS, |row| {
+    database.for_each_optional(bucket::USERS, |row| {
+        let stored = StoredUser::decode(row.value).ok().filter(|user| row.key == user.name);
+        // etcd sorts the roles, and finds `root` by a binary search. In another order, that role might not count there.
+        let stored =
+            stored.filter(|user| user.roles.is_sorted() || !user.roles.iter().any(|role| role == ROOT));
+        let StoredUser { name, password, roles: granted, options } =
+            stored.ok_or_else(|| invalid(row.offset, "a user"))?;
+        let Some(name) = name_of("user", &name, warnings) else { return Ok(()) };
         last_id += 1;
-        let user = decode_user(last_id, &row.value).filter(|user| row.key == user.name);
-        let mut user = user.ok_or_else(|| invalid(row.offset, "a user"))?;
-        user.roles.retain(|role| {
-            let exists = role == ROOT || roles.contains_key(role.as_bytes());
-            if !exists {
-                warnings.push(format!("user {} loses the role {role}, which does not exist", user.name));
+        let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
+        // Copied, so that the state does not keep the page in memory.
+        let password = has_password.then(|| PasswordHash(Bytes::copy_from_slice(&password)));
+        let existing = granted.iter().filter_map(|role| {
+            let found = str::from_utf8(role).ok().filter(|role| *role == ROOT || roles.contains_key(*role));
+            if found.is_none() {
+                let role = String::from_utf8_lossy(role);
+                warnings.push(format!("user {name} loses the role {role}, which does not exist"));
             }
-            exists
+            found.map(str::to_owned)
         });
-        users.push(user);
+        let roles = existing.collect();
+        users.push(User { id: last_id, name, password, roles });
         Ok(())
     })?;
     let mut settings = settings(database)?;
     settings.revision = settings.revision.max(last_id);
+    if settings.enabled && !users.iter().any(|user| user.name == ROOT && user.is_root()) {
+        warnings.push(
+            "there is no user root with the role root, so `tenure auth recover` does not work until you add one"
+                .to_owned(),
+        );
+    }
     Ok(Rows { settings, users, roles: roles.into_values().collect() })
+}
+
+fn name_of(kind: &str, name: &[u8], warnings: &mut Vec<String>) -> Option<String> {
+    let text = str::from_utf8(name).ok();
+    if text.is_none() {
+        warnings.push(format!("{kind} {} is left out, because its name is not UTF-8", name.escape_ascii()));
+    }
+    text.map(str::to_owned)
 }
 
 fn settings(database: &Database<'_>) -> Result<AuthSettings, BackupError> {
     let mut settings = AuthSettings::default();
-    database.for_each(bucket::AUTH, |row| {
+    database.for_each_optional(bucket::AUTH, |row| {
         let revision = row.value[..].try_into().map(u64::from_be_bytes);
         match (str::from_utf8(&row.key), &row.value[..], revision) {
             (Ok(ENABLED), [switch @ (0 | 1)], _) => settings.enabled = *switch == 1,
@@ -73,26 +114,22 @@ fn settings(database: &Database<'_>) -> Result<AuthSettings, BackupError> {
     Ok(settings)
 }
 
-fn decode_user(id: u64, value: &[u8]) -> Option<User> {
-    let authpb::User { name, password, roles, options } = authpb::User::decode(value).ok()?;
-    let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
-    Some(User {
-        id,
-        name: String::from_utf8(name.into()).ok()?,
-        password: has_password.then_some(PasswordHash(password)),
-        roles: roles.into_iter().collect(),
-    })
-}
-
-fn decode_role(id: u64, value: &[u8], warnings: &mut Vec<String>) -> Option<Role> {
-    let stored = authpb::Role::decode(value).ok()?;
-    let name = String::from_utf8(stored.name.into()).ok()?;
+fn permissions(
+    role: &str,
+    stored: Vec<authpb::Permission>,
+    warnings: &mut Vec<String>,
+) -> BTreeMap<KeyRange, Access> {
     let mut permissions = BTreeMap::new();
-    for authpb::Permission { perm_type, key, range_end } in stored.key_permission {
-        let range = KeyRange::new(key, range_end);
-        // Old versions of etcd do not check permissions when they are granted.
+    for authpb::Permission { perm_type, key, range_end } in stored {
+        // Old versions of etcd do not check permissions when they are granted. In its ranges, the empty key comes after all others.
+        if key.is_empty() {
+            warnings
+                .push(format!("role {role} loses its permission with an empty key, which allows nothing"));
+            continue;
+        }
+        let range = KeyRange::new(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&range_end));
         let Some(kind) = Type::try_from(perm_type).ok().filter(|_| !range.is_empty()) else {
-            warnings.push(format!("role {name} loses its permission for {range}, which allows nothing"));
+            warnings.push(format!("role {role} loses its permission for {range}, which allows nothing"));
             continue;
         };
         let access = match kind {
@@ -106,7 +143,7 @@ fn decode_role(id: u64, value: &[u8], warnings: &mut Vec<String>) -> Option<Role
             *known = Access::ReadWrite;
         }
     }
-    Some(Role { id, name, permissions })
+    permissions
 }
 
 pub(super) fn write(auth: &Auth, writer: &mut Writer<'_>) -> io::Result<()> {

@@ -32,6 +32,8 @@ pub(super) struct History {
     bytes: u64,
     /// The current versions that name a missing lease. etcd serves such keys, and they never expire.
     orphans: BTreeSet<RevisionAt>,
+    /// For each key whose versions contradict each other, the position from which they agree. Earlier versions are left out.
+    starts: BTreeMap<Bytes, RevisionAt>,
 }
 
 impl History {
@@ -42,30 +44,45 @@ impl History {
         meter: &mut Meter<'_>,
         warnings: &mut Vec<String>,
     ) -> Result<History, BackupError> {
-        let compacted = compacted(database)?;
+        let mut compacted = compacted(database)?;
         let mut revision = compacted.max(Revision::FRESH);
         let mut bytes = 0;
-        // Old versions often name leases that have ended. A later version or deletion removes them from this map.
-        let mut orphans = HashMap::new();
+        // The last version of each key, without its value.
+        let mut latest: HashMap<Bytes, Record> = HashMap::new();
+        let mut starts = BTreeMap::new();
+        let mut corrected = BTreeSet::new();
         meter.begin("checked", Some(database.bytes()));
-        for_each_row(database, meter, |row, record| {
+        for_each_row(database, meter, |row, record, is_corrected| {
             revision = revision.max(record.at.main);
             bytes += (row.key.len() + row.value.len()) as u64;
-            if record.lease.is_none() || leases.contains_key(&record.lease) {
-                orphans.remove(&record.key[..]);
-            } else {
-                orphans.insert(record.key.to_vec(), record.at);
+            if is_hidden(database, row, &record) {
+                return Ok(());
             }
+            let before = latest.get(&record.key);
+            let key = before.map_or_else(|| Bytes::copy_from_slice(&record.key), |before| before.key.clone());
+            // In a file that is not verified, the loader refuses this as damage.
+            if database.is_verified && record.follows(before).is_err() {
+                starts.insert(key.clone(), record.at);
+            }
+            corrected.extend(is_corrected.then(|| key.clone()));
+            latest.insert(key.clone(), Record { key, value: Bytes::new(), ..record });
             Ok(())
         })?;
-        if let Some(first) = orphans.keys().min() {
-            warnings.push(format!(
-                "keys whose lease does not exist: {}, such as {}. They are kept without a lease, and never expire, as in etcd",
-                orphans.len(),
-                KeyRange::One(first.clone().into())
-            ));
+        let is_orphan = |record: &&Record| !record.lease.is_none() && !leases.contains_key(&record.lease);
+        let orphans: BTreeMap<_, _> =
+            latest.values().filter(is_orphan).map(|record| (&record.key, record.at)).collect();
+        let kept = "They are kept without a lease, and never expire, as in etcd";
+        warnings.extend(warning("whose lease does not exist", orphans.keys().copied(), kept));
+        let kept = "They get the nearest possible numbers";
+        warnings.extend(warning("with an impossible version or create revision", corrected.iter(), kept));
+        // Reads and watches of the versions that are left out must fail, instead of missing them.
+        if let Some(start) = starts.values().map(|at| at.main).max().filter(|start| *start > compacted) {
+            compacted = start;
+            let kept =
+                format!("Their current versions are kept, but history before revision {start} is compacted");
+            warnings.extend(warning("whose versions contradict each other", starts.keys(), &kept));
         }
-        Ok(History { revision, compacted, bytes, orphans: orphans.into_values().collect() })
+        Ok(History { revision, compacted, bytes, orphans: orphans.into_values().collect(), starts })
     }
 
     /// Passes on all records, oldest first. Their keys and values share the memory of whole pages.
@@ -76,15 +93,32 @@ impl History {
         mut on_record: impl FnMut(Record) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
         meter.begin("read", Some(self.bytes));
-        for_each_row(database, meter, |row, record| {
-            // Such a row only sets the revision. `etcdutl snapshot restore --bump-revision` writes one, and so does `revision_row`.
-            if row.value.is_empty() {
+        for_each_row(database, meter, |row, record, _| {
+            let is_left_out = self.starts.get(&record.key).is_some_and(|start| record.at < *start);
+            if is_left_out || is_hidden(database, row, &record) {
                 return Ok(());
             }
             let lease = if self.orphans.contains(&record.at) { LeaseId::NONE } else { record.lease };
             on_record(Record { lease, ..record })
         })
     }
+}
+
+/// `None` if there are no such keys.
+fn warning<'a>(
+    which: &str,
+    mut keys: impl ExactSizeIterator<Item = &'a Bytes>,
+    outcome: &str,
+) -> Option<String> {
+    let count = keys.len();
+    Some(format!("keys {which}: {count}, such as {}. {outcome}", KeyRange::One(keys.next()?.clone())))
+}
+
+/// Whether etcd's clients cannot see this row, so that it only sets the revision. `etcdutl snapshot restore --bump-revision` writes such
+/// a row, and so does [`revision_row`].
+fn is_hidden(database: &Database<'_>, row: &Row, record: &Record) -> bool {
+    row.value.is_empty()
+        || database.is_verified && (record.key.is_empty() || record.at.main == Revision::ZERO)
 }
 
 fn compacted(database: &Database<'_>) -> Result<Revision, BackupError> {
@@ -99,30 +133,35 @@ fn compacted(database: &Database<'_>) -> Result<Revision, BackupError> {
     Ok(compacted)
 }
 
+/// `on_row` also gets whether the numbers of the record were corrected.
 fn for_each_row(
     database: &Database<'_>,
     meter: &mut Meter<'_>,
-    mut on_row: impl FnMut(&Row, Record) -> Result<(), BackupError>,
+    mut on_row: impl FnMut(&Row, Record, bool) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
     database.for_each(bucket::KEY, |row| {
+        let decoded = decode_record(&row).filter(|(_, is_corrected)| database.is_verified || !is_corrected);
         let invalid = || database.input().damaged(row.offset, "a version of a key is invalid");
-        on_row(&row, decode_record(&row).ok_or_else(invalid)?)?;
+        let (record, is_corrected) = decoded.ok_or_else(invalid)?;
+        on_row(&row, record, is_corrected)?;
         meter.add(row.key.len() + row.value.len())
     })
 }
 
-fn decode_record(row: &Row) -> Option<Record> {
+/// Also returns whether its numbers were corrected. etcd serves any numbers, and `etcdctl migrate --transformer` wrote those that the
+/// user's program gave it.
+fn decode_record(row: &Row) -> Option<(Record, bool)> {
     let (at, is_tombstone) = decode_position(&row.key)?;
-    let KeyValue { key, create_revision, mod_revision, version, value, lease } =
-        KeyValue::decode(row.value.clone()).ok()?;
+    let stored = KeyValue::decode(row.value.clone()).ok()?;
+    let KeyValue { key, create_revision, mod_revision, version, value, lease } = stored;
     if is_tombstone || row.value.is_empty() {
         let (value, create, lease) = (Bytes::new(), Revision::ZERO, LeaseId::NONE);
-        return Some(Record { key, value, create, at, version: 0, lease });
+        return Some((Record { key, value, create, at, version: 0, lease }, false));
     }
-    let is_count = |number: i64| (1..=COUNT_MAX.cast_signed()).contains(&number);
-    let is_valid = mod_revision == at.main.0 && is_count(create_revision) && is_count(version);
-    let (create, lease) = (Revision(create_revision), LeaseId(lease));
-    is_valid.then_some(Record { key, value, create, at, version, lease })
+    let create = Revision(create_revision.min(at.main.0).max(1));
+    let possible = if create == at.main { 1 } else { version.clamp(1, COUNT_MAX.cast_signed()) };
+    let is_corrected = (create.0, at.main.0, possible) != (create_revision, mod_revision, version);
+    Some((Record { key, value, create, at, version: possible, lease: LeaseId(lease) }, is_corrected))
 }
 
 /// Also returns whether it is marked as a deletion.

@@ -33,7 +33,7 @@ struct Stored {
 pub(super) fn read(database: &Database<'_>) -> Result<(BTreeMap<LeaseId, LeaseRow>, Nanos), BackupError> {
     let secs = |secs: i64| Nanos::from_secs(secs.clamp(1, TTL_MAX_SECS).cast_unsigned());
     let mut leases = Vec::new();
-    database.for_each(bucket::LEASE, |row| {
+    database.for_each_optional(bucket::LEASE, |row| {
         let stored = Stored::decode(row.value).ok().filter(|stored| row.key[..] == stored.id.to_be_bytes());
         let stored = stored.ok_or_else(|| database.input().damaged(row.offset, "a lease is invalid"))?;
         let ttl = secs(stored.ttl_secs);

@@ -34,9 +34,9 @@ pub(in crate::backup) fn read(
     mut keep: impl FnMut(&Change) -> Result<(), BackupError>,
 ) -> Result<Contents, BackupError> {
     input.lock()?;
-    let database = Database::open(input)?;
+    let mut database = Database::open(input)?;
     let mut warnings = Vec::new();
-    let sha256 = check_hash(&database, hash_check, meter, &mut warnings)?;
+    let sha256 = check_hash(&mut database, hash_check, meter, &mut warnings)?;
     warn_of_cluster(&database, &mut warnings)?;
     let (leases, clock) = leases::read(&database)?;
     let auth = auth::read(&database, &mut warnings)?;
@@ -69,9 +69,9 @@ pub(in crate::backup) fn read(
     Ok(Contents { state, id: sha256.into(), kind: Kind::Etcd, warnings })
 }
 
-/// Returns the SHA-256 of the database.
+/// Returns the SHA-256 of the database, and marks the database as verified if it matches.
 fn check_hash(
-    database: &Database<'_>,
+    database: &mut Database<'_>,
     check: HashCheck,
     meter: &mut Meter<'_>,
     warnings: &mut Vec<String>,
@@ -91,7 +91,9 @@ fn check_hash(
              all writes only if etcd stopped cleanly: after a crash, start etcd once, stop it, and restore again"
                 .to_owned(),
         );
-    } else if sha256 != input.stored_hash()? {
+    } else if sha256 == input.stored_hash()? {
+        database.is_verified = true;
+    } else {
         if check != HashCheck::Skip {
             return Err(BackupError::Hash(input.path.to_owned()));
         }
@@ -107,7 +109,7 @@ fn warn_of_cluster(database: &Database<'_>, warnings: &mut Vec<String>) -> Resul
             "this version of Tenure does not know etcd {version}, so newer kinds of data are left out"
         ));
     }
-    database.for_each(bucket::ALARM, |row| {
+    database.for_each_optional(bucket::ALARM, |row| {
         let Ok(alarm) = AlarmMember::decode(row.key) else { return Ok(()) };
         let (name, member) = (alarm.alarm().as_str_name(), alarm.member_id);
         let advice =

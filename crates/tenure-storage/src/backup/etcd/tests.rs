@@ -1,4 +1,4 @@
-//! Reads snapshots that etcd wrote, and unusual and damaged ones. `snapshots/generate.sh` makes the real ones.
+//! Reads snapshots that etcd wrote, and unusual and damaged ones. The scripts in `snapshots/` make the real ones.
 
 mod damage;
 mod unusual;
@@ -100,6 +100,24 @@ fn snapshots_of_all_versions_keep_leases_users_and_roles() {
             (KeyRange::From("z".into()), Access::Write),
         ];
         assert_eq!(auth.role("app").expect("a role").permissions, permissions.into());
+    }
+}
+
+#[test]
+fn users_of_an_old_etcd_gain_no_permission() {
+    let Contents { state, warnings, .. } =
+        Sample::real("lax").read(HashCheck::Required).expect("etcd serves it");
+    let auth = state.auth();
+    assert!(auth.is_enabled() && auth.users().map(|user| &user.name).eq(["admin", "ann"]));
+    assert!(auth.user("ann").expect("a user").roles.iter().eq(["app"]));
+    assert_eq!(
+        auth.role("app").expect("a role").permissions,
+        [(KeyRange::One("a".into()), Access::Read)].into()
+    );
+    for text in
+        ["with an empty key", r"role b\xfcro is left out", r"user j\xfcrgen is left out", "no user root"]
+    {
+        assert!(warnings.iter().any(|warning| warning.contains(text)), "{text}: {warnings:?}");
     }
 }
 

@@ -10,7 +10,9 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::harness::{Endpoints, Server, ServerProcess, TENURE, done, program, run, tenure};
+use crate::harness::{
+    Endpoints, Server, ServerProcess, TENURE, done, left_out, program, run, succeeds, tenure,
+};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tenure-storage/src/backup/etcd/snapshots").join(name)
@@ -82,6 +84,45 @@ fn by_default_the_revision_jumps_and_a_conversion_keeps_it() {
         (&report["revision"], &report["revision"])
     );
     assert_eq!(report["losses"], json!([]));
+}
+
+#[test]
+fn keys_from_a_migration_survive_restarts_exports_and_conversions() {
+    let (mut server, said) = restored("migrated", &["--keep-revision"]);
+    assert!(said.contains("contradict each other: 1, such as /both"), "{said}");
+    let numbers = |server: &Server| {
+        let found: Value = server.done(&["get", "-p", "/", "-ojson"]).parse().expect("JSON");
+        let of = |kv: &Value| json!([kv["create_revision"], kv["mod_revision"], kv["version"]]);
+        Value::from_iter(found["kvs"].as_array().expect("a list").iter().map(of))
+    };
+    assert_eq!(numbers(&server), json!([[7, 9, 2], [2, 10, 4], [5, 6, 1]]), "as on etcd");
+    server.done(&["put", "/both", "later"]);
+    let expected = json!([[7, 9, 2], [2, 11, 5], [5, 6, 1]]);
+    let (backup, file, export) = (server.file("backup"), server.file("back.db"), server.file("export"));
+    server.done(&["snapshot", "save", backup.to_str().expect("text")]);
+    done(tenure(&["snapshot", "convert", "--to=etcd"]).args([&backup, &file]));
+    for file in [backup, file] {
+        restore(&mut server, &file, &[]);
+        assert_eq!(numbers(&server), expected);
+    }
+    server.kill();
+    done(tenure(&["check"]).arg(server.data_dir()));
+    fs::write(&export, done(tenure(&["export"]).arg(server.data_dir()))).expect("a file");
+    fs::remove_dir_all(server.data_dir()).expect("a directory");
+    done(tenure(&["import", "--data-dir"]).arg(server.data_dir()).arg(export));
+    server.restart();
+    assert_eq!(numbers(&server), expected);
+}
+
+#[test]
+fn a_server_starts_with_the_users_of_an_old_etcd_and_no_further_permission() {
+    let (mut server, said) = restored("lax", &[]);
+    assert!(said.contains("role app loses its permission with an empty key"), "{said}");
+    assert!(server.fails(&["get", "secret"]).1.contains("requires a login"));
+    server.kill();
+    done(tenure(&["check"]).arg(server.data_dir()));
+    let export = done(tenure(&["export"]).arg(server.data_dir()));
+    assert!(export.contains(r#""name":"app","permissions":[{"key":"YQ==","access":"read"}]"#), "{export}");
 }
 
 #[test]
@@ -242,6 +283,18 @@ fn etcdutl_prints_the_status_as_the_real_one_does() {
 }
 
 #[test]
+fn etcdutl_prints_only_json_on_a_terminal() {
+    if !succeeds(&["script", "-qec", "true", "/dev/null"]) {
+        return left_out("it needs script(1)");
+    }
+    let etcdutl = Etcdutl::new();
+    // This file has no SHA-256, which is worth a warning in other formats.
+    let line = "./etcdutl snapshot status stopped -w json";
+    let shown = done(program("script", &["-qec", line, "/dev/null"]).current_dir(&etcdutl.0));
+    assert_eq!(shown.replace("\r\n", "\n"), fs::read_to_string(fixture("stopped.json")).expect("a file"));
+}
+
+#[test]
 fn etcdutl_restores_with_the_flags_of_the_real_one() {
     let etcdutl = Etcdutl::new();
     assert_eq!(run(etcdutl.command("snapshot restore stopped")).0, Some(65));
@@ -254,6 +307,7 @@ fn etcdutl_restores_with_the_flags_of_the_real_one() {
             "--wal-dir has no effect",
         ),
         ("snapshot restore 3.7 --name b --bump-revision 1000 --mark-compacted", "b.etcd", "revision 1014"),
+        ("snapshot restore 3.7 --name d/e --bump-revision 1_000 -w protobuf", "d/e.etcd", "revision 1014"),
         ("snapshot restore --skip-hash-check 3.7 --data-dir=c --keep-revision", "c", "the history are kept"),
     ] {
         let (code, _, said) = run(etcdutl.command(line));

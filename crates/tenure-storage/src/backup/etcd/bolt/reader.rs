@@ -25,6 +25,8 @@ pub struct Database<'a> {
     input: &'a Input<'a>,
     meta: Meta,
     buckets: BTreeMap<Bytes, Row>,
+    /// The SHA-256 matches, so etcd had exactly these rows. Otherwise, an unusual row may be damage.
+    pub is_verified: bool,
 }
 
 /// A row of a bucket. Its key and value share the memory of their whole page.
@@ -54,7 +56,7 @@ impl<'a> Database<'a> {
             Ok(())
         };
         Walk::new(input, meta, on_row).descend(meta.root, 0, 0)?;
-        Ok(Database { input, meta, buckets })
+        Ok(Database { input, meta, buckets, is_verified: false })
     }
 
     pub fn input(&self) -> &'a Input<'a> {
@@ -69,6 +71,16 @@ impl<'a> Database<'a> {
     /// In ascending order.
     pub fn bucket_names(&self) -> impl Iterator<Item = &[u8]> {
         self.buckets.keys().map(|name| &name[..])
+    }
+
+    /// Like [`Database::for_each`], for a bucket that etcd creates at its start if it is missing.
+    pub fn for_each_optional(
+        &self,
+        name: &str,
+        on_row: impl FnMut(Row) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let is_empty = self.is_verified && !self.buckets.contains_key(name.as_bytes());
+        if is_empty { Ok(()) } else { self.for_each(name, on_row) }
     }
 
     /// Passes on the rows of a bucket, in the order of their keys.

@@ -1,8 +1,10 @@
 //! Snapshots that etcd writes only in rare moments, with rare flags, or because of its bugs.
 
 use prost::Message;
+use sha2::{Digest, Sha256};
 use tenure_proto::authpb::{Permission, Role, User};
 use tenure_proto::etcdserverpb::{AlarmMember, AlarmType};
+use tenure_proto::mvccpb::KeyValue;
 use tenure_state::command::{Command, Entry};
 use tenure_state::ids::RevisionAt;
 use tenure_state::record::Record;
@@ -17,6 +19,16 @@ fn read(rows: &[Row]) -> Result<(State, String), BackupError> {
     crafted::write_rows(&sample.path, rows);
     // The first warning is about the missing hash.
     sample.read(HashCheck::Skip).map(|contents| (contents.state, contents.warnings[1..].join("\n")))
+}
+
+/// With a SHA-256, as from `etcdctl snapshot save`.
+fn read_verified(rows: &[Row]) -> (State, String) {
+    let sample = Sample::new();
+    crafted::write_rows(&sample.path, rows);
+    let database = fs::read(&sample.path).expect("a file");
+    fs::write(&sample.path, [&database[..], &Sha256::digest(&database)].concat()).expect("a file");
+    let contents = sample.read(HashCheck::Required).expect("etcd serves it");
+    (contents.state, contents.warnings.join("\n"))
 }
 
 /// Version 0 is a deletion.
@@ -94,6 +106,9 @@ fn roles_and_permissions_without_an_effect_are_left_out() {
         permission(1, "a", "b"),
         permission(2, "d", "c"),
         permission(7, "e", ""),
+        permission(2, "", ""),
+        permission(2, "", "z"),
+        permission(2, "", "\0"),
     ];
     let user = User { name: "ann".into(), roles: vec!["app".into(), "lost".into()], ..User::default() };
     let (state, warnings) = read(&[
@@ -104,7 +119,9 @@ fn roles_and_permissions_without_an_effect_are_left_out() {
     let both = (KeyRange::prefix("a".into()), Access::ReadWrite);
     assert_eq!(state.auth().role("app").expect("a role").permissions, [both].into());
     assert!(state.auth().user("ann").expect("a user").roles.iter().eq(["app"]));
-    for text in ["permission for d c,", "permission for e,", "user ann loses the role lost"] {
+    for text in
+        ["permission for d c,", "permission for e,", "with an empty key", "user ann loses the role lost"]
+    {
         assert!(warnings.contains(text), "{warnings}");
     }
 }
@@ -123,7 +140,53 @@ fn alarms_and_unknown_versions_are_reported() {
 }
 
 #[test]
+fn keys_from_a_migration_keep_their_numbers_even_without_a_hash() {
+    let (state, warnings) =
+        read(&[change("a", [2, 3, 1, 0]), change("a", [2, 4, 2, 0]), change("b", [5, 6, 1, 0])])
+            .expect("etcd serves it");
+    let numbers =
+        [(b"a", 3), (b"a", 6), (b"b", 6)].map(|(key, at)| described(&state, key, at).expect("a key").1);
+    assert_eq!(numbers, [[2, 3, 1, 0], [2, 4, 2, 0], [5, 6, 1, 0]]);
+    assert_eq!((state.compacted(), warnings.as_str()), (Revision::NEVER_COMPACTED, ""));
+}
+
+#[test]
+fn history_that_contradicts_itself_is_compacted_if_etcd_had_it() {
+    let [put, deleted] = [change("a", [2, 2, 1, 0]), change("a", [0, 3, 0, 0])];
+    for (last, current) in [
+        (vec![change("a", [2, 5, 3, 0])], Some([2, 5, 3, 0])),
+        (vec![change("a", [4, 5, 1, 0])], Some([4, 5, 1, 0])),
+        (vec![deleted.clone(), change("a", [2, 5, 2, 0])], Some([2, 5, 2, 0])),
+        (vec![deleted, change("a", [0, 5, 0, 0])], None),
+    ] {
+        let rows = [vec![put.clone(), change("b", [4, 4, 1, 0]), change("b", [4, 6, 2, 0])], last].concat();
+        assert!(read(&rows).is_err_and(|error| error.is_damage()), "without a hash, it may be damage");
+        let (state, warnings) = read_verified(&rows);
+        assert_eq!(described(&state, b"a", 6).map(|(_, numbers)| numbers), current);
+        assert_eq!(described(&state, b"b", 5).expect("a key").1, [4, 4, 1, 0]);
+        assert!(state.compacted() == Revision(5) && warnings.contains("before revision 5"), "{warnings}");
+    }
+}
+
+#[test]
+fn impossible_numbers_are_corrected_if_etcd_had_them() {
+    let without_version = KeyValue { key: "c".into(), mod_revision: 4, ..KeyValue::default() };
+    let (state, warnings) = read_verified(&[
+        change("unseen", [0, 0, 1, 0]),
+        change("a", [9, 2, 1, 0]),
+        change("b", [3, 3, 2, 0]),
+        (bucket::KEY, change("c", [4, 4, 1, 0]).1, without_version.encode_to_vec()),
+        change("", [5, 5, 1, 0]),
+    ]);
+    let numbers = [b"a", b"b", b"c"].map(|key| described(&state, key, 5).expect("a key").1);
+    assert_eq!(numbers, [[2, 2, 1, 0], [3, 3, 1, 0], [1, 4, 1, 0]]);
+    assert_eq!((state.revision().0, state.stats().keys), (5, 3));
+    assert!(warnings.contains("create revision: 3, such as a."), "{warnings}");
+}
+
+#[test]
 fn rows_that_cannot_be_are_refused() {
+    let unsorted = User { name: "ann".into(), roles: vec!["z".into(), "root".into()], ..User::default() };
     for (rows, why) in [
         (vec![change("a", [2, 2, 1, 0]), change("a", [2, 4, 3, 0])], "a gap in the versions"),
         (vec![change("a", [2, i64::MAX, 2, 0])], "a version of a key is invalid"),
@@ -132,7 +195,8 @@ fn rows_that_cannot_be_are_refused() {
         (vec![lease(0, 60, 0)], "a lease has no id"),
         (vec![(bucket::AUTH, "authEnabled".into(), vec![1])], "no root user"),
         (vec![(bucket::AUTH, "authEnabled".into(), vec![3])], "a setting of authentication is invalid"),
-        (vec![(bucket::USERS, vec![255], vec![10, 1, 255])], "not UTF-8"),
+        (vec![(bucket::USERS, vec![254], vec![10, 1, 255])], "a user is invalid"),
+        (vec![(bucket::USERS, "ann".into(), unsorted.encode_to_vec())], "a user is invalid"),
     ] {
         let error = read(&rows).map(drop).expect_err(why);
         assert!(error.is_damage() && error.to_string().contains(why), "{error}, not {why}");
