@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::config::AutoCompaction;
 use crate::handle::Handle;
+use crate::rounding;
 
 /// How often the revision mode compacts.
 const REVISIONS_EVERY: Duration = Duration::from_secs(5 * 60);
@@ -65,6 +66,10 @@ async fn current(handle: &Handle) -> Option<Revision> {
 
 /// False if the loop has ended.
 async fn compact(handle: &Handle, revision: Revision) -> bool {
+    let Ok((_, status)) = handle.status().await else { return false };
+    // Keeps whole groups for watches from rounded revisions, unless the space is needed.
+    let needs_space = status.is_out_of_space || !status.alarms.is_empty();
+    let revision = if needs_space { revision } else { rounding::group_start(revision) };
     match handle.compact(revision, false).await {
         Ok(_) => tracing::info!(revision = revision.0, "auto-compaction finished"),
         // Nothing was written since the last compaction, or a client compacted further.

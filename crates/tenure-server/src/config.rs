@@ -16,6 +16,7 @@ use tenure_storage::{Fresh, Layout};
 
 use crate::identity::Identity;
 
+mod as_etcd;
 mod auth;
 mod flags;
 mod help;
@@ -113,6 +114,8 @@ pub struct Config {
     pub metrics_extensive: bool,
     pub auth: AuthConfig,
     pub log: LogConfig,
+    /// The program runs under the name `etcd`.
+    pub is_etcd: bool,
 }
 
 /// A member as `--initial-cluster` names it.
@@ -145,6 +148,8 @@ pub struct LogConfig {
     pub level: tracing::Level,
     pub format: LogFormat,
     pub outputs: Vec<LogOutput>,
+    /// Whether to add the [lines of etcd](crate::logging::ETCD).
+    pub has_etcd_lines: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,7 +202,8 @@ pub fn given(
     args: impl IntoIterator<Item = String>,
     env: impl IntoIterator<Item = (String, String)>,
 ) -> Vec<Given> {
-    let parse::Parsed::Values(mut values) = parse::parse(args, env, &[], |_| Vec::new()) else {
+    let parse::Parsed::Values(mut values) = parse::parse(args, env, &[], Layout::Tenure, |_| Vec::new())
+    else {
         return Vec::new();
     };
     let given = flags::FLAGS.iter().enumerate().filter_map(|(place, flag)| {
@@ -229,12 +235,16 @@ impl Config {
         Config::read_or(args, env, &[], |_| Vec::new())
     }
 
-    /// As [`Config::read`], but with etcd's name and layout for a new data directory, and its format of the log.
+    /// As [`Config::read`], but with etcd's name and layout for a new data directory, its format of the log, and the values that only etcd
+    /// accepts.
     pub fn read_as_etcd(
         args: impl IntoIterator<Item = String>,
         env: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Asked, ConfigError> {
-        Asked::of(parse::parse(args, env, &[], |_| vec![("log-format", "json".to_owned())]), Layout::Etcd)
+        Asked::of(
+            parse::parse(args, env, &[], Layout::Etcd, |_| vec![("log-format", "json".to_owned())]),
+            Layout::Etcd,
+        )
     }
 
     /// As [`Config::read`], for a command with its own defaults and flags. A default applies if neither a flag, the environment nor the
@@ -246,12 +256,13 @@ impl Config {
         own_flags: &[&'static str],
         defaults: impl FnOnce(&dyn Fn(&str) -> bool) -> Vec<(&'static str, String)>,
     ) -> Result<Asked, ConfigError> {
-        Asked::of(parse::parse(args, env, own_flags, defaults), Layout::Tenure)
+        Asked::of(parse::parse(args, env, own_flags, Layout::Tenure, defaults), Layout::Tenure)
     }
 
     /// For the fuzz targets: reads a file as `--config-file` does.
     pub(crate) fn read_file(bytes: &[u8]) -> Result<Config, ConfigError> {
-        resolve::resolve(parse::from_file("FILE", bytes), Layout::Tenure).map(|(config, _)| config)
+        resolve::resolve(parse::from_file("FILE", bytes, Layout::Tenure), Layout::Tenure)
+            .map(|(config, _)| config)
     }
 
     /// The identity of a server with this configuration in a new cluster. The IDs are the same as in etcd, so that recorded IDs stay valid.

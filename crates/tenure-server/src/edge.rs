@@ -98,6 +98,8 @@ pub(crate) struct Limits {
     /// Only shown in the response to `Status`. The replica enforces it.
     pub(crate) quota_bytes: u64,
     pub(crate) max_learners: u32,
+    /// The least `dbSizeInUse` that `Status` reports. JSON omits 0, but on etcd even an empty store has this field.
+    pub(crate) size_in_use_min: u64,
 }
 
 impl Default for Limits {
@@ -109,6 +111,7 @@ impl Default for Limits {
             warning_unary: Duration::from_millis(300),
             quota_bytes: 2 << 30,
             max_learners: 1,
+            size_in_use_min: 0,
         }
     }
 }

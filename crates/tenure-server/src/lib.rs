@@ -9,6 +9,7 @@ mod denied_renewals;
 mod discovery;
 mod driver;
 mod edge;
+mod etcd_lines;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod handle;
@@ -26,6 +27,7 @@ mod outgoing;
 mod peer;
 mod pem;
 mod quota_warning;
+mod rounding;
 mod server;
 mod strangers;
 mod tls;

@@ -35,6 +35,11 @@ const FLUSH_WAIT: Duration = Duration::from_millis(500);
 /// Libraries that log every frame of every connection at the debug level.
 const CHATTY: [&str; 4] = ["h2", "hyper", "hyper_util", "tower"];
 
+/// The target of lines with etcd's words and fields, for which start scripts and tests wait. They appear only under the name `etcd`.
+pub const ETCD: &str = "etcd";
+/// The same for the error that ends the process. It has etcd's level `fatal`.
+pub const ETCD_FATAL: &str = "etcd::fatal";
+
 static LINES_DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Number of dropped lines since the process started.
@@ -61,7 +66,9 @@ pub fn start(config: &LogConfig) -> anyhow::Result<Logs> {
         layers.push(layer(sink.writer.clone(), style));
         sinks.push(sink);
     }
-    subscriber(layers, config.level).try_init().context("logging has already been started")?;
+    subscriber(layers, config.level, config.has_etcd_lines)
+        .try_init()
+        .context("logging has already been started")?;
     Ok(Logs { sinks })
 }
 
@@ -91,9 +98,10 @@ fn layer(writer: LineWriter, style: Style) -> BoxedLayer {
     tracing_subscriber::fmt::layer().with_writer(writer).event_format(style).boxed()
 }
 
-fn subscriber(layers: Vec<BoxedLayer>, level: Level) -> impl Subscriber + Send + Sync {
+fn subscriber(layers: Vec<BoxedLayer>, level: Level, has_etcd_lines: bool) -> impl Subscriber + Send + Sync {
     let quiet = CHATTY.map(|target| (target, LevelFilter::WARN.min(level.into())));
-    let filter = Targets::new().with_default(level).with_targets(quiet);
+    let of_etcd = if has_etcd_lines { level.into() } else { LevelFilter::OFF };
+    let filter = Targets::new().with_default(level).with_targets(quiet).with_target(ETCD, of_etcd);
     tracing_subscriber::registry().with(layers.with_filter(filter))
 }
 

@@ -26,6 +26,7 @@ use crate::compactor;
 use crate::config::{AutoCompaction, Config, ListenUrl};
 use crate::driver::Driver;
 use crate::edge::{self, Context, Limits, REPLY_BYTES_MAX, SNAPSHOTS_MAX};
+use crate::etcd_lines;
 use crate::handle::Handle;
 use crate::http::gateway::Gateway;
 use crate::http::{Front, Http};
@@ -70,6 +71,13 @@ pub struct Server {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this member must stop: {0}")]
 pub struct Halted(String);
+
+impl Halted {
+    /// etcd's words for the cause, if it has any. Other members send the cause only as text.
+    pub fn in_etcd(&self) -> Option<&'static str> {
+        self.0.contains(" was removed from ").then_some(etcd_lines::REMOVED)
+    }
+}
 
 impl Server {
     /// Starts a server. Returns when it serves clients. The error text is for users. [`OpenError::is_damage`] of the cause identifies a
@@ -166,6 +174,7 @@ impl Server {
                 warning_unary: config.warning_unary,
                 quota_bytes: config.quota_bytes,
                 max_learners: config.max_learners,
+                size_in_use_min: config.is_etcd.into(),
             },
             stopping: stopped.clone(),
             storage: Arc::clone(&storage),
@@ -196,7 +205,7 @@ impl Server {
             let quota = forecast.run(handle.clone(), Arc::clone(&metrics));
             let leader = edge::leader::look(handle.clone(), config.election_timeout, lose_leader);
             async move {
-                tokio::join!(sizes, quota, publisher.publish(), leader);
+                tokio::join!(sizes, quota, publisher.publish_and_log(), leader);
             }
         };
         let background = background(handle, config.auto_compaction, beside, stopped)?;
@@ -207,6 +216,7 @@ impl Server {
             let (revision, leases) = (served.revision.0, served.stats.leases);
             tracing::info!(%url, revision, leases, "ready to serve client requests");
         }
+        etcd_lines::serving(&client_urls, &peer_urls, &metrics_urls);
         Ok(Server {
             to_loop,
             stopping,
@@ -254,6 +264,7 @@ impl Server {
         self.stopping.send_replace(true);
         self.serving.finish(DRAIN_MAX);
         drop(self);
+        etcd_lines::closed();
         tracing::info!("stopped");
     }
 }
@@ -320,15 +331,21 @@ struct Publisher {
 }
 
 impl Publisher {
+    async fn publish_and_log(&self) {
+        if self.publish().await {
+            etcd_lines::published(&self.identity);
+        }
+    }
+
     /// Waits until all committed entries are applied, and then publishes. Other members take this as proof that this member has the whole
     /// state. If it published while it still needs a snapshot, it would seem to have lost this state at its next connection.
     ///
-    /// Returns when the cluster knows the name and the URLs, or when publishing is no longer possible.
-    async fn publish(&self) {
+    /// Returns true when the cluster knows the name and the URLs, or false when publishing is no longer possible.
+    async fn publish(&self) -> bool {
         loop {
             match self.handle.barrier(Consistency::Linearizable).await {
                 Ok(_) => break,
-                Err(Failure::Stopped) => return,
+                Err(Failure::Stopped) => return false,
                 // The members will elect a leader. A member that has just become the only one leads after it has applied that change.
                 Err(_) => tokio::time::sleep(PUBLISH_AGAIN).await,
             }
@@ -337,7 +354,7 @@ impl Publisher {
             let Identity { name, client_urls, .. } = &*self.identity;
             let known = self.members.me();
             if known.is_some_and(|known| known.name == *name && known.client_urls == *client_urls) {
-                return;
+                return true;
             }
             let change = MemberChange::Publish {
                 id: self.identity.member,
@@ -345,7 +362,8 @@ impl Publisher {
                 client_urls: client_urls.clone(),
             };
             match self.handle.change_members(change).await {
-                Ok(_) | Err(Failure::Stopped | Failure::Refused(Refusal::MemberRemoved)) => return,
+                Ok(_) => return true,
+                Err(Failure::Stopped | Failure::Refused(Refusal::MemberRemoved)) => return false,
                 Err(failure) => tracing::debug!(%failure, "the cluster does not know this member's name yet"),
             }
             tokio::time::sleep(PUBLISH_AGAIN).await;
@@ -360,7 +378,7 @@ fn wait_to_serve(handle: &Handle, publisher: &Publisher, is_alone: bool) -> anyh
     runtime.block_on(async {
         let wait_max = if is_alone { FIRST_LEADER_MAX } else { WITHOUT_LEADER_AFTER };
         match tokio::time::timeout(wait_max, publisher.publish()).await {
-            Ok(()) => {}
+            Ok(_) => {}
             Err(_) if is_alone => {
                 return Err(anyhow::anyhow!("the start timed out, because the disk does not respond"));
             }

@@ -111,7 +111,13 @@ pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
     if exit::is_silent(&error) {
         return Err(error);
     }
-    tracing::error!("{error:#}");
+    if verb == Verb::Etcd {
+        let cause = error.chain().find_map(|cause| cause.downcast_ref::<Halted>()?.in_etcd());
+        let cause = cause.map_or_else(|| error.root_cause().to_string(), str::to_owned);
+        tracing::error!(target: logging::ETCD_FATAL, error = cause, "{error:#}");
+    } else {
+        tracing::error!("{error:#}");
+    }
     drop(logs);
     // The log has the error already. Print it only if the log does not go to stderr.
     if config.log.outputs.contains(&LogOutput::Stderr) {

@@ -91,6 +91,7 @@ pub(super) fn find_written(name: &str) -> Option<(usize, bool)> {
     match name.as_str() {
         // etcd's name for this flag differs from the one in its configuration file.
         "experimental-snapshot-catch-up-entries" => Some((find("snapshot-catchup-entries")?, true)),
+        "log-output" => Some((find("log-outputs")?, true)),
         name => match find(name) {
             Some(place) => Some((place, false)),
             None => Some((find(name.strip_prefix("experimental-")?)?, true)),
@@ -280,6 +281,26 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("enable-lease-checkpoint-persist", Bool, "false", Old, Ignored("always on: all renewals are in the log"), "Keep the remaining TTL of leases across restarts."),
     flag("txn-mode-write-with-shared-buffer", Bool, "true", Old, Ignored("concerns only etcd's store"), "Let write transactions read from a shared buffer."),
     flag("stop-grpc-service-on-defrag", Bool, "false", Old, Ignored("defragmentation does not stop the server"), "Report the server as not serving during a defragmentation."),
+];
+
+/// Switches that etcd accepts and ignores, and one for its downgrades. Only the name `etcd` accepts them, because some look like typos.
+pub(super) const LEFTOVERS: [&str; 16] = [
+    "cluster-active-size",
+    "cluster-remove-delay",
+    "cluster-sync-interval",
+    "config",
+    "force",
+    "max-result-buffer",
+    "max-retry-attempts",
+    "next-cluster-version-compatible",
+    "peer-election-timeout",
+    "peer-heartbeat-interval",
+    "retry-interval",
+    "snapshot",
+    "test.coverprofile",
+    "test.outputdir",
+    "v",
+    "vv",
 ];
 
 /// etcd's feature gates. None of them has an effect.

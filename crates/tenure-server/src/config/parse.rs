@@ -5,6 +5,8 @@ mod file;
 
 use std::collections::BTreeMap;
 
+use tenure_storage::Layout;
+
 pub(super) use self::file::from_file;
 use super::flags::{self, FLAGS, Kind};
 
@@ -53,10 +55,11 @@ pub(super) fn parse(
     args: impl IntoIterator<Item = String>,
     env: impl IntoIterator<Item = (String, String)>,
     own_flags: &[&'static str],
+    layout: Layout,
     defaults: impl FnOnce(&dyn Fn(&str) -> bool) -> Vec<(&'static str, String)>,
 ) -> Parsed {
     let mut given = Values::default();
-    match from_args(&mut given, args, own_flags) {
+    match from_args(&mut given, args, own_flags, layout) {
         Special::Help => return Parsed::Help,
         Special::Version => return Parsed::Version,
         Special::None => {}
@@ -74,7 +77,7 @@ pub(super) fn parse(
         None => given,
         Some(path) => {
             let mut values = match std::fs::read(&path) {
-                Ok(bytes) => from_file(&path, &bytes),
+                Ok(bytes) => from_file(&path, &bytes, layout),
                 Err(error) => {
                     let error = format!("--config-file {path} cannot be read: {error}");
                     Values { errors: vec![error], ..Values::default() }
@@ -117,6 +120,7 @@ fn from_args(
     values: &mut Values,
     args: impl IntoIterator<Item = String>,
     own_flags: &[&'static str],
+    layout: Layout,
 ) -> Special {
     let mut args = args.into_iter().peekable();
     while let Some(arg) = args.next() {
@@ -143,6 +147,10 @@ fn from_args(
                 return Special::Version;
             }
             "version" => continue,
+            _ if layout == Layout::Etcd && flags::LEFTOVERS.contains(&name) => {
+                values.warnings.push(format!("--{name} has no effect"));
+                continue;
+            }
             _ => {}
         }
         let place = match known(values, name, "flag", "--", own_flags) {

@@ -25,16 +25,22 @@ const REQUEST_WARN_BYTES: i64 = 10 << 20;
 /// More runtimes would wait for the one thread of the replica. It can keep 10 of them busy with reads, 5 with puts, and 2 with renewals.
 const RUNTIMES_MAX: usize = 8;
 
-pub(super) fn resolve(values: Values, layout: Layout) -> Result<(Config, Vec<String>), ConfigError> {
+pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec<String>), ConfigError> {
+    let is_etcd = layout == Layout::Etcd;
+    if is_etcd {
+        super::as_etcd::translate(&mut values);
+    }
     let mut settings = Settings::new(values);
 
     let name = settings.text("name").to_owned();
-    if name.is_empty() || name.contains(['/', '=', ',']) {
+    // The name is part of the default data directory.
+    let has_odd_path = name.contains('/') && !is_etcd && !settings.is_changed("data-dir");
+    if name.is_empty() || name.contains(['=', ',']) || has_odd_path {
         settings.refuse("name", "it must not be empty or contain '/', '=' or ','");
     }
     let root = settings.data_dir(&name, layout);
     let data_dir = layout.locate(&root);
-    if layout == Layout::Etcd {
+    if is_etcd {
         settings.warn_of_layout(&root, &data_dir);
     }
     let (advertise_peer_urls, initial_cluster) = settings.initial_cluster(&name);
@@ -156,7 +162,8 @@ pub(super) fn resolve(values: Values, layout: Layout) -> Result<(Config, Vec<Str
         warning_apply: settings.duration("warning-apply-duration"),
         warning_unary: settings.duration("warning-unary-request-duration"),
         metrics_extensive: settings.text("metrics") == "extensive",
-        log: settings.log(),
+        log: settings.log(is_etcd),
+        is_etcd,
         name,
     };
     let Values { warnings, errors, .. } = settings.values;
@@ -330,7 +337,7 @@ impl Settings {
         }
     }
 
-    fn log(&mut self) -> LogConfig {
+    fn log(&mut self, has_etcd_lines: bool) -> LogConfig {
         let level = match self.text("log-level") {
             _ if self.switch("debug") => tracing::Level::DEBUG,
             "debug" => tracing::Level::DEBUG,
@@ -357,7 +364,7 @@ impl Settings {
                 path => LogOutput::File(PathBuf::from(path)),
             });
         }
-        LogConfig { level, format, outputs: resolved }
+        LogConfig { level, format, outputs: resolved, has_etcd_lines }
     }
 }
 

@@ -15,6 +15,7 @@ use http_body_util::Full;
 use hyper::body::Body;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Request, Response};
+use tenure_state::ids::Revision;
 use tonic::Status;
 
 pub(super) use self::errors::not_found;
@@ -75,7 +76,10 @@ impl Gateway {
     {
         let (mut parts, body) = request.into_parts();
         let share = Share::new(http.request_memory.clone());
-        let messages = request::read(body, route, self.body_bytes_max, share).await?;
+        // If a compaction follows, the watch fails as compacted.
+        let status = if route.is_watch() { http.handle.status().await.ok() } else { None };
+        let compacted = status.map_or(Revision::NEVER_COMPACTED, |(_, status)| status.compacted);
+        let messages = request::read(body, route, compacted, self.body_bytes_max, share).await?;
         parts.uri = route.method.clone();
         add_metadata(&mut parts.headers);
         let deadline = Deadline::of(&parts.headers).map_err(|why| Status::invalid_argument(why.message()))?;

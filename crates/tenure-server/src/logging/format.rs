@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 use std::time::SystemTime;
 
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
@@ -33,7 +33,8 @@ where
         let mut fields = Fields { style: *self, message: String::new(), others: String::new() };
         event.record(&mut fields);
         let caller = metadata.file().zip(metadata.line());
-        let line = self.line(SystemTime::now(), *metadata.level(), caller, &fields.message, &fields.others);
+        let level = if metadata.target() == super::ETCD_FATAL { "FATAL" } else { metadata.level().as_str() };
+        let line = self.line(SystemTime::now(), level, caller, &fields.message, &fields.others);
         writer.write_str(&line)
     }
 }
@@ -43,13 +44,13 @@ impl Style {
     pub(super) fn missing(self, line_count: u64) -> String {
         let message =
             format!("{line_count} log lines were dropped here, because the log output was too slow");
-        self.line(SystemTime::now(), Level::WARN, None, &message, "")
+        self.line(SystemTime::now(), "WARN", None, &message, "")
     }
 
     fn line(
         self,
         now: SystemTime,
-        level: Level,
+        level: &str,
         caller: Option<(&str, u32)>,
         message: &str,
         others: &str,
@@ -59,29 +60,20 @@ impl Style {
         let _ = match self {
             Style::Text { colours } => {
                 let message = escaped(message, &[]);
-                let level_name = level.as_str();
                 if colours {
                     let colour = match level {
-                        Level::ERROR => 31,
-                        Level::WARN => 33,
-                        Level::INFO => 32,
+                        "FATAL" | "ERROR" => 31,
+                        "WARN" => 33,
+                        "INFO" => 32,
                         _ => 34,
                     };
-                    writeln!(
-                        line,
-                        "\x1b[2m{time}\x1b[0m \x1b[{colour}m{level_name:>5}\x1b[0m {message}{others}"
-                    )
+                    writeln!(line, "\x1b[2m{time}\x1b[0m \x1b[{colour}m{level:>5}\x1b[0m {message}{others}")
                 } else {
-                    writeln!(line, "{time} {level_name:>5} {message}{others}")
+                    writeln!(line, "{time} {level:>5} {message}{others}")
                 }
             }
             Style::Json => {
-                let level = match level {
-                    Level::ERROR => "error",
-                    Level::WARN => "warn",
-                    Level::INFO => "info",
-                    _ => "debug",
-                };
+                let level = level.to_ascii_lowercase();
                 let _ = write!(line, "{{\"level\":\"{level}\",\"ts\":\"{time}\"");
                 if let Some((file, number)) = caller {
                     // As in etcd, the folder and the file.
@@ -192,7 +184,7 @@ mod tests {
 
     fn line(style: Style, message: &str, others: &str) -> String {
         let time = SystemTime::UNIX_EPOCH + Duration::from_micros(1_796_000_000_000_001);
-        style.line(time, Level::WARN, Some(("crates/tenure-server/src/listen.rs", 7)), message, others)
+        style.line(time, "WARN", Some(("crates/tenure-server/src/listen.rs", 7)), message, others)
     }
 
     #[test]

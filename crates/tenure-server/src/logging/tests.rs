@@ -8,7 +8,7 @@ use super::*;
 
 fn logged(output: impl Write + Send + 'static, style: Style, level: Level, run: impl FnOnce()) -> Logs {
     let sink = Sink::start(output, style).expect("a thread");
-    let subscriber = subscriber(vec![layer(sink.writer.clone(), style)], level);
+    let subscriber = subscriber(vec![layer(sink.writer.clone(), style)], level, false);
     tracing::subscriber::with_default(subscriber, run);
     Logs { sinks: vec![sink] }
 }

@@ -22,6 +22,7 @@ use super::hello::{HELLO_BYTES_MAX, refuse};
 use super::link::{Link, Place};
 use super::roster::{Admitted, INBOX_BYTES_MAX, Roster};
 use super::{PeerListener, snapshot, socket};
+use crate::etcd_lines;
 use crate::metrics::peer::label;
 use crate::strangers::Strangers;
 use crate::tls::Tls;
@@ -124,6 +125,9 @@ async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, told_t
         Err(why) => refuse(&why),
     };
     roster.log_refused(caller, &refusal.why);
+    if hello.cluster == roster.me.cluster && ![0, roster.me.member.0].contains(&hello.to) {
+        roster.log_mismatch(MemberId(hello.to));
+    }
     farewell(&roster, stream, pb::answer::Answer::Refusal(refusal)).await;
 }
 
@@ -213,6 +217,7 @@ async fn say(
     let me = roster.me.hello(admitted.member, hello.epoch, pb::Purpose::Messages);
     let mut next = Some(pb::answer::Answer::Hello(me));
     tracing::info!(member = %admitted.member, "a member connected");
+    etcd_lines::established(roster.me.member, admitted.member);
     while let Some(answer) = next {
         if let pb::answer::Answer::Refusal(refusal) = answer {
             return Ok(refusal);

@@ -39,6 +39,11 @@ pub(super) enum DialError {
 }
 
 impl DialError {
+    /// Whether a member of another cluster listens there. Refusals have their cause only as text.
+    pub(super) fn is_of_other_cluster(&self) -> bool {
+        matches!(self, DialError::Refused { refusal, .. } if refusal.why.starts_with("it belongs to cluster"))
+    }
+
     /// Whether nothing listens there.
     pub(super) fn is_refused(&self) -> bool {
         matches!(self, DialError::Io { error, .. } if error.kind() == io::ErrorKind::ConnectionRefused)

@@ -101,6 +101,9 @@ async fn keep_connected(roster: Rc<Roster>, target: Rc<Target>) {
                 let text = error.to_string();
                 if said != text {
                     tracing::warn!(member = %to, "cannot connect to a member: {text}");
+                    if error.is_of_other_cluster() {
+                        crate::etcd_lines::cluster_mismatch(roster.me.member, to);
+                    }
                     said = text;
                 }
             }

@@ -465,6 +465,13 @@ impl Roster {
         }
     }
 
+    /// Adds etcd's line for a caller that expects another member here, unless it was logged recently.
+    pub(super) fn log_mismatch(&self, expected: MemberId) {
+        if self.refusal_log.worth_a_line("ID mismatch").is_some() {
+            crate::etcd_lines::member_mismatch(self.me.member, expected);
+        }
+    }
+
     /// Waits until all queued messages are sent. Members without a connection are skipped.
     pub(super) async fn finish(&self) {
         let targets = std::mem::take(&mut *self.targets.borrow_mut());

@@ -18,8 +18,12 @@ pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
         cli::LogFormat::Text => LogFormat::Text,
         cli::LogFormat::Json => LogFormat::Json,
     };
-    let _logs =
-        logging::start(&LogConfig { level: args.log_level, format, outputs: vec![LogOutput::Stderr] })?;
+    let _logs = logging::start(&LogConfig {
+        level: args.log_level,
+        format,
+        outputs: vec![LogOutput::Stderr],
+        has_etcd_lines: false,
+    })?;
     let mut settings = settings(args)?;
     settings.requires_tokens |= client.has_credentials();
     let tokens = settings.state_dir.join("tokens");

@@ -17,6 +17,7 @@ mod costs;
 mod crash;
 mod dev;
 mod discovery;
+mod etcd_scripts;
 mod harness;
 mod leases;
 mod limits;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tenure_storage::Layout;
 use tenure_text::{
     node::{Content, Entry, Node, Precedence},
     yaml,
@@ -10,10 +11,13 @@ use tenure_text::{
 use super::{Values, known};
 use crate::config::flags::{FLAGS, Kind};
 
+/// Keys that etcd knows and Tenure does not. To ignore them would let more clients in, or start another cluster.
+const UNSUPPORTED: [&str; 2] = ["allowed-cn", "discovery-config"];
+
 /// All errors and warnings name the file.
-pub fn from_file(path: &str, bytes: &[u8]) -> Values {
+pub fn from_file(path: &str, bytes: &[u8], layout: Layout) -> Values {
     let mut values = Values::default();
-    if let Err(error) = read(&mut values, path, bytes) {
+    if let Err(error) = read(&mut values, path, bytes, layout) {
         values.errors.push(error);
     }
     for message in values.errors.iter_mut().chain(&mut values.warnings) {
@@ -22,7 +26,7 @@ pub fn from_file(path: &str, bytes: &[u8]) -> Values {
     values
 }
 
-fn read(values: &mut Values, path: &str, bytes: &[u8]) -> Result<(), String> {
+fn read(values: &mut Values, path: &str, bytes: &[u8], layout: Layout) -> Result<(), String> {
     // YAML does not treat special spaces from copied text as white space.
     let is_special = |letter| letter != '\n' && letter != '\t' && tenure_text::is_blank(letter);
     let mut documents = yaml::read(&tenure_text::decode(bytes)?.replace(is_special, " ")).into_iter();
@@ -31,6 +35,7 @@ fn read(values: &mut Values, path: &str, bytes: &[u8]) -> Result<(), String> {
         values.warnings.push("as in etcd, only the first YAML document is read".to_owned());
     }
     let Some(root) = first.filter(|root| !root.is_null()) else { return Ok(()) };
+    let root = if layout == Layout::Etcd { without_repeats(&root, &mut values.warnings) } else { root };
     let mut seen = BTreeMap::new();
     for (name, Entry { name: written, key, value }) in settings(&root)? {
         let place = match known(values, &name, "setting", "", &[]) {
@@ -39,6 +44,10 @@ fn read(values: &mut Values, path: &str, bytes: &[u8]) -> Result<(), String> {
                 values
                     .warnings
                     .push(key.error(format!("{name} is not a setting; only its anchors are used")));
+                continue;
+            }
+            Err(error) if layout == Layout::Etcd && !UNSUPPORTED.contains(&name.as_str()) => {
+                values.warnings.push(key.error(format!("ignored, as in etcd: {error}")));
                 continue;
             }
             Err(error) => {
@@ -50,6 +59,11 @@ fn read(values: &mut Values, path: &str, bytes: &[u8]) -> Result<(), String> {
             values.warnings.push(key.error(format!("as in etcd, the tag {tag} has no effect")));
         }
         let text = match seen.insert(place, (name.clone(), key.line)) {
+            Some((_, line)) if layout == Layout::Etcd => {
+                values.warnings.push(key.error(format!("{written} replaces the value in line {line}")));
+                values.take(place);
+                flag_text(FLAGS[place].kind, &name, value)
+            }
             Some((first, line)) if first == name => Err(format!("{written} is already set in line {line}")),
             Some((first, _)) => Err(format!("{first} and {name} are the same setting; remove one")),
             None if FLAGS[place].name == "config-file" => {
@@ -64,6 +78,24 @@ fn read(values: &mut Values, path: &str, bytes: &[u8]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// The file or a section with only the last of the entries that have the same name, as etcd reads it.
+fn without_repeats(node: &Node, warnings: &mut Vec<String>) -> Node {
+    let Content::Map(pairs) = &node.content else { return node.clone() };
+    let last: BTreeMap<_, _> = pairs.iter().enumerate().map(|(at, (key, _))| (key.text(), at)).collect();
+    let mut kept = Vec::new();
+    for (at, (key, value)) in pairs.iter().enumerate() {
+        let name = key.text().unwrap_or_default();
+        if name != "<<" && last[&key.text()] != at {
+            warnings.push(key.error(format!("ignored, as in etcd: {name} is set again below")));
+        } else if section(name).is_some() {
+            kept.push((key.clone(), without_repeats(value, warnings)));
+        } else {
+            kept.push((key.clone(), value.clone()));
+        }
+    }
+    Node { content: Content::Map(kept.into()), ..node.clone() }
 }
 
 /// The entries of the file and of its sections, with the names of their flags.

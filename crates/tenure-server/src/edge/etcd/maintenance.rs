@@ -102,7 +102,7 @@ impl maintenance_server::Maintenance for Maintenance {
             raft_term: status.term,
             raft_applied_index: status.applied,
             errors: errors(&status),
-            db_size_in_use: signed(status.stats.bytes_in_use()),
+            db_size_in_use: signed(status.stats.bytes_in_use().max(self.ctx.limits.size_in_use_min)),
             is_learner: status.is_learner,
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
             db_size_quota: signed(self.ctx.limits.quota_bytes),

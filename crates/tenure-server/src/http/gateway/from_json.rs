@@ -10,8 +10,10 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
+use tenure_state::ids::Revision;
 
 use super::schema::{Field, Kind, MessageId};
+use crate::rounding::{self, DIGITS, Ties};
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::RequireNone)
@@ -19,14 +21,21 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 
-/// Appends the encoded message to `out`. The parser refuses JSON with more than 127 levels.
-pub(super) fn convert(json: &str, message: MessageId, out: &mut Vec<u8>) -> serde_json::Result<()> {
-    serde_json::Deserializer::from_str(json).deserialize_map(Object { message, out })
+/// Appends the encoded message to `out`. The parser refuses JSON with more than 127 levels. `compacted` is for watches that start at a
+/// [rounded](rounding) revision.
+pub(super) fn convert(
+    json: &str,
+    message: MessageId,
+    compacted: Revision,
+    out: &mut Vec<u8>,
+) -> serde_json::Result<()> {
+    serde_json::Deserializer::from_str(json).deserialize_map(Object { message, compacted, out })
 }
 
 /// Writes the fields of a message.
 struct Object<'a> {
     message: MessageId,
+    compacted: Revision,
     out: &'a mut Vec<u8>,
 }
 
@@ -58,7 +67,12 @@ impl<'de> Visitor<'de> for Object<'_> {
                 return Err(invalid(field, "appears twice"));
             }
             let before = self.out.len();
-            map.next_value_seed(Value { field, is_element: false, out: self.out })?;
+            map.next_value_seed(Value {
+                field,
+                is_element: false,
+                compacted: self.compacted,
+                out: self.out,
+            })?;
             let oneof = field.oneof.filter(|_| self.out.len() > before);
             if oneof.is_some_and(|oneof| !is_first(&mut oneofs, oneof as usize)) {
                 return Err(invalid(field, "cannot be combined with an earlier field"));
@@ -82,6 +96,7 @@ struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 struct Value<'a> {
     field: &'static Field,
     is_element: bool,
+    compacted: Revision,
     out: &'a mut Vec<u8>,
 }
 
@@ -99,13 +114,22 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
             return json.deserialize_any(self);
         }
         // As text, because a number with a fraction or an exponent would lose digits in an f64.
-        match <&RawValue as de::Deserialize>::deserialize(json)?.get() {
-            "null" => self.visit_unit(),
-            text if is_rounded_revision(text, self.field) => {
-                Err(invalid(self.field, "was rounded to 14 digits by the client; send it as a string"))
-            }
-            text => scalar(text, self.field, self.out).ok_or_else(|| invalid(self.field, wanted(self.field))),
+        let json = <&RawValue as de::Deserialize>::deserialize(json)?.get();
+        if json == "null" {
+            return self.visit_unit();
         }
+        let json = match rounded_revision(json, self.field) {
+            Some((rounded, ties)) if self.field.name == "start_revision" => {
+                Cow::Owned(rounding::watch_start(rounded, ties, self.compacted).0.to_string())
+            }
+            // No other revision would be right for a read or a comparison. Forms that cjson does not write count as exact, as on etcd.
+            Some((_, Ties::ToEven)) if json.contains('e') => {
+                let why = "was rounded to 14 digits by the client; send it as a string with all digits";
+                return Err(invalid(self.field, why));
+            }
+            _ => Cow::Borrowed(json),
+        };
+        scalar(&json, self.field, self.out).ok_or_else(|| invalid(self.field, wanted(self.field)))
     }
 }
 
@@ -124,8 +148,8 @@ impl<'de> Visitor<'de> for Value<'_> {
         if !self.is_list() {
             return Err(de::Error::invalid_type(de::Unexpected::Other("list"), &self));
         }
-        let Value { field, out, .. } = self;
-        while list.next_element_seed(Value { field, is_element: true, out })?.is_some() {}
+        let Value { field, compacted, out, .. } = self;
+        while list.next_element_seed(Value { field, is_element: true, compacted, out })?.is_some() {}
         Ok(())
     }
 
@@ -133,7 +157,9 @@ impl<'de> Visitor<'de> for Value<'_> {
         let (Kind::Message(message), false) = (&self.field.kind, self.is_list()) else {
             return Err(de::Error::invalid_type(de::Unexpected::Other("object"), &self));
         };
-        delimited(self.field, self.out, |out| Object { message: *message, out }.visit_map(map))
+        delimited(self.field, self.out, |out| {
+            Object { message: *message, compacted: self.compacted, out }.visit_map(map)
+        })
     }
 }
 
@@ -155,15 +181,16 @@ fn wanted(field: &Field) -> &'static str {
     }
 }
 
-/// After a [jump](tenure_state::jump), revisions have 16 digits. Lua's cjson writes only 14, with an exponent. A watch from such a
-/// revision would miss events without an error.
-fn is_rounded_revision(json: &str, field: &Field) -> bool {
-    const DIGITS: u32 = 14;
-    field.name.ends_with("revision")
-        && json
-            .split_once('e')
-            .is_some_and(|(mantissa, _)| mantissa.replace('.', "").len() <= DIGITS as usize)
-        && integer(json).is_some_and(|revision| revision >= 10_i128.pow(DIGITS))
+/// A revision that has an exponent, and fewer digits than it needs. Lua's cjson writes such numbers, and `tostring` such strings.
+fn rounded_revision(json: &str, field: &Field) -> Option<(Revision, Ties)> {
+    if !field.name.ends_with("revision") {
+        return None;
+    }
+    let (text, ties) = string(json).map_or((json.into(), Ties::ToEven), |text| (text, Ties::Up));
+    let (mantissa, _) = text.split_once(['e', 'E'])?;
+    let digit_count = mantissa.bytes().filter(u8::is_ascii_digit).count();
+    let revision = i64::try_from(integer(&text)?).ok()?;
+    (digit_count <= DIGITS as usize && revision >= 10_i64.pow(DIGITS)).then_some((Revision(revision), ties))
 }
 
 /// `None` if the JSON value does not fit the field.

@@ -1,6 +1,7 @@
 //! The entry point for the fuzz target of the gateway.
 
 use bytes::Buf as _;
+use tenure_state::ids::Revision;
 
 use super::routes::route;
 use super::{request, to_json};
@@ -9,7 +10,7 @@ use crate::edge::large::PREFIX_BYTES;
 /// Converts the body of a request to gRPC messages, and these back to JSON. `None` if the request is refused.
 pub fn json_and_back(path: &str, body: &[u8]) -> Option<String> {
     let route = route(path)?;
-    let messages = request::messages(body, route).ok()?;
+    let messages = request::messages(body, route, Revision::NEVER_COMPACTED).ok()?;
     let (mut rest, mut json) = (&messages[..], Vec::new());
     while let Some(prefix) = rest.split_off(..PREFIX_BYTES) {
         let len = (&prefix[1..]).get_u32() as usize;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::Body;
 use serde_json::value::RawValue;
+use tenure_state::ids::Revision;
 use tonic::Status;
 
 use super::from_json;
@@ -27,6 +28,7 @@ const FAREWELL: Duration = Duration::from_secs(2);
 pub(super) async fn read<B>(
     mut body: B,
     route: &'static Route,
+    compacted: Revision,
     bytes_max: usize,
     mut share: Share,
 ) -> Result<Bytes, Status>
@@ -36,7 +38,7 @@ where
 {
     let json = collect(&mut body, bytes_max, &mut share).await.inspect_err(|_| discard(body))?;
     let bytes = json.len();
-    Weighed::new(json, bytes).map(|json| messages(&json, route)).await?.map(Bytes::from)
+    Weighed::new(json, bytes).map(move |json| messages(&json, route, compacted)).await?.map(Bytes::from)
 }
 
 async fn collect<B>(body: &mut B, bytes_max: usize, share: &mut Share) -> Result<Vec<u8>, Status>
@@ -71,7 +73,7 @@ where
 }
 
 /// A stream has any number of objects. Other methods take the first one, and an empty body counts as an empty object.
-pub(super) fn messages(body: &[u8], route: &Route) -> Result<Vec<u8>, Status> {
+pub(super) fn messages(body: &[u8], route: &Route, compacted: Revision) -> Result<Vec<u8>, Status> {
     let invalid = |why: &dyn std::fmt::Display| Status::invalid_argument(format!("invalid JSON: {why}"));
     let json = tenure_text::decode_verbatim(body).map_err(|why| invalid(&why))?;
     let json = if json.trim().is_empty() && !route.has_request_stream { "{}" } else { &json };
@@ -85,7 +87,8 @@ pub(super) fn messages(body: &[u8], route: &Route) -> Result<Vec<u8>, Status> {
         }
         let start = out.len();
         out.extend([0; PREFIX_BYTES]);
-        let converted = object.and_then(|object| from_json::convert(object.get(), route.request, &mut out));
+        let converted =
+            object.and_then(|object| from_json::convert(object.get(), route.request, compacted, &mut out));
         converted.map_err(|why| invalid(&why))?;
         let (prefix, message) = out[start..].split_at_mut(PREFIX_BYTES);
         prefix.copy_from_slice(&large::prefix(message.len())?);

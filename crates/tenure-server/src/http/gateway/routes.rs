@@ -98,6 +98,10 @@ pub(in crate::http) fn route(path: &str) -> Option<&'static Route> {
 }
 
 impl Route {
+    pub(super) fn is_watch(&self) -> bool {
+        self.method.path() == "/etcdserverpb.Watch/Watch"
+    }
+
     fn to(path: &'static str) -> Route {
         let method = SCHEMA.method(path);
         Route {

@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use tenure_proto::{etcdserverpb as pb, leases};
+use tenure_state::ids::Revision;
 
 use super::fuzzed::json_and_back;
 use super::request::{MESSAGES_MAX, messages};
@@ -10,7 +11,8 @@ use super::to_json;
 use crate::metrics::grpc::METHODS;
 
 fn refusal(path: &str, body: &str) -> String {
-    let refused = messages(body.as_bytes(), route(path).expect("a route")).expect_err(body);
+    let refused =
+        messages(body.as_bytes(), route(path).expect("a route"), Revision::NEVER_COMPACTED).expect_err(body);
     refused.message().to_owned()
 }
 
@@ -35,7 +37,9 @@ fn requests_become_the_same_bytes_as_with_prost() {
     let txn = pb::TxnRequest { success: vec![op.clone(), op], ..Default::default() };
     let put = format!(r#"{{"key":"YQ==","value":"{}","lease":-1}}"#, "+/v7".repeat(100));
     let body = format!(r#"{{"success":[{{"requestPut":{put}}},{{"request_put":{put}}}]}}"#);
-    let converted = messages(body.as_bytes(), route("/v3/kv/txn").expect("a route")).expect("it is valid");
+    let converted =
+        messages(body.as_bytes(), route("/v3/kv/txn").expect("a route"), Revision::NEVER_COMPACTED)
+            .expect("it is valid");
     assert_eq!(converted[5..], txn.encode_to_vec());
     assert_eq!(converted[..5], [0, 0, 0, 2, (txn.encoded_len() - 512) as u8]);
 }
@@ -68,9 +72,19 @@ fn numbers_stay_exact_in_all_their_forms() {
 }
 
 #[test]
-fn revisions_that_lua_has_rounded_are_refused() {
+fn only_watches_take_revisions_that_lua_has_rounded() {
     let watch = |revision: &str| format!(r#"{{"create_request":{{"start_revision":{revision}}}}}"#);
-    assert!(refusal("/v3/watch", &watch("1.7982360432911e+15")).contains("send it as a string"));
+    assert!(refusal("/v3/kv/range", r#"{"revision":1.7982360432911e+15}"#).contains("send it as a string"));
+    for (sent, start) in [
+        ("1.7982360432911e+15", 1_798_236_043_291_051_i64),
+        ("\"1.7982360432911e+15\"", 1_798_236_043_291_050),
+        ("1.7982360432912E15", 1_798_236_043_291_150),
+        ("1.8e+15", 1_799_999_999_999_950),
+        ("\"2e+15\"", 1_999_999_999_999_950),
+        ("1798236043291100", 1_798_236_043_291_100),
+    ] {
+        assert_read_as("/v3/watch", &watch(sent), &watch(&format!("\"{start}\"")));
+    }
     assert_read_as("/v3/watch", &watch("1.798236043291065e+15"), &watch("\"1798236043291065\""));
     assert_read_as("/v3/watch", &watch("1e13"), &watch("\"10000000000000\""));
 }

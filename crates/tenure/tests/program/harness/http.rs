@@ -74,6 +74,13 @@ impl Request {
 }
 
 impl Pending {
+    /// The line of JSON after the first, in a stream of etcd's gateway.
+    pub fn second_message(&mut self) -> Value {
+        let mut messages =
+            (&mut self.0).lines().map(|line| line.expect("a line")).filter(|line| line.starts_with('{'));
+        messages.nth(1).expect("two messages").parse().expect("JSON")
+    }
+
     #[track_caller]
     pub fn reply(mut self) -> Reply {
         let mut bytes = Vec::new();
