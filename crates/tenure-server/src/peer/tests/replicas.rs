@@ -118,7 +118,7 @@ fn put(member: &Running, key: &'static str) {
     };
     let until = Instant::now() + PATIENCE;
     // While the leader changes, the outcome of a write may be unknown.
-    while let Err(failure) = block_on(member.handle.put(put.clone())) {
+    while let Err(failure) = block_on(member.handle.put(put.clone().validate().unwrap())) {
         assert!(Instant::now() < until, "{failure}");
     }
 }

@@ -84,7 +84,7 @@ impl Served {
             lease: PutLease::Set(LeaseId::NONE),
             prev: false,
         };
-        self.ctx.handle.put(put).await.expect("it is applied");
+        self.ctx.handle.put(put.validate().unwrap()).await.expect("it is applied");
     }
 }
 
