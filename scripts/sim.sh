@@ -15,12 +15,14 @@ ci)
 	sim --seeds 132
 	sim --locks --seeds 30
 	sim --users --seeds 30
+	sim --full --seeds 30
 	;;
 long)
 	sim --failed
 	sim --minutes "${2:-60}"
 	sim --locks --minutes "$(((${2:-60} + 4) / 5))"
 	sim --users --minutes "$(((${2:-60} + 9) / 10))"
+	sim --full --minutes "$(((${2:-60} + 9) / 10))"
 	;;
 *) usage >&2 && exit 2 ;;
 esac

@@ -1,13 +1,17 @@
 //! Raises the NOSPACE alarm of this member, for two reasons: the quota refused a write, or this member's disk is full.
 //!
-//! The quota's alarm stays until an operator disarms it. The disk's alarm is cleared when the disk has space again, even if an earlier
-//! process of this member raised it.
+//! The leader clears the quota's alarm when there is room again, whichever member raised it. The disk's alarm is cleared when the disk has
+//! space again, even if an earlier process of this member raised it.
 
 use tenure_state::State;
-use tenure_state::command::{Alarm, AlarmAction, Write};
+use tenure_state::command::{Alarm, AlarmAction, BOUNDED_FORMAT, Write};
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::ids::Ticket;
+use crate::room::Room;
+
+/// The quota's alarm stays at least this long, even if only a write that can never fit has raised it.
+const QUOTA_ALARM_MIN: Nanos = Nanos::from_secs(3);
 
 /// What the state does not know about this member's alarms.
 #[derive(Default)]
@@ -18,6 +22,10 @@ pub(crate) struct Alarms {
     disk_proposed: Option<Nanos>,
     /// When the quota's alarm was proposed, until it is applied. The proposal may be lost.
     quota_proposed: Option<Nanos>,
+    /// The size of the last write that the quota refused.
+    refused_bytes: u64,
+    /// Until then, the quota's alarm is not cleared: it is new, or its end was proposed. That proposal may be lost.
+    quota_kept_until: Nanos,
     /// Refused writes. As on etcd, they are answered when the alarm that they raised is applied.
     out_of_space: Vec<Ticket>,
 }
@@ -51,13 +59,31 @@ impl Alarms {
         Some(Write::Alarm { action, member, alarm: Alarm::DiskFull })
     }
 
+    /// The quota refused a write of this size. All members note it, because each can be the next leader.
+    pub(crate) fn refused(&mut self, bytes: u64, now: Nanos) {
+        self.refused_bytes = bytes;
+        self.quota_kept_until = now + QUOTA_ALARM_MIN;
+    }
+
+    /// The change that the leader proposes if the quota's alarm is on although there is room.
+    pub(crate) fn quota_over(&mut self, state: &State, room: &Room, now: Nanos) -> Option<Write> {
+        let member = state.alarmed_member(Alarm::Quota)?;
+        if now < self.quota_kept_until || !room.is_back(state, self.refused_bytes) {
+            return None;
+        }
+        self.quota_kept_until = now + QUOTA_ALARM_MIN;
+        Some(Write::Alarm { action: AlarmAction::Deactivate, member, alarm: Alarm::Quota })
+    }
+
     /// The alarm to propose after the quota refused a write.
     pub(crate) fn quota(&mut self, state: &State, member: MemberId, now: Nanos) -> Option<Write> {
-        if self.quota_proposed.is_some() || state.has_alarm_of(member, Alarm::NoSpace) {
+        // Older members know only the alarm that clients can raise too.
+        let alarm = if state.format() >= BOUNDED_FORMAT { Alarm::Quota } else { Alarm::NoSpace };
+        if self.quota_proposed.is_some() || state.has_alarm_of(member, alarm) {
             return None;
         }
         self.quota_proposed = Some(now);
-        Some(Write::Alarm { action: AlarmAction::Activate, member, alarm: Alarm::NoSpace })
+        Some(Write::Alarm { action: AlarmAction::Activate, member, alarm })
     }
 
     /// Whether writes that the quota refuses have to wait for the alarm.

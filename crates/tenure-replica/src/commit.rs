@@ -29,8 +29,8 @@ pub(crate) struct Running {
     pub(crate) origin: ProposalId,
     pub(crate) batches: Vec<ProposalId>,
     pub(crate) kind: Kind,
-    /// The NOSPACE alarm was active before this entry. If the entry is refused for lack of space, that says nothing about the quota.
-    pub(crate) alarmed: bool,
+    /// What the entry may add. `None` if the NOSPACE alarm was active before it: then a refusal says nothing about the quota.
+    pub(crate) cost: Option<u64>,
     /// The revision before this entry. A step renews the leases that exist at this revision, and expires others only after that.
     pub(crate) before: Revision,
 }
@@ -143,7 +143,10 @@ fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
         origin: proposal.origin,
         batches: proposal.batches.clone(),
         kind: kind_of(&proposal),
-        alarmed: state.is_out_of_space(),
+        cost: match &proposal.command {
+            Command::Write(write) if !state.is_out_of_space() => Some(tenure_state::cost(write)),
+            _ => None,
+        },
         before: state.revision(),
     };
     (running, state.apply(&proposal.into_entry(index, term)))

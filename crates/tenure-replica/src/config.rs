@@ -25,6 +25,8 @@ pub struct Config {
     pub grace: Nanos,
     /// 0 means no limit.
     pub quota_bytes: u64,
+    /// The memory that the process may use. 0 means no limit.
+    pub memory_bytes: u64,
     /// The newest format of entries that this member announces.
     pub entry_format: u32,
     pub watch: WatchConfig,
@@ -43,6 +45,7 @@ impl Config {
             request_timeout: Nanos::from_secs(7),
             grace: Nanos::from_millis(750),
             quota_bytes: 0,
+            memory_bytes: 0,
             entry_format: formats::NEWEST,
             watch: WatchConfig::default(),
         }

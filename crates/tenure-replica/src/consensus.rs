@@ -21,6 +21,7 @@ use crate::effect::{Append, HardState, PeerProgress};
 use crate::entry::{LogEntry, Reconfig};
 use crate::membership::Membership;
 use crate::message::{Raft, RaftKind};
+use crate::room::share;
 
 /// The number of Raft ticks in an election timeout.
 pub(crate) const TICKS_PER_ELECTION: usize = 50;
@@ -29,9 +30,9 @@ const INFLIGHT_MESSAGES_MAX: usize = 64;
 /// The number of entries that stay in memory although the checkpoint contains them, for followers that are slightly behind.
 const KEPT_ENTRIES_MAX: u64 = 10_000;
 /// The same limit in bytes.
-const KEPT_BYTES_MAX: usize = 64 << 20;
+const KEPT_BYTES_MAX: u64 = 64 << 20;
 /// The limit in bytes while a snapshot is sent to a follower. The follower needs the entries after the snapshot when it has received it.
-const KEPT_BYTES_FOR_SNAPSHOT_MAX: usize = 512 << 20;
+const KEPT_BYTES_FOR_SNAPSHOT_MAX: u64 = 512 << 20;
 
 /// The limit of Raft for uncommitted entries. User proposals may use only [`USER_UNCOMMITTED_MAX`] of it, so that lease entries always fit.
 const UNCOMMITTED_MAX: u64 = 64 << 20;
@@ -534,9 +535,9 @@ impl Consensus {
 
     /// Removes entries up to `index` from memory, which the checkpoint contains. Keeps some for other members, so that a member that was
     /// away for a moment needs no snapshot.
-    pub(crate) fn cut(&mut self, index: u64) {
+    pub(crate) fn cut(&mut self, index: u64, memory_bytes: u64) {
         let mut needed = index;
-        let mut bytes_max = KEPT_BYTES_MAX;
+        let mut bytes_max = KEPT_BYTES_MAX.min(share(memory_bytes, 32));
         if !self.is_sole_voter() {
             needed = index.saturating_sub(KEPT_ENTRIES_MAX);
         }
@@ -544,11 +545,11 @@ impl Consensus {
             for (_, progress) in self.node.raft.prs().iter() {
                 if progress.state == ProgressState::Snapshot {
                     needed = needed.min(progress.pending_snapshot);
-                    bytes_max = KEPT_BYTES_FOR_SNAPSHOT_MAX;
+                    bytes_max = KEPT_BYTES_FOR_SNAPSHOT_MAX.min(share(memory_bytes, 4));
                 }
             }
         }
-        self.node.mut_store().cut(index, needed, bytes_max);
+        self.node.mut_store().cut(index, needed, bytes_max as usize);
     }
 
     /// The library chooses election timeouts at random. This replaces them by a function of seed, member and term.

@@ -331,6 +331,8 @@ pub struct Status {
     pub is_corrupt: bool,
     /// Writes that need space are refused.
     pub is_out_of_space: bool,
+    /// The bytes in use at which the smallest memory of a voter is full, if further data is like the present one.
+    pub memory_quota_bytes: Option<u64>,
     /// The last index at which this member was compared and agreed with the majority.
     pub agreed: u64,
     pub stats: tenure_state::Stats,
@@ -352,7 +354,7 @@ impl Status {
     pub fn troubles(&self) -> impl Iterator<Item = (MemberId, Alarm)> {
         self.alarms.iter().copied().filter(|(member, alarm)| {
             let refuses = match alarm {
-                Alarm::NoSpace | Alarm::DiskFull => self.is_out_of_space,
+                Alarm::NoSpace | Alarm::DiskFull | Alarm::Quota => self.is_out_of_space,
                 Alarm::Corrupt | Alarm::Diverged => self.is_corrupt,
             };
             refuses || *member == self.member

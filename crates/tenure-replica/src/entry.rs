@@ -20,8 +20,8 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, BOUNDED_FORMAT, Command, Entry, Flaw, LEASES_FORMAT, LeaseStep, MemberChange, NewLease,
-    RESERVED_FORMAT, Stamp, Write,
+    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, LEASES_FORMAT, LeaseStep, MemberChange,
+    NewLease, RESERVED_FORMAT, Stamp, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use thiserror::Error;
@@ -468,6 +468,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
         Write::GrantAll(leases) if leases.iter().any(|lease| lease.terms.details().reserved) => {
             RESERVED_FORMAT
         }
+        Write::Alarm { alarm: Alarm::Quota, .. } => BOUNDED_FORMAT,
         _ if user.is_some() => AUTH_FORMAT,
         Write::Auth(_) => AUTH_FORMAT,
         Write::GrantAll(_) | Write::Renew(_) | Write::RevokeAll { .. } => LEASES_FORMAT,

@@ -9,7 +9,7 @@
 //! | 4 | The same as 3. Members that announce it know only a part of format 5. |
 //! | 5 | Changes of users and roles, and entries that name the user who asked. The leader logs `UseFormat` first. |
 //! | 6 | Grants of reserved leases. The leader logs `UseFormat` first, which also changes the permissions for parents. |
-//! | 7 | The same. The leader logs `UseFormat`, after which members refuse entries that need too much work, and larger roles. |
+//! | 7 | The quota's alarm. The leader logs `UseFormat`, after which members refuse entries that need too much work, and larger roles. |
 //!
 //! A version that adds a kind of entry adds a format here. `Jump` needs none, because no older member is in the cluster when it is
 //! logged: older versions refuse the rows of a restore, and `--force-new-cluster` removes all other members.

@@ -44,6 +44,7 @@ mod read;
 pub mod recover;
 mod renewal_delay;
 mod renewals;
+pub mod room;
 pub mod row;
 mod slow_checkpoints;
 pub mod snapshot;
@@ -59,7 +60,7 @@ use std::sync::atomic::AtomicU64;
 use tenure_state::State;
 use tenure_state::applied::AuthSettings;
 use tenure_state::bugs::{Bug, Bugs};
-use tenure_state::command::Write;
+use tenure_state::command::{Alarm, Write};
 use tenure_state::ids::{MemberId, Nanos, Revision};
 
 use crate::alarms::Alarms;
@@ -85,6 +86,7 @@ use crate::pauses::Pauses;
 use crate::proposals::Proposals;
 use crate::read::{Reads, Told};
 use crate::renewals::Renewals;
+use crate::room::Room;
 use crate::slow_checkpoints::SlowCheckpoints;
 use crate::stalls::Stalls;
 use crate::watch::Hub;
@@ -120,6 +122,7 @@ pub struct Replica {
     lookahead: Option<Lookahead>,
     old_versions: OldVersions,
     alarms: Alarms,
+    room: Room,
     counters: Counters,
     /// Entries applied in this turn, and whether they succeeded.
     applied_ops: Vec<(Op, bool)>,
@@ -166,7 +169,7 @@ impl Replica {
         let mut replica = Replica {
             role: consensus.role(),
             consensus,
-            proposals: Proposals::new(config.member, config.life),
+            proposals: Proposals::new(config.member, config.life, config.memory_bytes),
             renewals: Renewals::new(config.member, config.life),
             lease_steps: LeaseSteps::new(now),
             reads: Reads::new(),
@@ -178,6 +181,7 @@ impl Replica {
             // The state does not say whether old versions are left. The first entry finds out.
             old_versions: OldVersions::new(state.compacted().0 > 0),
             alarms: Alarms::default(),
+            room: Room::new(&config),
             counters: Counters::default(),
             applied_ops: Vec::new(),
             checkpointed: applied,
@@ -224,6 +228,7 @@ impl Replica {
         self.check_leadership(now);
         self.notice_role(now);
         self.update_disk_alarm(now);
+        self.end_quota_alarm(now);
         self.compare_states(now);
         self.ask_reads(now);
         self.propose(now);
@@ -351,6 +356,15 @@ impl Replica {
             let retry_after = self.config.request_timeout;
             let alarm = self.alarms.disk(&self.state, self.config.member, now, retry_after);
             self.propose_own(now, alarm);
+        }
+    }
+
+    fn end_quota_alarm(&mut self, now: Nanos) {
+        let is_left = self.bugs.has(Bug::QuotaAlarmOfOthersStays)
+            && !self.state.has_alarm_of(self.config.member, Alarm::Quota);
+        if self.lease_steps.is_active() && !is_left {
+            let change = self.alarms.quota_over(&self.state, &self.room, now);
+            self.propose_own(now, change);
         }
     }
 
@@ -520,6 +534,7 @@ impl Replica {
             auth: meta.auth,
             is_corrupt: self.state.is_corrupt(),
             is_out_of_space: self.state.is_out_of_space(),
+            memory_quota_bytes: self.room.memory_quota(&self.state),
             agreed: self.divergence.agreed(),
             stats: self.state.stats(),
             counters: self.counters.with_reads(self.reads.counts()),

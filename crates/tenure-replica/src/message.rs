@@ -42,6 +42,8 @@ pub enum Message {
     LostLog { term: u64, index: u64 },
     /// Whether the sender's checkpoint is so far behind that no data may be added.
     Behind { behind: bool },
+    /// The sender's memory limit; 0 is none. Sent on each connection to a member that knows entry format 7.
+    Memory { bytes: u64 },
 }
 
 /// Why a leader does not propose a write.
@@ -104,6 +106,7 @@ impl Message {
             Message::Log { term, index } => M::Log(pb::Log { term, index }),
             Message::LostLog { term, index } => M::LostLog(pb::LostLog { term, index }),
             Message::Behind { behind } => M::Behind(pb::Behind { behind }),
+            Message::Memory { bytes } => M::Memory(pb::Memory { bytes }),
         };
         pb::Message { message: Some(message) }.encode_to_vec().into()
     }
@@ -137,6 +140,7 @@ impl Message {
             M::Log(log) => Message::Log { term: log.term, index: log.index },
             M::LostLog(log) => Message::LostLog { term: log.term, index: log.index },
             M::Behind(pb::Behind { behind }) => Message::Behind { behind },
+            M::Memory(pb::Memory { bytes }) => Message::Memory { bytes },
         })
     }
 }
@@ -272,6 +276,7 @@ mod tests {
             Message::LostLog { term: 1, index: 2 },
             Message::Behind { behind: true },
             Message::Behind { behind: false },
+            Message::Memory { bytes: 1 << 40 },
         ]
         .into_iter()
         .chain(kinds.map(|kind| Message::Raft(Raft { kind: kind.into(), ..Raft::default() })))

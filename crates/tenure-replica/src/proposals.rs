@@ -16,9 +16,12 @@ use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Proposal};
 use crate::ids::{ProposalId, Ticket};
 use crate::message::Why;
+use crate::room;
 
 /// The number of writes that can wait at the same time. etcd has the same limit for entries that are committed but not applied.
 const PENDING_MAX: usize = 5000;
+/// Several of the largest usual requests can wait, however small the memory is.
+const BYTES_MAX_FLOOR: u64 = 8 << 20;
 /// The weight of an entry without its keys and values.
 const ENTRY_OVERHEAD: usize = 128;
 
@@ -51,6 +54,7 @@ pub(crate) struct Proposals {
     /// All writes without a response, in the order in which they arrived.
     pending: BTreeMap<u64, Pending>,
     pending_bytes: usize,
+    bytes_max: usize,
     /// The checkpoint is so far behind that writes that add data are refused.
     checkpoint_behind: bool,
 }
@@ -79,7 +83,9 @@ pub(crate) struct Taken {
 }
 
 impl Proposals {
-    pub(crate) fn new(member: MemberId, life: u64) -> Proposals {
+    pub(crate) fn new(member: MemberId, life: u64, memory_bytes: u64) -> Proposals {
+        // A waiting write is in memory several times: as a request, as an entry, and in the buffers of the log and the peers.
+        let share = room::share(memory_bytes, 32).max(BYTES_MAX_FLOOR);
         Proposals {
             member,
             life,
@@ -91,8 +97,14 @@ impl Proposals {
             foreign: Vec::new(),
             pending: BTreeMap::new(),
             pending_bytes: 0,
+            bytes_max: share.min(USER_UNCOMMITTED_MAX as u64) as usize,
             checkpoint_behind: false,
         }
+    }
+
+    /// The size of the writes that a leader may propose now. The last one may exceed the share of the memory, so that any write can pass.
+    pub(crate) fn room(&self, uncommitted_bytes: usize) -> usize {
+        if uncommitted_bytes < self.bytes_max { USER_UNCOMMITTED_MAX - uncommitted_bytes } else { 0 }
     }
 
     pub(crate) fn checkpoint_behind(&mut self, behind: bool) {
@@ -113,7 +125,9 @@ impl Proposals {
             return Err(Failure::TooLarge);
         }
         let own = ticket.is_none();
-        let too_many = self.pending.len() >= PENDING_MAX || self.pending_bytes + bytes > USER_UNCOMMITTED_MAX;
+        let too_many = self.pending.len() >= PENDING_MAX
+            || self.pending_bytes >= self.bytes_max
+            || self.pending_bytes + bytes > USER_UNCOMMITTED_MAX;
         if !own && (too_many || (self.checkpoint_behind && adds(&write))) {
             return Err(Failure::TooManyRequests);
         }

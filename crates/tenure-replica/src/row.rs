@@ -40,7 +40,7 @@ use crate::wal::Origin;
 /// | 3 | users, roles and tokens; written since there were users or roles |
 /// | 4 | a pending jump in the header; written from a restore until the revision has jumped |
 /// | 5 | reserved leases, and users who revoked leases; written since [`RESERVED_FORMAT`] is in use |
-/// | 6 | the same; written since [`BOUNDED_FORMAT`] is in use, because older versions would apply later entries without its limits |
+/// | 6 | the quota's alarm in the header; written since [`BOUNDED_FORMAT`] is in use, because older versions would apply later entries without its limits |
 pub const FORMAT: u32 = 6;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
@@ -376,6 +376,7 @@ pub fn encode_head(head: &Head) -> Vec<u8> {
             Alarm::Corrupt => 2,
             Alarm::DiskFull => 3,
             Alarm::Diverged => 4,
+            Alarm::Quota => 10,
         });
     }
     if meta.format > 0 {
@@ -521,6 +522,7 @@ impl Content<'_> {
                 [2] => Alarm::Corrupt,
                 [3] => Alarm::DiskFull,
                 [4] => Alarm::Diverged,
+                [10] => Alarm::Quota,
                 _ => return None,
             };
             meta.alarms.push((MemberId(number), alarm));

@@ -77,6 +77,8 @@ pub struct Config {
 
     /// Maximum size of the data; 0 means no limit.
     pub quota_bytes: u64,
+    /// The memory that the server may use; 0 means no limit. `None`: the system tells it.
+    pub memory_bytes: Option<u64>,
     pub max_request_bytes: usize,
     /// Maximum memory for partly received requests, over all connections.
     pub request_memory_bytes: u64,

@@ -18,6 +18,7 @@ use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::WatchInput;
 use tenure_replica::{Doze, Effect, Input, Replica};
 use tenure_state::applied::AuthSettings;
+use tenure_state::command::Alarm;
 use tenure_state::ids::Nanos;
 use tenure_state::{Denial, Need};
 use tenure_storage::Storage;
@@ -190,12 +191,19 @@ impl Running {
         }
         let (quota_bytes, logical_bytes) = (self.driver.quota_bytes, state.stats().bytes_in_use());
         if is_out {
+            let remedy = if state.alarmed_member(Alarm::NoSpace).is_some() {
+                "A client or a cluster with older members raised it. If the quota is used up, delete keys and compact, or \
+                 raise --quota-backend-bytes; then run `tenure alarm disarm`"
+            } else if state.alarmed_member(Alarm::Quota).is_some() {
+                "The quota or the memory of a member is used up. Delete keys and compact, or raise the limit. The alarm ends \
+                 when there is room"
+            } else {
+                "Free space on the disks that are full. The alarm ends then"
+            };
             tracing::warn!(
                 quota_bytes,
                 logical_bytes,
-                "the alarm NOSPACE is on: writes that need space are refused. If the quota is used up, delete keys \
-                 and compact, or raise --quota-backend-bytes; then run `tenure alarm disarm`. If a disk is full, free \
-                 space on it"
+                "the alarm NOSPACE is on: writes that need space are refused. {remedy}"
             );
         } else {
             tracing::warn!(

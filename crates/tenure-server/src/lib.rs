@@ -2,6 +2,7 @@
 
 mod auth;
 mod calls;
+mod capacity;
 mod clock;
 mod compactor;
 pub mod config;

@@ -34,6 +34,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_system_tells_its_memory() {
+        assert!(memory_limit() > Some(1 << 24) && memory_limit() <= portable::memory_limit());
+    }
+
+    #[test]
     fn each_system_tells_what_this_process_uses() {
         for usage in [usage(), portable::usage()] {
             assert!(usage.descriptor_count >= Some(3), "{usage:?}");

@@ -3,6 +3,7 @@
 //! The warning is not an alarm and not one of the `errors` of `Status`, because the health checks of other tools fail on those.
 
 mod growth;
+mod trend;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use tenure_proto::etcdserverpb::QuotaWarning;
 use tenure_replica::effect::Status;
 use tokio::time::{Instant, sleep};
 
-use self::growth::Growth;
+use self::trend::Trend;
+use crate::compactor::Compactor;
 use crate::handle::Handle;
 use crate::metrics::Metrics;
 
@@ -28,13 +30,13 @@ const REPEAT_EVERY: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct Forecast {
     /// 0 is no quota.
     quota_bytes: u64,
-    has_retention: bool,
-    growth: Mutex<Growth>,
+    compactor: Option<Arc<Compactor>>,
+    trend: Mutex<Trend>,
 }
 
 impl Forecast {
-    pub(crate) fn new(quota_bytes: u64, has_retention: bool) -> Forecast {
-        Forecast { quota_bytes, has_retention, growth: Mutex::default() }
+    pub(crate) fn new(quota_bytes: u64, compactor: Option<Arc<Compactor>>) -> Forecast {
+        Forecast { quota_bytes, compactor, trend: Mutex::default() }
     }
 
     /// Samples the size of the store until the loop has ended.
@@ -42,14 +44,14 @@ impl Forecast {
         let (started, mut log) = (Instant::now(), Log::default());
         while let Ok((_, status)) = handle.status().await {
             let now = started.elapsed();
-            self.growth().add(now, status.stats.bytes_in_use());
+            self.trend().add(now, &status);
             let (percent, left) = (self.used_percent(&status), self.time_left(&status));
             let warning = self.warning(&status);
             metrics.quota_warning.set(i64::from(warning.is_some()));
             metrics.quota_left.set(left.map_or(f64::INFINITY, |left| left.as_secs_f64()));
             match warning {
                 Some(QuotaWarning { message, remedy, .. }) if log.warns(now, percent, left.is_some()) => {
-                    let (quota_bytes, logical_bytes) = (self.quota_bytes, status.stats.bytes_in_use());
+                    let (quota_bytes, logical_bytes) = (self.limit(&status), status.stats.bytes_in_use());
                     tracing::warn!(quota_bytes, logical_bytes, "{message}. {remedy}");
                 }
                 None if log.ends_warning(now, percent) => {
@@ -70,15 +72,19 @@ impl Forecast {
         let outlook = match left {
             _ if status.is_out_of_space => "Writes that need space are refused".to_owned(),
             Some(left) => format!("At the recent rate, it will be full in {}", roughly(left)),
+            None if self.trend().time_for(1).is_some() => {
+                "At the recent rate, the retention keeps it from filling up".to_owned()
+            }
             None => "The time left is unknown, because the store has not grown steadily".to_owned(),
         };
         let history_percent = percent(history_bytes, status.stats.bytes_in_use());
+        let limit = if self.is_memory_lower(status) { "what fits into memory" } else { "its quota" };
         Some(QuotaWarning {
             used_percent,
             history_bytes,
             seconds_left: left.map(|left| left.as_secs()),
             message: format!(
-                "the store uses {used_percent} % of its quota, and {history_percent} % of that is history. {outlook}"
+                "the store uses {used_percent} % of {limit}, and {history_percent} % of that is history. {outlook}"
             ),
             remedy: self.remedy(status),
         })
@@ -87,13 +93,15 @@ impl Forecast {
     /// What helps now, what helps in the long run, and what lets writes continue.
     fn remedy(&self, status: &Status) -> String {
         let living_bytes = status.stats.bytes_in_use() - status.stats.history_bytes();
-        let mut remedy = if percent(living_bytes, self.quota_bytes) >= OVER_PERCENT {
-            "Delete keys and compact the history (`tenure compact --help`), or raise quota-backend-bytes on all members"
-                .to_owned()
+        let limit = if self.is_memory_lower(status) { "the memory limit" } else { "quota-backend-bytes" };
+        let mut remedy = if percent(living_bytes, self.limit(status)) >= OVER_PERCENT {
+            format!(
+                "Delete keys and compact the history (`tenure compact --help`), or raise {limit} on all members"
+            )
         } else {
-            let retention = match self.has_retention {
-                true => "shorten auto-compaction-retention or raise quota-backend-bytes",
-                false => "set auto-compaction-retention, for example to 1h,",
+            let retention = match self.compactor {
+                Some(_) => format!("shorten auto-compaction-retention or raise {limit}"),
+                None => "set auto-compaction-retention, for example to 1h,".to_owned(),
             };
             format!(
                 "To delete all history now, run `tenure compact {}`. To limit it, {retention} in the flags or configuration \
@@ -102,29 +110,44 @@ impl Forecast {
             )
         };
         if status.is_out_of_space {
-            remedy.push_str(". Then run `tenure alarm disarm`");
+            remedy.push_str(". If the alarm then stays, run `tenure alarm disarm`");
         }
         remedy
     }
 
     fn used_percent(&self, status: &Status) -> u32 {
-        percent(status.stats.bytes_in_use(), self.quota_bytes)
+        percent(status.stats.bytes_in_use(), self.limit(status))
     }
 
-    /// `None` without a quota, or without steady growth.
+    /// The bytes in use at which writes are refused. 0 is no limit.
+    fn limit(&self, status: &Status) -> u64 {
+        let quota = Some(self.quota_bytes).filter(|bytes| *bytes > 0);
+        quota.into_iter().chain(status.memory_quota_bytes).min().unwrap_or(0)
+    }
+
+    fn is_memory_lower(&self, status: &Status) -> bool {
+        self.limit(status) != self.quota_bytes
+    }
+
+    /// `None` without a limit, without steady growth, or if the retention keeps the store within the limit.
     fn time_left(&self, status: &Status) -> Option<Duration> {
-        if self.quota_bytes == 0 {
+        if self.limit(status) == 0 {
             return None;
         }
-        let free_bytes = self.quota_bytes.saturating_sub(status.stats.bytes_in_use());
+        let free_bytes = self.limit(status).saturating_sub(status.stats.bytes_in_use());
         if free_bytes == 0 || status.is_out_of_space {
             return Some(Duration::ZERO);
         }
-        self.growth().time_for(free_bytes)
+        match &self.compactor {
+            Some(compactor) => {
+                self.trend().time_with(compactor.rule, compactor.history_age(), status, free_bytes)
+            }
+            None => self.trend().time_for(free_bytes),
+        }
     }
 
-    fn growth(&self) -> MutexGuard<'_, Growth> {
-        self.growth.lock().unwrap_or_else(PoisonError::into_inner)
+    fn trend(&self) -> MutexGuard<'_, Trend> {
+        self.trend.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -181,6 +204,39 @@ mod tests {
     use tenure_state::ids::Revision;
 
     use super::*;
+    use crate::config::AutoCompaction;
+
+    fn hourly() -> Arc<Compactor> {
+        Arc::new(Compactor::new(AutoCompaction::Periodic(Duration::from_secs(3600))))
+    }
+
+    /// History grows by one byte in each second.
+    fn grow(forecast: &Forecast) {
+        for second in 0..=40 {
+            forecast.trend().add(Duration::from_secs(second), &status(799_960 + second, 200_000));
+        }
+    }
+
+    #[test]
+    fn a_retention_that_suffices_leaves_no_time_to_count() {
+        let forecast = Forecast::new(1_000_000, Some(hourly()));
+        grow(&forecast);
+        let warning = forecast.warning(&status(800_000, 200_000)).expect("a warning");
+        assert!(
+            warning.seconds_left.is_none() && warning.message.ends_with("from filling up"),
+            "{warning:?}"
+        );
+    }
+
+    #[test]
+    fn the_memory_counts_if_it_is_the_lower_limit() {
+        let status = Status { memory_quota_bytes: Some(1000), ..status(800, 800) };
+        for quota_bytes in [0, 1_000_000] {
+            let warning = Forecast::new(quota_bytes, None).warning(&status).expect("a warning");
+            assert!(warning.message.contains("80 % of what fits into memory"), "{warning:?}");
+            assert!(warning.remedy.contains("raise the memory limit"), "{warning:?}");
+        }
+    }
 
     fn status(logical_bytes: u64, living_bytes: u64) -> Status {
         let stats = Stats { logical_bytes, living_bytes, ..Stats::default() };
@@ -189,11 +245,11 @@ mod tests {
 
     #[test]
     fn the_warning_begins_at_70_percent_of_a_quota() {
-        let forecast = Forecast::new(1000, false);
+        let forecast = Forecast::new(1000, None);
         let percent = |bytes| forecast.warning(&status(bytes, 0)).map(|warning| warning.used_percent);
         assert_eq!([699, 700, 1200].map(percent), [None, Some(70), Some(120)]);
-        assert_eq!(Forecast::new(0, false).warning(&status(u64::MAX, 0)), None);
-        assert_eq!(Forecast::new(0, false).time_left(&status(1, 0)), None);
+        assert_eq!(Forecast::new(0, None).warning(&status(u64::MAX, 0)), None);
+        assert_eq!(Forecast::new(0, None).time_left(&status(1, 0)), None);
     }
 
     #[test]
@@ -204,7 +260,7 @@ mod tests {
             (false, 650, "Delete keys"),
             (true, 650, "Delete keys"),
         ] {
-            let warning = Forecast::new(1000, has_retention).warning(&status(800, living_bytes));
+            let warning = Forecast::new(1000, has_retention.then(hourly)).warning(&status(800, living_bytes));
             assert!(warning.as_ref().is_some_and(|warning| warning.remedy.contains(part)), "{warning:?}");
         }
     }
@@ -212,12 +268,12 @@ mod tests {
     #[test]
     fn the_remedy_for_a_full_store_ends_the_alarm() {
         let full = Status { is_out_of_space: true, ..status(1000, 0) };
-        assert!(Forecast::new(1000, true).remedy(&full).ends_with("Then run `tenure alarm disarm`"));
+        assert!(Forecast::new(1000, None).remedy(&full).ends_with("run `tenure alarm disarm`"));
     }
 
     #[test]
     fn the_message_has_the_time_left() {
-        let forecast = Forecast::new(1_000_000, false);
+        let forecast = Forecast::new(1_000_000, None);
         let told = |status| {
             forecast.warning(&status).map(|told| (told.seconds_left, told.message)).expect("a warning")
         };
@@ -227,7 +283,7 @@ mod tests {
             told(status.clone()),
             (None, message("The time left is unknown, because the store has not grown steadily"))
         );
-        (0..=40).for_each(|second| forecast.growth().add(Duration::from_secs(second), 799_960 + second));
+        grow(&forecast);
         assert_eq!(
             told(status.clone()),
             (Some(200_000), message("At the recent rate, it will be full in about 2 days"))

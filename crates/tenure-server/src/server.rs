@@ -5,10 +5,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use futures_util::future::OptionFuture;
 use tenure_mailbox::{Sender, mailbox};
 use tenure_replica::Replica;
 use tenure_replica::effect::{Failure, Status};
 use tenure_replica::input::Consistency;
+use tenure_replica::room;
 use tenure_replica::watch::WatchConfig;
 use tenure_state::command::MemberChange;
 use tenure_state::ids::{MemberId, Nanos};
@@ -21,9 +23,10 @@ use tokio::sync::{Semaphore, watch};
 use crate::auth::{self, Auth, Jwt, Passwords, Tokens};
 use crate::calls::request_memory::RequestMemory;
 use crate::calls::response_memory::ResponseMemory;
+use crate::capacity;
 use crate::clock::{self, Monotonic};
-use crate::compactor;
-use crate::config::{AutoCompaction, Config, ListenUrl};
+use crate::compactor::Compactor;
+use crate::config::{Config, ListenUrl};
 use crate::driver::Driver;
 use crate::edge::{self, Context, Limits, REPLY_BYTES_MAX, SNAPSHOTS_MAX};
 use crate::etcd_lines;
@@ -97,7 +100,7 @@ impl Server {
                 (config, fresh.origin, Some(fresh))
             }
         };
-        let config = &config;
+        let config = &capacity::fit(config);
         let identity = Arc::new(config.identity_in(origin.cluster, MemberId(origin.member)));
         let metrics = Arc::new(Metrics::new(identity.member, config.quota_bytes, config.metrics_extensive));
         let (to_loop, inbox) = mailbox();
@@ -160,7 +163,8 @@ impl Server {
         let loop_thread = driver.spawn().context("cannot start the thread of the replica")?;
 
         let (stopping, stopped) = watch::channel(false);
-        let forecast = Arc::new(Forecast::new(config.quota_bytes, config.auto_compaction.is_some()));
+        let compactor = config.auto_compaction.map(|rule| Arc::new(Compactor::new(rule)));
+        let forecast = Arc::new(Forecast::new(config.quota_bytes, compactor.clone()));
         let context = Context {
             handle: handle.clone(),
             identity: Arc::clone(&identity),
@@ -201,14 +205,16 @@ impl Server {
         let served = wait_to_serve(&handle, &publisher, is_alone)
             .map_err(|error| halted.borrow_and_update().clone().map_or(error, |why| Halted(why).into()))?;
         let beside = {
+            let compaction =
+                OptionFuture::from(compactor.map(|it| it.run(handle.clone(), storage.retention())));
             let sizes = show_sizes(storage, Arc::clone(&metrics));
             let quota = forecast.run(handle.clone(), Arc::clone(&metrics));
             let leader = edge::leader::look(handle.clone(), config.election_timeout, lose_leader);
             async move {
-                tokio::join!(sizes, quota, publisher.publish_and_log(), leader);
+                tokio::join!(compaction, sizes, quota, publisher.publish_and_log(), leader);
             }
         };
-        let background = background(handle, config.auto_compaction, beside, stopped)?;
+        let background = background(beside, stopped)?;
         let gateway = config.has_gateway.then(|| Gateway::new(config.max_request_bytes));
         let everything = Front::new(edge::services(context), gateway, Arc::clone(&http));
         let serving = bound.serve(config, metrics, everything, Front::metrics_only(http))?;
@@ -294,6 +300,10 @@ fn open(
 ) -> anyhow::Result<(tenure_replica::Start, Storage, u64)> {
     // With `--force-new-cluster`, it is expected that the flags list more members.
     let may_differ = fresh.is_none() && !config.force_new_cluster;
+    // Before the data is loaded, in case it does not fit.
+    if let Some(warning) = capacity::memory_warning(config.quota_bytes, config.memory_bytes.unwrap_or(0)) {
+        tracing::warn!("{warning}");
+    }
     let told = handle.clone();
     let tell: Tell = Arc::new(move |input| told.tell(input));
     let mut announcer = Announcer::new();
@@ -310,6 +320,9 @@ fn open(
         && let Some(why) = join::other_cluster(config, identity, members.iter())
     {
         tracing::warn!("{why}");
+    }
+    if let Some(warning) = storage.disk_bytes().ok().and_then(|bytes| capacity::disk_warning(config, bytes)) {
+        tracing::warn!("{warning}");
     }
     let start = recovered.into_start();
     tracing::info!(
@@ -395,24 +408,15 @@ fn wait_to_serve(handle: &Handle, publisher: &Publisher, is_alone: bool) -> anyh
     })
 }
 
-/// Runs automatic compaction and `beside` until the server stops.
+/// Runs `beside` until the server stops.
 fn background(
-    handle: Handle,
-    rule: Option<AutoCompaction>,
     beside: impl Future<Output = ()> + Send + 'static,
     mut stopping: watch::Receiver<bool>,
 ) -> anyhow::Result<JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let run = move || {
         runtime.block_on(async {
-            let compactor = async {
-                match rule {
-                    Some(rule) => compactor::run(handle, rule).await,
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
-                () = compactor => {}
                 () = beside => {}
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
@@ -441,6 +445,7 @@ fn replica_config(config: &Config, member: MemberId, life: u64) -> tenure_replic
         request_timeout: nanos(config.request_timeout()),
         grace: nanos(config.lease_grace),
         quota_bytes: config.quota_bytes,
+        memory_bytes: config.memory_bytes.unwrap_or(0),
         entry_format: config.entry_format,
         watch: WatchConfig {
             progress_interval: nanos(config.watch_progress_interval),
@@ -454,18 +459,21 @@ fn nanos(duration: Duration) -> Nanos {
 }
 
 fn storage_options(config: &Config) -> StorageOptions {
+    let default = StorageOptions::default();
     StorageOptions {
         segment_bytes: config.wal_segment_bytes,
         spare_count: config.wal_spare_segments,
         ballast_bytes: config.ballast_bytes,
         checkpoint_interval: config.checkpoint_interval,
+        // Up to 16 commits can wait.
+        checkpoint_bytes: default.checkpoint_bytes.min(room::share(config.memory_bytes.unwrap_or(0), 64)),
         unsafe_no_fsync: config.no_fsync,
         peer_urls: config.advertise_peer_urls.clone(),
         listen_peer_urls: config.listen_peer_urls.iter().map(ToString::to_string).collect(),
         force_new_cluster: config
             .force_new_cluster
             .then(|| Force { none_lives: join::none_lives, unix_ms: clock::unix_ms() }),
-        ..StorageOptions::default()
+        ..default
     }
 }
 

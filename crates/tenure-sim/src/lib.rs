@@ -38,8 +38,8 @@ use crate::rng::Rng;
 use crate::world::World;
 use crate::world::faults::Faults;
 use crate::world::workload::{
-    Admin, Author, Compactor, Fleet, Holder, Kv, LeaseWatcher, LockHolder, MassHolder, Operator, Role, USERS,
-    Visitor, Watcher,
+    Admin, Author, Compactor, Filler, Fleet, Holder, Kv, LeaseWatcher, LockHolder, MassHolder, Operator,
+    Role, USERS, Visitor, Watcher,
 };
 
 /// The clients of a run, and the faults that affect them. Each workload has its own runs: the same seed is another run in the other one.
@@ -51,6 +51,8 @@ pub enum Workload {
     Locks,
     /// Users whose permissions change while they read and write.
     Users,
+    /// Clients that fill the quota or the memory with history.
+    Full,
 }
 
 /// The result of a run.
@@ -74,7 +76,10 @@ const LOCK_HOLDERS: u64 = 10;
 /// Runs a seed, with a deliberate bug if `bug` is set.
 pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Run {
     let mut rng = Rng::new(seed);
-    let shape = shape(&mut rng, bug);
+    let mut shape = shape(&mut rng, bug);
+    if workload == Workload::Full {
+        (shape.config.quota_bytes, shape.config.memory_bytes) = *rng.pick(&[(60_000, 0), (0, 300_000)]);
+    }
     let count = *rng.pick(&[1, 1, 1, 3, 3, 3, 3, 5]);
     let changing = rng.chance(if count > 1 { 500 } else { 300 });
     // Uses a separate generator, so that the other runs stay the same.
@@ -93,6 +98,11 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
     let mut roles = match workload {
         Workload::Mixed => cast(&mut rng, changing),
         Workload::Locks => Vec::new(),
+        Workload::Full => vec![
+            Role::Filler(Filler::default()),
+            Role::Kv(Kv::new(100 * MS)),
+            Role::Holder(Box::new(Holder::new((500 * MS, 3 * SEC), false))),
+        ],
         // Those who are no authors ask as `root`.
         Workload::Users => {
             let pace = *rng.pick(&[3 * MS, 30 * MS, 300 * MS]);
@@ -195,6 +205,7 @@ fn shape(rng: &mut Rng, bug: Option<Bug>) -> Shape {
         request_timeout: Nanos(*rng.pick(&[3 * SEC, 7 * SEC])),
         grace: Nanos(750 * MS),
         quota_bytes: 0,
+        memory_bytes: 0,
         entry_format: formats::NEWEST,
         watch,
     };
@@ -276,6 +287,7 @@ pub fn failed_seeds() -> impl Iterator<Item = (Workload, u64)> {
         let (workload, line) = match line.split_once(' ') {
             Some(("locks", rest)) => (Workload::Locks, rest),
             Some(("users", rest)) => (Workload::Users, rest),
+            Some(("full", rest)) => (Workload::Full, rest),
             _ => (Workload::Mixed, line),
         };
         Some((workload, line.split_whitespace().next()?.parse().ok()?))
@@ -288,6 +300,7 @@ pub fn command(workload: Workload, seed: u64, bug: Option<Bug>) -> String {
         Workload::Mixed => "",
         Workload::Locks => " --locks",
         Workload::Users => " --users",
+        Workload::Full => " --full",
     };
     let bug = bug.map_or(String::new(), |bug| format!(" --bug {bug:?}"));
     format!("cargo run -p tenure-sim --release -- --seed {seed}{clients}{bug}")

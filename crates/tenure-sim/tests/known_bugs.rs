@@ -47,6 +47,11 @@ fn finds_a_write_that_is_acknowledged_before_it_is_durable() {
 }
 
 #[test]
+fn finds_a_quota_alarm_that_outlasts_its_leader() {
+    finds_in(Workload::Full, Bug::QuotaAlarmOfOthersStays, 1, &["liveness"]);
+}
+
+#[test]
 fn finds_a_log_that_is_never_synced() {
     finds(Bug::SkipFsync, 4, &["K1", "K2", "K5"]);
 }

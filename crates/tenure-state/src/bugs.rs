@@ -85,6 +85,8 @@ pub enum Bug {
     ReservationIgnored,
     /// M3: only the leader of the first term after a restore proposes the jump of the revision.
     JumpInFirstTermOnly,
+    /// S6: a leader clears the quota's alarm only if it has raised it itself.
+    QuotaAlarmOfOthersStays,
     /// L2: the lease clock does not count short pauses, such as those of a CPU limit.
     ShortPausesLost,
     /// L18: leases may expire right after a pause, before the sockets are read.
@@ -92,7 +94,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 40] = [
+    pub const ALL: [Bug; 41] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -131,6 +133,7 @@ impl Bug {
         Bug::TxnUnchecked,
         Bug::ReservationIgnored,
         Bug::JumpInFirstTermOnly,
+        Bug::QuotaAlarmOfOthersStays,
         Bug::ShortPausesLost,
         Bug::ExpiryRightAfterPause,
     ];

@@ -381,7 +381,7 @@ pub struct LeaseStep {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Alarm {
-    /// The quota is exceeded. Stays until somebody clears it.
+    /// Raised by a client, or for the quota before [`BOUNDED_FORMAT`]. Stays until a client clears it.
     NoSpace,
     /// A client reported a corrupt member. Or, with member ID 0, members differ and no majority agrees. Then nobody knows which
     /// state is right, and writes are refused.
@@ -391,13 +391,15 @@ pub enum Alarm {
     /// The state of this member differs from the majority's. The member exits, and the others continue. Clients see
     /// [`Alarm::Corrupt`].
     Diverged,
+    /// The quota or the memory is used up. The leader clears it when there is room. Clients see [`Alarm::NoSpace`].
+    Quota,
 }
 
 impl Alarm {
     /// The name in etcd's API.
     pub fn name(self) -> &'static str {
         match self {
-            Alarm::NoSpace | Alarm::DiskFull => "NOSPACE",
+            Alarm::NoSpace | Alarm::DiskFull | Alarm::Quota => "NOSPACE",
             Alarm::Corrupt | Alarm::Diverged => "CORRUPT",
         }
     }

@@ -172,6 +172,7 @@ impl State {
                 Alarm::Corrupt => 2,
                 Alarm::DiskFull => 3,
                 Alarm::Diverged => 4,
+                Alarm::Quota => 5,
             });
         }
         number(self.members.gone().count() as u64);

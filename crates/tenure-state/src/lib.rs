@@ -40,6 +40,7 @@ pub use crate::fingerprint::FINGERPRINT_FORM;
 pub use crate::forecast::Forecast;
 pub use crate::loader::Loader;
 pub use crate::permission::{Denial, Need};
+pub use crate::quota::cost;
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -154,7 +154,7 @@ fn needs_no_user(write: &Write) -> bool {
     match write {
         // Clients clear the other alarms.
         Write::Alarm { action, member: _, alarm } => {
-            *action == AlarmAction::Activate || *alarm == Alarm::DiskFull
+            *action == AlarmAction::Activate || matches!(alarm, Alarm::DiskFull | Alarm::Quota)
         }
         Write::Member(change) => matches!(change, MemberChange::Publish { .. }),
         // Automatic compaction.

@@ -101,13 +101,8 @@ impl State {
             }
             AlarmAction::Deactivate => {
                 self.alarms.remove(&(member, alarm));
-                // Clients see one alarm for both, so clearing it clears both. A member raises its own again if the cause persists.
-                let alike = match alarm {
-                    Alarm::NoSpace => Alarm::DiskFull,
-                    Alarm::Corrupt => Alarm::Diverged,
-                    Alarm::DiskFull | Alarm::Diverged => return,
-                };
-                self.alarms.remove(&(member, alike));
+                // Clients see one alarm for several, so clearing it clears them all. Members raise theirs again if the cause persists.
+                self.alarms.retain(|(of, other)| (*of, shown(*other)) != (member, alarm));
             }
         }
     }
@@ -121,7 +116,9 @@ impl State {
     ///
     /// Full disks of a minority do not count. The other members continue without it, as they would after its failure.
     pub fn is_out_of_space(&self) -> bool {
-        self.has_alarm(Alarm::NoSpace) || (self.has_alarm(Alarm::DiskFull) && self.is_majority_full())
+        self.has_alarm(Alarm::NoSpace)
+            || self.has_alarm(Alarm::Quota)
+            || (self.has_alarm(Alarm::DiskFull) && self.is_majority_full())
     }
 
     fn is_majority_full(&self) -> bool {
@@ -135,20 +132,29 @@ impl State {
     }
 
     fn has_alarm(&self, alarm: Alarm) -> bool {
-        self.alarms.iter().any(|(_, active)| *active == alarm)
+        self.alarmed_member(alarm).is_some()
     }
 
     pub fn has_alarm_of(&self, member: MemberId, alarm: Alarm) -> bool {
         self.alarms.contains(&(member, alarm))
     }
 
+    /// A member that has this alarm.
+    pub fn alarmed_member(&self, alarm: Alarm) -> Option<MemberId> {
+        self.alarms.iter().find(|(_, active)| *active == alarm).map(|(member, _)| *member)
+    }
+
     /// The alarms as clients see them.
     pub fn alarms_shown(&self) -> Vec<(MemberId, Alarm)> {
-        let shown = self.alarms.iter().map(|(member, alarm)| match alarm {
-            Alarm::NoSpace | Alarm::DiskFull => (*member, Alarm::NoSpace),
-            Alarm::Corrupt | Alarm::Diverged => (*member, Alarm::Corrupt),
-        });
+        let shown = self.alarms.iter().map(|(member, alarm)| (*member, shown(*alarm)));
         shown.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}
+
+fn shown(alarm: Alarm) -> Alarm {
+    match alarm {
+        Alarm::NoSpace | Alarm::DiskFull | Alarm::Quota => Alarm::NoSpace,
+        Alarm::Corrupt | Alarm::Diverged => Alarm::Corrupt,
     }
 }
 
@@ -170,7 +176,7 @@ fn changes_data(write: &Write) -> bool {
 }
 
 /// How many bytes a write may add. 0 if it cannot add any.
-fn cost(write: &Write) -> u64 {
+pub fn cost(write: &Write) -> u64 {
     match write {
         Write::Put(put) => put_bytes(put.key.len(), put.value.as_ref().map_or(0, |value| value.len())),
         Write::Txn(txn) => txn_cost(txn),

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tenure_replica::Input;
-use tenure_replica::effect::Checkpoint;
+use tenure_replica::effect::{Append, Checkpoint};
 use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::wal::Origin;
 
@@ -39,11 +39,15 @@ const PENDING_COMMITS_MAX: u64 = 8;
 /// refuse single writes.
 const HELD_COMMITS_MAX: u64 = 2 * PENDING_COMMITS_MAX;
 
+/// The memory that a log entry needs without its data.
+const ENTRY_OVERHEAD_BYTES: u64 = 128;
+
 /// Called once, when an operation has completed.
 pub type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
 pub(crate) enum ToCheckpoint {
-    Add(Checkpoint),
+    /// Changes, and the size of the log entries since the previous ones.
+    Add(Checkpoint, u64),
     /// Commit all changes before this message.
     Flush(Done),
     Defragment(Done),
@@ -64,6 +68,11 @@ pub(crate) struct Checkpoints {
     pending: Arc<AtomicU64>,
     /// The approximate size of changes in the mailbox.
     left: Arc<AtomicU64>,
+    /// The size of log entries since the last changes arrived.
+    appended: AtomicU64,
+    /// The size of log entries that wait for the next commit. They stay in memory until then, and a start loads all of them. Refused
+    /// writes and failed transactions have large entries, but no changes.
+    logged: Arc<AtomicU64>,
     /// The size of changes that causes a commit.
     bytes_max: u64,
     /// The size of changes above which writes are refused.
@@ -86,6 +95,7 @@ impl Checkpoints {
         let pending = Arc::new(AtomicU64::new(0));
         let durable = Arc::new(AtomicU64::new(applied));
         let left = Arc::new(AtomicU64::new(0));
+        let logged = Arc::new(AtomicU64::new(0));
         let bytes_max = options.checkpoint_bytes;
         let mut worker = Worker {
             store,
@@ -100,8 +110,10 @@ impl Checkpoints {
             due: None,
             released: Instant::now(),
             full: false,
+            logged_merged: 0,
             pending: Arc::clone(&pending),
             left: Arc::clone(&left),
+            logged: Arc::clone(&logged),
             durable: Arc::clone(&durable),
         };
         let thread = std::thread::Builder::new()
@@ -114,28 +126,43 @@ impl Checkpoints {
             thread: Some(thread),
             pending,
             left,
+            appended: AtomicU64::new(0),
+            logged,
             bytes_max,
             pending_max,
             durable,
         }
     }
 
+    /// Counts new log entries.
+    pub(crate) fn appended(&self, append: &Append) {
+        let bytes = append.entries.iter().map(|entry| ENTRY_OVERHEAD_BYTES + entry.data.len() as u64).sum();
+        self.appended.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add(&self, checkpoint: Checkpoint) {
+        let bytes = checkpoint.bytes();
+        let left = self.left.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        // Entries count only from here on, because now a commit will follow that ends their wait.
+        let appended = self.appended.swap(0, Ordering::Relaxed);
+        self.logged.fetch_add(appended, Ordering::Relaxed);
+        let message = ToCheckpoint::Add(checkpoint, appended);
+        // Exact only while the thread sleeps. While it is awake, it takes all messages anyway.
+        if left >= LEFT_BYTES_MAX || self.waiting_bytes() >= self.bytes_max {
+            return self.send(message);
+        }
+        let left = self.to_thread().leave(message, Duration::ZERO);
+        left.expect("the thread ends after its senders or takes the process with it");
+    }
+
     pub(crate) fn send(&self, message: ToCheckpoint) {
-        let to_thread = self.to_thread.as_ref().expect("taken only by drop");
-        let can_wait = match &message {
-            ToCheckpoint::Add(checkpoint) => {
-                let bytes = checkpoint.bytes();
-                let left = self.left.fetch_add(bytes, Ordering::Relaxed) + bytes;
-                // Exact only while the thread sleeps. While it is awake, it takes all messages anyway.
-                left < LEFT_BYTES_MAX && left + self.pending.load(Ordering::Relaxed) < self.bytes_max
-            }
-            ToCheckpoint::Flush(_)
-            | ToCheckpoint::Defragment(_)
-            | ToCheckpoint::Replace { .. }
-            | ToCheckpoint::Delete(_) => false,
-        };
-        let sent = if can_wait { to_thread.leave(message, Duration::ZERO) } else { to_thread.send(message) };
-        sent.expect("the thread ends after its senders or takes the process with it");
+        self.to_thread()
+            .send(message)
+            .expect("the thread ends after its senders or takes the process with it");
+    }
+
+    fn to_thread(&self) -> &Sender<ToCheckpoint> {
+        self.to_thread.as_ref().expect("taken only by drop")
     }
 
     /// The approximate size of all changes that are not committed.
@@ -143,14 +170,19 @@ impl Checkpoints {
         self.pending.load(Ordering::Relaxed) + self.left.load(Ordering::Relaxed)
     }
 
+    /// The size of what waits for a commit: the changes or their log entries, whichever is larger.
+    fn waiting_bytes(&self) -> u64 {
+        self.pending_bytes().max(self.logged.load(Ordering::Relaxed))
+    }
+
     /// Whether so many changes wait that writes should be refused.
     pub(crate) fn is_behind(&self) -> bool {
-        self.pending_bytes() > self.pending_max
+        self.waiting_bytes() > self.pending_max
     }
 
     /// Whether so many changes wait that entries from other members should be refused.
     pub(crate) fn is_full(&self) -> bool {
-        self.pending_bytes() > HELD_COMMITS_MAX * self.bytes_max
+        self.waiting_bytes() > HELD_COMMITS_MAX * self.bytes_max
     }
 
     /// The applied index of the last commit.
@@ -188,6 +220,9 @@ struct Worker {
     full: bool,
     pending: Arc<AtomicU64>,
     left: Arc<AtomicU64>,
+    logged: Arc<AtomicU64>,
+    /// The part of `logged` whose changes are in `merged`.
+    logged_merged: u64,
     durable: Arc<AtomicU64>,
 }
 
@@ -199,14 +234,15 @@ impl Worker {
                 Some(due) => messages.doze(due.saturating_duration_since(Instant::now()), Duration::ZERO),
             };
             match message {
-                Ok(ToCheckpoint::Add(checkpoint)) => {
+                Ok(ToCheckpoint::Add(checkpoint, logged)) => {
+                    self.logged_merged += logged;
                     self.left.fetch_sub(checkpoint.bytes(), Ordering::Relaxed);
                     self.merged.add(checkpoint);
                     let due = Instant::now() + self.interval;
                     self.due.get_or_insert(due);
                     // On a full disk, commits are repeated at their own interval.
-                    let is_full =
-                        self.merged.bytes() >= self.bytes_max || self.merged.ended_count() >= ENDED_MAX;
+                    let is_full = self.merged.bytes().max(self.logged_merged) >= self.bytes_max
+                        || self.merged.ended_count() >= ENDED_MAX;
                     if is_full && !self.full {
                         self.commit_under_load();
                     }
@@ -281,6 +317,7 @@ impl Worker {
 
     /// Everything is committed now.
     fn committed(&mut self) {
+        self.logged.fetch_sub(std::mem::take(&mut self.logged_merged), Ordering::Relaxed);
         if std::mem::take(&mut self.full) {
             self.reserve.checkpoint_done();
         }

@@ -3,6 +3,8 @@
 //! ```text
 //! DIR/LOCK          locked while a process uses the directory; contains its PID
 //! DIR/identity      the owner of the directory and the number of its starts; written before any file in the directories below
+//! DIR/last-start    whether the last start had `--force-new-cluster`
+//! DIR/retention     the ages of revisions, for the automatic compaction
 //! DIR/log/          segments of the write-ahead log (`0000000000000007.wal`) and spare files for it
 //! DIR/checkpoint/   the checkpoint, an LMDB database
 //! DIR/incoming/     a snapshot from another member, until it replaces the checkpoint; emptied by each start
@@ -20,16 +22,18 @@ use tenure_replica::recover::{CHECKPOINT_FILE, WAY_OUT};
 use tenure_replica::wal::Origin;
 use thiserror::Error;
 
-use crate::files::{create_file, private, private_dir, sync_dir};
+use crate::files::{private, private_dir, sync_dir};
 
 pub(crate) mod identity;
 mod layout;
+mod note;
 
 pub use identity::DirIdentity;
 use identity::FORMAT;
 use layout::ETCD_DATABASE;
 pub use layout::Layout;
 pub(crate) use layout::{keep_etcd_out, refuse_other_data};
+pub use note::Note;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, Error)]
@@ -150,6 +154,8 @@ impl DataDir {
     /// Sets the owner of a directory on which no member was started yet. Must be called before anything is written to it.
     pub(crate) fn claim(&mut self, origin: Origin) -> Result<(), DirError> {
         assert_eq!(self.identity.boot, 0, "a directory never changes its owner");
+        // The ages of an earlier owner's revisions would delete new history early.
+        self.retention().remove()?;
         self.identity.origin = origin;
         self.write_identity()
     }
@@ -232,13 +238,19 @@ impl DataDir {
     }
 
     fn write_identity(&self) -> Result<(), DirError> {
-        let path = self.root.join("identity");
-        let next = self.root.join("identity.new");
-        let mut file = create_file(&next).map_err(io_error(&next, "cannot create"))?;
-        file.write_all(self.identity.encode().as_bytes()).map_err(io_error(&next, "cannot write"))?;
-        file.sync_all().map_err(io_error(&next, "cannot sync"))?;
-        fs::rename(&next, &path).map_err(io_error(&path, "cannot rename to it"))?;
-        sync_dir(&self.root).map_err(io_error(&self.root, "cannot sync"))
+        self.note("identity").replace(&self.identity.encode())
+    }
+
+    pub(crate) fn last_start(&self) -> Note {
+        self.note("last-start")
+    }
+
+    pub(crate) fn retention(&self) -> Note {
+        self.note("retention")
+    }
+
+    fn note(&self, name: &'static str) -> Note {
+        Note { root: self.root.clone(), name }
     }
 
     pub(crate) fn root(&self) -> &Path {
@@ -289,14 +301,15 @@ pub(crate) fn is_tolerated(name: &str) -> bool {
 /// Whether this directory is already a data directory. Directories with unknown files are refused.
 fn classify(root: &Path) -> Result<bool, DirError> {
     const OURS: [&str; 8] =
-        ["LOCK", "identity", "identity.new", "log", "checkpoint", "incoming", "ballast", "ballast.new"];
+        ["LOCK", "identity", "last-start", "retention", "log", "checkpoint", "incoming", "ballast"];
     let mut known = false;
     let mut other = None;
     for entry in fs::read_dir(root).map_err(io_error(root, "cannot list"))? {
         let entry = entry.map_err(io_error(root, "cannot list"))?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        known |= OURS.contains(&name.as_str());
-        if !OURS.contains(&name.as_str()) && !is_tolerated(&name) {
+        let is_ours = OURS.contains(&name.strip_suffix(".new").unwrap_or(&name));
+        known |= is_ours;
+        if !is_ours && !is_tolerated(&name) {
             other = Some(name);
         }
     }

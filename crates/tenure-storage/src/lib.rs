@@ -23,7 +23,7 @@ mod storage;
 mod store;
 
 pub use checkpoint::Done;
-pub use datadir::{DirError, DirIdentity, Layout, owner_of};
+pub use datadir::{DirError, DirIdentity, Layout, Note, owner_of};
 pub use error::OpenError;
 pub use incoming::{Arrived, Incoming, IncomingError, Receiving};
 pub use load::{Phase, Progress};

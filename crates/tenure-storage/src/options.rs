@@ -16,13 +16,13 @@ pub struct StorageOptions {
     pub ballast_bytes: u64,
     /// The longest time that a change waits until it is committed to the checkpoint.
     pub checkpoint_interval: Duration,
-    /// The size of waiting changes that are committed earlier.
+    /// The size of waiting changes, or of the log entries since the last commit, that causes an earlier commit.
     pub checkpoint_bytes: u64,
     /// The address space for the checkpoint, and so its largest size. Unused address space costs nothing.
     pub map_bytes: usize,
     /// Acknowledge writes that a power loss can lose. For tests and temporary clusters.
     pub unsafe_no_fsync: bool,
-    /// Remove all other members from the cluster. For a cluster that lost its majority.
+    /// Remove all other members from the cluster. For a cluster that lost its majority. Ignored if the last start had it too.
     pub force_new_cluster: Option<Force>,
     /// The peer URLs that this member advertises. The directory is refused if they belong to another member of its cluster.
     pub peer_urls: Vec<String>,

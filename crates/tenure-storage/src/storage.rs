@@ -16,8 +16,9 @@ use tenure_replica::wal::Settings;
 use thiserror::Error;
 
 use crate::checkpoint::{Checkpoints, Done, ToCheckpoint};
-use crate::datadir::{DataDir, DirIdentity};
+use crate::datadir::{DataDir, DirIdentity, Note};
 use crate::error::OpenError;
+use crate::files::free_bytes;
 use crate::incoming::Incoming;
 use crate::load::{Progress, load};
 use crate::log::{self, Log, ToLog};
@@ -26,6 +27,7 @@ use crate::reserve::{self, Reserve};
 use crate::segments;
 use crate::store::{Store, StoreError, Wanted};
 
+mod force;
 mod owner;
 
 /// The size of the files.
@@ -81,7 +83,7 @@ impl Storage {
         } else {
             owner::check_peer_urls(&dir, &recovered, options)?;
             if let Some(force) = options.force_new_cluster {
-                owner::remove_others(&dir, &mut recovered, force)?;
+                force::once(&dir, &mut recovered, force)?;
             }
         }
         let origin = dir.identity.origin;
@@ -102,6 +104,7 @@ impl Storage {
         let first_segment = restart.segment;
         reserve::make_room(&log_dir, &dir.ballast(), restart.capacity).map_err(io_error)?;
         let open_log = log::open(&log_dir, restart, options).map_err(io_error)?;
+        force::remember(&dir, options.force_new_cluster.is_some())?;
         dir.started(first_segment)?;
         let (reserve, reserve_thread) =
             Reserve::start(&log_dir, &dir.ballast(), options, Arc::clone(&tell), old_segments)
@@ -142,18 +145,36 @@ impl Storage {
         }
     }
 
+    /// Where the automatic compaction keeps the ages of revisions.
+    pub fn retention(&self) -> Note {
+        self.dir().retention()
+    }
+
+    /// The size to which the files of this member can grow: what they have, and the free space of their disk.
+    pub fn disk_bytes(&self) -> io::Result<u64> {
+        let root = self.dir().root().to_owned();
+        let mut bytes = free_bytes(&root)?;
+        for dir in [root.join("log"), root.join("checkpoint"), root] {
+            // Files can vanish meanwhile.
+            let files = std::fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.metadata().ok());
+            bytes = bytes.saturating_add(files.map(|file| file.len()).sum());
+        }
+        Ok(bytes)
+    }
+
     fn dir(&self) -> MutexGuard<'_, DataDir> {
         self.dir.lock().expect("nothing panics while it holds this lock")
     }
 
     /// Completed by [`Input::Appended`](tenure_replica::Input::Appended).
     pub fn append(&self, append: Append) {
+        self.checkpoints.appended(&append);
         self.log.send(ToLog::Append(append));
     }
 
     /// Completed by [`Input::Checkpointed`](tenure_replica::Input::Checkpointed), which may complete several.
     pub fn checkpoint(&self, checkpoint: Checkpoint) {
-        self.checkpoints.send(ToCheckpoint::Add(checkpoint));
+        self.checkpoints.add(checkpoint);
     }
 
     /// Whether so many changes wait for the checkpoint that writes should be refused.

@@ -22,7 +22,7 @@ oneMemberPerNode: true
 affinity: {}
 # How long the history of keys is kept, such as 30m, 1h or 7d.
 retention: 1h
-# The limit for keys, leases and history. Members need up to three times as much memory, plus 1 GiB for requests and responses.
+# The limit for keys, leases and history. Members need three times as much memory, plus 1 GiB. With less, they refuse writes earlier.
 # The chart refuses a memory limit below twice the quota, and a volume below the quota plus 256 MiB.
 quotaMiB: 512
 # More flags of `tenure serve`, such as --log-format=json. They override the chart's settings.

@@ -113,6 +113,7 @@ pub(super) fn alarm_to_log(action: AlarmAction, member: MemberId, alarm: Alarm) 
         Alarm::Corrupt => log::AlarmKind::Corrupt,
         Alarm::Diverged => log::AlarmKind::Diverged,
         Alarm::DiskFull => log::AlarmKind::DiskFull,
+        Alarm::Quota => log::AlarmKind::Quota,
     };
     log::Alarm { activate: action == AlarmAction::Activate, member: member.0, kind: kind.into() }
 }
@@ -126,6 +127,7 @@ pub(super) fn alarm_from_log(alarm: &log::Alarm) -> Result<Write, EntryError> {
             log::AlarmKind::Corrupt => Alarm::Corrupt,
             log::AlarmKind::Diverged => Alarm::Diverged,
             log::AlarmKind::DiskFull => Alarm::DiskFull,
+            log::AlarmKind::Quota => Alarm::Quota,
             log::AlarmKind::Unknown => return Err(malformed("alarm of unknown type")),
         },
     })

@@ -175,7 +175,13 @@ fn new_lease() -> impl Strategy<Value = NewLease> {
 }
 
 fn write() -> impl Strategy<Value = Write> {
-    let alarm = prop::sample::select(vec![Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged]);
+    let alarm = prop::sample::select(vec![
+        Alarm::NoSpace,
+        Alarm::Corrupt,
+        Alarm::DiskFull,
+        Alarm::Diverged,
+        Alarm::Quota,
+    ]);
     let action = prop::sample::select(vec![AlarmAction::Activate, AlarmAction::Deactivate]);
     prop_oneof![
         put().prop_filter_map(INVALID, |put| put.validate().ok().map(Write::Put)),

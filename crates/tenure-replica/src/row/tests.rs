@@ -86,11 +86,11 @@ prop_compose! {
     fn head()(
         numbers: [u64; 2], counts in prop::array::uniform2(0..=COUNT_MAX),
         revision in count(), compacted in count(), scrubbed in at(),
-        alarms in prop::collection::vec((any::<u64>(), 0..4_usize), 0..4), format in 0..5_u32,
+        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..5_u32,
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
     ) -> Head {
         let ([row_count, clock], [term, applied]) = (numbers, counts);
-        let alarm = |kind| [Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged][kind];
+        let alarm = |kind| [Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged, Alarm::Quota][kind];
         let meta = Meta {
             applied,
             clock: Nanos(clock),

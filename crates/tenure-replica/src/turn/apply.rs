@@ -132,9 +132,10 @@ impl Replica {
                 }
             }
             (Kind::Member { change, .. }, Ok(_)) => self.members_changed(change),
-            (_, Err(Refusal::NoSpace)) if !running.alarmed && self.role.is_leader => {
-                let alarm = self.alarms.quota(&self.state, self.config.member, now);
-                self.propose_own(now, alarm);
+            (_, Err(Refusal::NoSpace)) => {
+                if let Some(cost) = running.cost {
+                    self.quota_refused(now, cost);
+                }
             }
             _ => {}
         }
@@ -153,6 +154,14 @@ impl Replica {
             if let Some(answer) = self.membership_acks.wait(running.index, ticket, answer, state, member) {
                 self.answer(ticket, answer);
             }
+        }
+    }
+
+    fn quota_refused(&mut self, now: Nanos, cost: u64) {
+        self.alarms.refused(cost, now);
+        if self.role.is_leader {
+            let alarm = self.alarms.quota(&self.state, self.config.member, now);
+            self.propose_own(now, alarm);
         }
     }
 

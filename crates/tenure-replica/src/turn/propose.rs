@@ -4,7 +4,6 @@ use bytes::Bytes;
 use tenure_state::command::{Command, LEASES_FORMAT, Stamp};
 use tenure_state::ids::{MemberId, Nanos};
 
-use crate::consensus::USER_UNCOMMITTED_MAX;
 use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Reconfig};
 use crate::ids::ProposalId;
@@ -52,7 +51,7 @@ impl Replica {
     fn leader_values(&self, now: Nanos, stamp: Option<Stamp>) -> FromLeader {
         let is_dated = self.formats.in_log(&self.state, self.role.term) >= LEASES_FORMAT;
         let unix_ms = if is_dated { self.dates.unix_ms(now) } else { 0 };
-        FromLeader { stamp, quota_bytes: self.state.quota(self.config.quota_bytes), unix_ms }
+        FromLeader { stamp, quota_bytes: self.room.entry_quota(&self.state), unix_ms }
     }
 
     /// Hands the leadership over. Logs the lease clock first: time since the last stamp is lost in a transfer, and would be lost again and
@@ -95,7 +94,7 @@ impl Replica {
 
     /// Proposes a command of the replica's own. Returns whether Raft accepted it.
     fn propose_command(&mut self, command: Command) -> bool {
-        let quota_bytes = self.state.quota(self.config.quota_bytes);
+        let quota_bytes = self.room.entry_quota(&self.state);
         let leader = FromLeader { quota_bytes, ..FromLeader::default() };
         self.consensus.propose(vec![self.proposals.anonymous(leader, command, Vec::new())])
     }
@@ -103,7 +102,7 @@ impl Replica {
     fn propose_writes(&mut self, now: Nanos, stamp: Stamp) {
         let leader = self.leader_values(now, Some(stamp));
         let format = self.formats.in_log(&self.state, self.role.term);
-        let room = USER_UNCOMMITTED_MAX.saturating_sub(self.consensus.uncommitted_bytes());
+        let room = self.proposals.room(self.consensus.uncommitted_bytes());
         let change = !self.consensus.is_change_pending() && !self.membership_acks.needs_seal();
         let Taken { own, foreign, change, mut refused } = self.proposals.take(leader, room, change, format);
         let data: Vec<_> =

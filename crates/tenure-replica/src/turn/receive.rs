@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tenure_state::FINGERPRINT_FORM;
-use tenure_state::command::Write;
+use tenure_state::command::{BOUNDED_FORMAT, Write};
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::effect::{Answer, Effect, Failure, Halt};
@@ -135,7 +135,7 @@ impl Replica {
         // This can report a commit from before a snapshot in the turn that installs the snapshot, when the log does not start after it yet.
         if applied >= self.checkpointed {
             self.checkpointed = applied;
-            self.consensus.cut(applied);
+            self.consensus.cut(applied, self.config.memory_bytes);
             self.effects.push(Effect::CutLog { through: applied });
         }
         for (ticket, reply) in self.old_versions.checkpointed(self.checkpointed) {
@@ -149,6 +149,10 @@ impl Replica {
         self.send(member, log_loss::end_of_log(&self.consensus));
         if self.log_loss.has_lost(member) {
             self.notify_log_loss(member);
+        }
+        // Older members close the connection if they get this message.
+        if entry_format >= BOUNDED_FORMAT {
+            self.send(member, Message::Memory { bytes: self.config.memory_bytes });
         }
         if let Some(message) = self.slow_checkpoints.connected() {
             self.send(member, message);
@@ -229,6 +233,7 @@ impl Replica {
                 Ok(end_of_log) => self.send(from, end_of_log),
                 Err(halt) => self.halt(halt),
             },
+            Message::Memory { bytes } => self.room.announce(from, bytes),
             Message::Behind { behind } => {
                 self.slow_checkpoints.heard(from, behind);
                 self.check_slow_checkpoints();

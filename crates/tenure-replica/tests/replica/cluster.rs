@@ -12,4 +12,5 @@ mod membership;
 mod reads_ahead;
 mod renewals;
 mod restored;
+mod room;
 mod waiting;

@@ -138,6 +138,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("initial-election-tick-advance", Bool, "true", Leases, Ignored("a single member elects itself at once, and others wait for their random timeout"), "Shorten the first election."),
 
     flag("quota-backend-bytes", Int(i64::MIN, i64::MAX), "0", Limits, Works, "Maximum size of the data, not counting free space in the file. 0: 2 GiB; negative: no limit."),
+    flag("memory-limit-bytes", Int(i64::MIN, i64::MAX), "0", Limits, Works, "Memory that the server may use. Writes are refused before it runs out. 0: the limit of the cgroup or machine; negative: no limit."),
     flag("max-request-bytes", Int(1024, 32 << 20), "1572864", Limits, Works, "Maximum size of a request."),
     flag("request-memory-bytes", Int(1 << 20, i64::MAX), "268435456", Limits, Works, "Maximum memory for partly received requests, over all connections. One request is always allowed."),
     flag("response-memory-bytes", Int(1 << 20, i64::MAX), "536870912", Limits, Works, "Maximum memory for undelivered responses over 64 KiB, over all connections. Further ones wait. One is always allowed."),
@@ -205,7 +206,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("downgrade-check-time", Duration("0s"), "5s", Cluster, Ignored("downgrades are not supported"), "How often the state of a downgrade is checked."),
 
     flag("unsafe-no-fsync", Bool, "false", Unsafe, Works, "Do not fsync. A crash of the machine loses acknowledged writes."),
-    flag("force-new-cluster", Bool, "false", Unsafe, Works, "Remove all other members. Use it when a majority is lost. All entries in the local log count as committed."),
+    flag("force-new-cluster", Bool, "false", Unsafe, Works, "Remove all other members. Use it when a majority is lost. All entries in the local log count as committed. Ignored if the last start had it too."),
 
     flag("feature-gates", List, "", Features, Works, "Feature gates of etcd: NAME=true|false. They have no effect."),
     flag("max-wals", Int(0, i64::MAX), "5", Features, Ignored("log files are reused as soon as the checkpoint allows it"), "Number of log files to keep."),

@@ -137,6 +137,10 @@ pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec
         election_timeout,
         lease_grace: settings.duration("lease-grace"),
         quota_bytes,
+        memory_bytes: match settings.int("memory-limit-bytes") {
+            0 => None,
+            bytes => Some(bytes.max(0).unsigned_abs()),
+        },
         max_request_bytes: settings.size("max-request-bytes"),
         request_memory_bytes: settings.int("request-memory-bytes").unsigned_abs(),
         response_memory_bytes: settings.int("response-memory-bytes").unsigned_abs(),

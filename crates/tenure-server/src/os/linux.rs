@@ -1,5 +1,7 @@
 //! Options of sockets on Linux, and what `/proc` tells about this process.
 
+mod cgroup;
+
 use std::time::Duration;
 use std::{fs, io};
 
@@ -15,6 +17,13 @@ pub(crate) fn give_up_after(socket: &Socket, time: Duration) -> io::Result<()> {
 /// Limits the unsent data in the kernel's buffer.
 pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) -> io::Result<()> {
     socket.set_tcp_notsent_lowat(bytes)
+}
+
+/// The memory of the machine, or the limit of a control group if that is lower.
+pub(crate) fn memory_limit() -> Option<u64> {
+    let machine = kibibytes(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:");
+    let group = cgroup::memory_limit(|path| fs::read_to_string(path).ok());
+    machine.map(|bytes| bytes as u64).into_iter().chain(group).min()
 }
 
 pub(crate) fn usage() -> Usage {

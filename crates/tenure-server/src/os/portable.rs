@@ -20,6 +20,13 @@ pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) -> io::Result<()> {
     socket.set_send_buffer_size(bytes as usize)
 }
 
+/// The memory of the machine.
+pub(crate) fn memory_limit() -> Option<u64> {
+    let mut system = System::new();
+    system.refresh_memory();
+    Some(system.total_memory()).filter(|bytes| *bytes > 0)
+}
+
 pub(crate) fn usage() -> Usage {
     // Reading the directory uses a descriptor itself, which is not counted.
     let descriptor_count = fs::read_dir("/dev/fd").ok().map(|all| all.count().saturating_sub(1));

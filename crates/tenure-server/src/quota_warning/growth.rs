@@ -37,8 +37,12 @@ impl Growth {
 
     /// How long the store takes to grow by this much, at the highest steady rate. `None` if there is none.
     pub(super) fn time_for(&self, bytes: u64) -> Option<Duration> {
-        let rate = self.0.iter().map(Peaks::bytes_per_second).fold(0.0, f64::max);
-        Duration::try_from_secs_f64(bytes as f64 / rate).ok()
+        Duration::try_from_secs_f64(bytes as f64 / self.per_second()).ok()
+    }
+
+    /// The highest steady rate, or 0.
+    pub(super) fn per_second(&self) -> f64 {
+        self.0.iter().map(Peaks::bytes_per_second).fold(0.0, f64::max)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The clients of a run. Each has a role, a clock and one connection, and records its requests and responses in the history.
 
 mod admin;
+mod filler;
 mod fleet;
 mod holder;
 mod kv;
@@ -21,6 +22,7 @@ use crate::rng::Rng;
 use crate::world::{Event, World};
 
 pub use admin::{Admin, Author, USERS};
+pub use filler::Filler;
 pub use fleet::Fleet;
 pub use holder::Holder;
 pub use kv::{Compactor, Kv};
@@ -42,6 +44,7 @@ pub enum Role {
     Compactor(Compactor),
     Holder(Box<Holder>),
     Mass(MassHolder),
+    Filler(Filler),
     Fleet(Fleet),
     LeaseWatcher(LeaseWatcher),
     LockHolder(Box<LockHolder>),
@@ -183,6 +186,7 @@ pub fn wake(world: &mut World, client: usize, token: u64) {
         Role::Compactor(compactor) => compactor.wake(cx),
         Role::Holder(holder) => holder.wake(cx, token),
         Role::Mass(mass) => mass.wake(cx),
+        Role::Filler(filler) => filler.wake(cx),
         Role::Fleet(fleet) => fleet.wake(cx),
         Role::LeaseWatcher(watcher) => watcher.wake(cx),
         Role::LockHolder(holder) => holder.wake(cx, token),
@@ -203,6 +207,7 @@ pub fn answered(world: &mut World, client: usize, op: usize) {
         Role::Author(_) | Role::Compactor(_) | Role::Watcher(_) => {}
         Role::Holder(holder) => holder.answered(cx, op),
         Role::Mass(mass) => mass.answered(cx, op),
+        Role::Filler(filler) => filler.answered(cx, op),
         Role::Fleet(fleet) => fleet.answered(cx, op),
         Role::LeaseWatcher(watcher) => watcher.answered(cx, op),
         Role::LockHolder(holder) => holder.answered(cx, op),

@@ -696,7 +696,7 @@ fn write() -> impl Strategy<Value = Write> {
     let ttl = (1..6_u64).prop_map(Nanos::from_secs);
     let parent = prop_oneof![2 => Just(LeaseId::NONE), 1 => lease_id()];
     let action = select(vec![AlarmAction::Activate, AlarmAction::Deactivate, AlarmAction::Deactivate]);
-    let alarm = select(vec![Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged]);
+    let alarm = select(vec![Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged, Alarm::Quota]);
     prop_oneof![
         12 => put().prop_map(Write::put),
         4 => delete().prop_map(Write::DeleteRange),

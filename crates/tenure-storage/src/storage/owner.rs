@@ -6,7 +6,7 @@ use tenure_state::members::Member;
 
 use crate::datadir::{DataDir, DirError};
 use crate::error::OpenError;
-use crate::options::{Force, Fresh, StorageOptions};
+use crate::options::{Fresh, StorageOptions};
 
 /// Gives a directory without an owner its owner. Returns the members to write to the first checkpoint. If an earlier start was
 /// interrupted after it wrote them, this start continues with that checkpoint.
@@ -50,27 +50,4 @@ pub(super) fn check_peer_urls(
             other: Box::new(other.clone()),
         }),
     }
-}
-
-/// Makes this member the only one of its cluster.
-pub(super) fn remove_others(
-    dir: &DataDir,
-    recovered: &mut Recovered,
-    Force { none_lives, unix_ms }: Force,
-) -> Result<(), OpenError> {
-    let origin = dir.identity.origin;
-    let refused = |why| OpenError::Force { root: dir.root().to_owned(), why };
-    let members = recovered.members().map_err(refused)?;
-    let others: Vec<_> = members.iter().filter(|member| member.id.0 != origin.member).cloned().collect();
-    // Changes only memory. Nothing is written before the check, which can take a while.
-    recovered.force_new_cluster(MemberId(origin.member), unix_ms).map_err(refused)?;
-    none_lives(origin.cluster, &others).map_err(refused)?;
-    tracing::warn!(others = others.len(), "--force-new-cluster: removing all other members from the cluster");
-    tracing::warn!(
-        "--force-new-cluster: this member cannot know about locks and job runs that only the others had. Their \
-         holders may still be working, and a job may run again. Before clients connect, wait until the other members \
-         have been down for the longest TTL of your locks and jobs (10s by default). Remove the flag: each start with \
-         it compacts all history"
-    );
-    Ok(())
 }

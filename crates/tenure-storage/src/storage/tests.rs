@@ -344,6 +344,52 @@ fn a_first_start_cannot_be_forced_and_need_not() {
     assert_eq!(recovered.state.members().count(), 2);
 }
 
+/// Opens a directory that exists, and returns the number of members.
+fn member_count(dir: &Path, options: &StorageOptions) -> usize {
+    let (recovered, _running) = open_with(dir, options).expect("it opens");
+    recovered.members().expect("a sound log").iter().count()
+}
+
+#[test]
+fn a_forced_start_that_was_interrupted_is_repeated() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let fresh = Fresh { origin: ORIGIN, members: vec![member(0xa1), member(0xa2)] };
+    drop(open_fresh(dir.path(), &options(), fresh).expect("it is new"));
+    assert!(open_with(dir.path(), &forcing(|_, _| Err("one runs".to_owned()))).is_err());
+    // The start fails after it has written the log.
+    std::fs::create_dir(dir.path().join("last-start.new")).expect("a directory");
+    assert!(open_with(dir.path(), &forcing(|_, _| Ok(()))).is_err());
+    std::fs::remove_dir(dir.path().join("last-start.new")).expect("it is empty");
+    assert_eq!(member_count(dir.path(), &forcing(|_, _| Ok(()))), 1);
+    assert_eq!(member_count(dir.path(), &forcing(|_, _| panic!("it acts again"))), 1);
+}
+
+#[test]
+fn after_an_older_version_the_flag_acts_only_if_the_revision_never_jumped() {
+    for (revision, count) in [(1, 1), (1_800_000_000_000_000, 2)] {
+        let dir = tempfile::tempdir().expect("a place for temporary files");
+        let fresh = Fresh { origin: ORIGIN, members: vec![member(0xa1), member(0xa2)] };
+        let (recovered, running) = open_fresh(dir.path(), &options(), fresh).expect("it is new");
+        let mut jumped = Checkpoint::first(recovered.state.members().cloned().collect());
+        jumped.meta.revision = Revision(revision);
+        running.storage.checkpoint(jumped);
+        running.storage.stop();
+        drop(running);
+        std::fs::remove_file(dir.path().join("last-start")).expect("it exists");
+        assert_eq!(member_count(dir.path(), &forcing(|_, _| Ok(()))), count);
+    }
+}
+
+#[test]
+fn large_entries_without_changes_cause_a_commit() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let hours = Duration::from_secs(36_000);
+    let options = StorageOptions { checkpoint_interval: hours, checkpoint_bytes: 10_000, ..options() };
+    let (_, running) = open_with(dir.path(), &options).expect("the directory is new");
+    running.append(1, vec![LogEntry { data: vec![0; 10_000].into(), ..entry(1) }], None);
+    running.checkpoint(1, Vec::new());
+}
+
 #[test]
 fn a_segment_has_one_name_and_is_counted_once() {
     let dir = tempfile::tempdir().expect("a place for temporary files");

@@ -1,8 +1,8 @@
-//! The warning before the quota is used up.
+//! The quota and the memory limit: warnings, the retention, and the end of the alarm.
 
 use serde_json::Value;
 
-use crate::harness::{Endpoints, SMALL_QUOTA, Server, wait_for};
+use crate::harness::{Endpoints, SMALL_QUOTA, Server, fill_store, wait_for};
 
 /// Each value takes a quarter of the quota.
 fn put(server: &Server, keys: &[&str]) {
@@ -50,4 +50,52 @@ fn metrics_and_status_warn_of_current_keys_also_after_a_restart() {
     assert_eq!(server.metric("tenure_quota_left_seconds"), f64::INFINITY);
     let found = warning(&server);
     assert!(found["remedy"].as_str().is_some_and(|remedy| remedy.starts_with("Delete keys")), "{found}");
+}
+
+#[test]
+fn a_store_that_is_full_of_history_recovers_by_itself() {
+    for limit in [SMALL_QUOTA, "--memory-limit-bytes=4000000"] {
+        let server = Server::start_with(&[limit]);
+        fill_store(&server);
+        let revision = server.admin().json(&["del", "filler"])["header"]["revision"].to_string();
+        server.done(&["compact", &revision]);
+        server.process().wait_for("the alarm NOSPACE is off");
+        put(&server, &["k"]);
+        assert_eq!(server.process().find("does not fit the memory limit").is_some(), limit != SMALL_QUOTA);
+    }
+}
+
+#[test]
+fn a_quota_above_the_size_of_the_disk_gets_a_warning() {
+    let server = Server::start_with(&["--quota-backend-bytes=9000000000000000000"]);
+    server.process().wait_for("does not fit the disk");
+}
+
+#[test]
+fn history_is_compacted_although_no_run_lasts_as_long_as_the_retention() {
+    let mut server = Server::start_with(&["--auto-compaction-retention=3s"]);
+    put(&server, &["k", "k"]);
+    let file = server.data_dir().join("retention");
+    let saved_ms = || std::fs::read_to_string(&file).ok()?.lines().next()?.parse::<u64>().ok();
+    // Each run is killed after half a second.
+    for _ in 0..40 {
+        if server.admin().run(&["get", "k", "--rev", "2"]).2.contains("compacted") {
+            return assert!(saved_ms() >= Some(2500));
+        }
+        server.restart();
+        let before = saved_ms().unwrap_or(0);
+        wait_for("the ages are saved", || saved_ms() >= Some(before + 500));
+    }
+    panic!("the history is still there");
+}
+
+#[test]
+fn the_revision_mode_compacts_at_each_start() {
+    let mut server =
+        Server::start_with(&["--auto-compaction-mode=revision", "--auto-compaction-retention=1"]);
+    put(&server, &["k", "k", "k"]);
+    server.restart();
+    server.process().wait_for("auto-compaction finished");
+    server.admin().done(&["get", "k", "--rev", "3"]);
+    assert!(server.admin().run(&["get", "k", "--rev", "2"]).2.contains("compacted"));
 }

@@ -430,7 +430,7 @@ fn a_start_logs_the_recovered_state_and_a_truncated_record() {
         "--data-dir",
         path,
         "--log-level=info",
-        "--quota-backend-bytes=600",
+        "--quota-backend-bytes=500",
         "--listen-peer-urls=http://127.0.0.1:0",
         "--initial-cluster=default=http://localhost:2380,n2=http://127.0.0.1:9",
     ]);
@@ -454,7 +454,7 @@ fn a_start_logs_the_recovered_state_and_a_truncated_record() {
     let ready = line("ready to serve client requests");
     assert!(ready.contains("revision=2 ") && ready.contains("leases=1"), "{ready}");
     let full = line("NOSPACE is on");
-    assert!(full.contains("WARN") && full.contains("quota_bytes=600"), "{full}");
+    assert!(full.contains("WARN") && full.contains("quota_bytes=500"), "{full}");
     assert!(full.contains("logical_bytes=280"), "{full}");
 }
 

@@ -27,7 +27,7 @@ fn a_write_refused_just_before_the_disk_has_space_again_leaves_no_alarm_behind()
 }
 
 #[test]
-fn the_quota_alarm_is_raised_before_the_error_and_stays_until_disarmed() {
+fn the_quota_alarm_is_raised_before_the_error_and_can_be_disarmed() {
     let now = Nanos::from_secs(100);
     let small = Config { quota_bytes: 400, ..config(1) };
     let mut member = Member::with(Replica::new(small, Start::fresh(members()), now), now);
@@ -37,12 +37,12 @@ fn the_quota_alarm_is_raised_before_the_error_and_stays_until_disarmed() {
     let refused = member.ask(put(&"c".repeat(200), 0));
     member.sync();
     assert!(member.answer(refused).is_none(), "told before the alarm is up");
-    assert!(!member.replica.state().has_alarm_of(MEMBER, Alarm::NoSpace));
+    assert!(!member.replica.state().has_alarm_of(MEMBER, Alarm::Quota));
     member.disk_works = true;
     member.run(Nanos::from_millis(5));
     let no_space = Failure::Refused(Refusal::NoSpace);
     assert!(matches!(member.answer(refused), Some(Err(failure)) if failure == no_space));
-    assert!(member.replica.state().has_alarm_of(MEMBER, Alarm::NoSpace));
+    assert!(member.replica.state().has_alarm_of(MEMBER, Alarm::Quota));
     assert_eq!(member.put("c", 0), Err(no_space), "it would fit, but the alarm is up");
     // The alarm of the disk is a different one, and is cleared automatically.
     member.turn(vec![Input::DiskSpace { full: false }]);
@@ -54,7 +54,7 @@ fn the_quota_alarm_is_raised_before_the_error_and_stays_until_disarmed() {
     let refused = member.ask(put("a", 0));
     member.run(Nanos::from_millis(20));
     assert!(matches!(member.answer(refused), Some(Err(failure)) if failure == no_space));
-    assert!(member.replica.state().has_alarm_of(MEMBER, Alarm::NoSpace), "it is raised again");
+    assert!(member.replica.state().has_alarm_of(MEMBER, Alarm::Quota), "it is raised again");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn deleting_everything_and_compacting_frees_the_whole_quota() {
 }
 
 #[test]
-fn a_restart_with_free_space_clears_the_disk_alarm_but_not_the_quota_alarm() {
+fn a_restart_with_free_space_clears_the_disk_alarm_but_not_that_of_a_client() {
     let mut member = Member::start();
     member.turn(vec![Input::DiskSpace { full: true }]);
     member.run(Nanos::from_millis(5));
@@ -97,7 +97,7 @@ fn a_restart_with_free_space_clears_the_disk_alarm_but_not_the_quota_alarm() {
     let mut member = member.crash();
     member.turn(vec![Input::DiskSpace { full: false }]);
     member.run(Nanos::from_millis(5));
-    assert!(member.put("b", 0).is_err(), "the quota's alarm went by itself");
+    assert!(member.put("b", 0).is_err(), "the client's alarm went by itself");
     member.write(change(AlarmAction::Deactivate, Alarm::NoSpace)).expect("alarms are always taken");
     member.put("b", 0).expect("it was disarmed");
 

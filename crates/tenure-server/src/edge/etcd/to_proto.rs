@@ -122,7 +122,7 @@ pub(crate) fn member(member: Member) -> pb::Member {
 
 pub(crate) fn alarm(member: MemberId, alarm: Alarm) -> pb::AlarmMember {
     let kind = match alarm {
-        Alarm::NoSpace | Alarm::DiskFull => pb::AlarmType::Nospace,
+        Alarm::NoSpace | Alarm::DiskFull | Alarm::Quota => pb::AlarmType::Nospace,
         Alarm::Corrupt | Alarm::Diverged => pb::AlarmType::Corrupt,
     };
     pb::AlarmMember { member_id: member.0, alarm: kind.into() }

@@ -211,18 +211,19 @@ impl Model {
                 match action {
                     AlarmAction::Activate => self.alarms.insert((*member, *alarm)),
                     AlarmAction::Deactivate => {
-                        let alike = match alarm {
-                            Alarm::NoSpace => Alarm::DiskFull,
-                            Alarm::Corrupt => Alarm::Diverged,
-                            alone => *alone,
+                        let alike: &[Alarm] = match alarm {
+                            Alarm::NoSpace => &[Alarm::DiskFull, Alarm::Quota],
+                            Alarm::Corrupt => &[Alarm::Diverged],
+                            _ => &[],
                         };
-                        self.alarms
-                            .retain(|raised| *raised != (*member, *alarm) && *raised != (*member, alike));
+                        self.alarms.retain(|(of, raised)| {
+                            of != member || (raised != alarm && !alike.contains(raised))
+                        });
                         true
                     }
                 };
                 let shown = |alarm| match alarm {
-                    Alarm::DiskFull => Alarm::NoSpace,
+                    Alarm::DiskFull | Alarm::Quota => Alarm::NoSpace,
                     Alarm::Diverged => Alarm::Corrupt,
                     shown => shown,
                 };
@@ -338,7 +339,7 @@ impl Model {
         let voters: Vec<_> = self.members.values().filter(|member| !member.is_learner).collect();
         let full = voters.iter().filter(|voter| self.alarms.contains(&(voter.id, Alarm::DiskFull))).count();
         let is_majority_full = active(Alarm::DiskFull) && voters.len() - full < voters.len() / 2 + 1;
-        if cost > 0 && (over || active(Alarm::NoSpace) || is_majority_full) {
+        if cost > 0 && (over || active(Alarm::NoSpace) || active(Alarm::Quota) || is_majority_full) {
             Err(Refusal::NoSpace)
         } else {
             Ok(())

@@ -3,7 +3,7 @@
 
 use tenure_client::Put;
 
-use crate::harness::{Cluster, Endpoints, QUICK, block_on};
+use crate::harness::{Cluster, Endpoints, QUICK, block_on, wait_for};
 
 #[test]
 fn a_new_cluster_cannot_be_forced_while_a_member_is_paused() {
@@ -18,6 +18,45 @@ fn a_new_cluster_cannot_be_forced_while_a_member_is_paused() {
     cluster.force(0).expect("nobody is left");
     let client = cluster.members[0].client();
     block_on(async { client.put(Put::new("alone", "v")).await }).expect("it goes on");
+}
+
+#[test]
+fn a_leftover_flag_removes_nobody_until_a_start_without_it() {
+    const IGNORED: &str = "--force-new-cluster is ignored";
+    let mut cluster = Cluster::start(3, &QUICK);
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.force(0).expect("the others are down");
+    cluster.members.truncate(1);
+    cluster.add();
+    cluster.add();
+    cluster.kill(0);
+    wait_for("the others write", || cluster.members[1].run(&["put", "last", "acknowledged"]).0 == Some(0));
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.launch(0, &["--force-new-cluster"]);
+    cluster.wait_for(0, IGNORED);
+    cluster.restart_all();
+    wait_for("it has the write", || cluster.members[0].run(&["get", "last"]).1.contains("acknowledged"));
+
+    // The others are lost again. This is what the log advises.
+    cluster.stop(0);
+    cluster.restart(0);
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.force(0).expect("the others are down");
+    cluster.members[0].done(&["put", "alone", "again"]);
+}
+
+#[test]
+fn a_flag_that_all_members_had_from_their_first_start_removes_nobody() {
+    let mut cluster = Cluster::start(3, &[&QUICK[..], &["--force-new-cluster"]].concat());
+    let backup = cluster.file("backup");
+    cluster.done(&["snapshot", "save", backup.to_str().expect("text")]);
+    let is_whole = |cluster: &Cluster| (0..3).all(|at| cluster.said(at, "removing all other members") == 0);
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.restart_all();
+    assert!(is_whole(&cluster));
+    cluster.restore(&backup, &[]);
+    assert!(is_whole(&cluster));
 }
 
 /// The exit code of a member that must not be restarted.

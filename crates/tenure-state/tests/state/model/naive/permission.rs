@@ -29,7 +29,7 @@ impl Model {
                 Write::Compact { .. }
                 | Write::Member(MemberChange::Publish { .. })
                 | Write::Alarm { action: AlarmAction::Activate, .. }
-                | Write::Alarm { alarm: Alarm::DiskFull, .. } => Ok(()),
+                | Write::Alarm { alarm: Alarm::DiskFull | Alarm::Quota, .. } => Ok(()),
                 _ => Err(Refusal::UserEmpty),
             },
         }

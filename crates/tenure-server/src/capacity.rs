@@ -1,0 +1,92 @@
+//! Fits the server to its memory limit, and warns at the start if the quota does not fit the memory or the disk.
+
+use tenure_replica::room::{budget_bytes, data_bytes, share};
+use tenure_state::Stats;
+
+use crate::config::Config;
+use crate::os;
+
+const MIB: u64 = 1 << 20;
+
+/// The settings with the memory limit that applies, and with buffers that fit into it. Limits from 2 GiB on leave the defaults as they
+/// are.
+pub(crate) fn fit(config: Config) -> Config {
+    let memory_bytes = config.memory_bytes.or_else(os::memory_limit).unwrap_or(0);
+    Config {
+        memory_bytes: Some(memory_bytes),
+        request_memory_bytes: config.request_memory_bytes.min(share(memory_bytes, 8)),
+        response_memory_bytes: config.response_memory_bytes.min(share(memory_bytes, 4)),
+        // A start reads a whole segment while it loads the data.
+        wal_segment_bytes: config.wal_segment_bytes.min((share(memory_bytes, 8) / MIB).max(1) * MIB),
+        ..config
+    }
+}
+
+/// A warning if writes will be refused before the quota is used up, even with large values.
+pub(crate) fn memory_warning(quota_bytes: u64, memory_bytes: u64) -> Option<String> {
+    let needed = |logical_bytes| data_bytes(&Stats { logical_bytes, ..Stats::default() });
+    let budget = budget_bytes(memory_bytes);
+    (memory_bytes > 0 && needed(quota_bytes) > budget).then(|| {
+        format!(
+            "the quota of {} MiB does not fit the memory limit of {} MiB: writes are refused at {} MiB of data, or earlier \
+             if keys are small. Provide more memory, or lower --quota-backend-bytes",
+            quota_bytes / MIB,
+            memory_bytes / MIB,
+            budget / needed(MIB)
+        )
+    })
+}
+
+/// A warning if the disk will be full before the quota is used up. `disk_bytes` is what the files of this member can take.
+pub(crate) fn disk_warning(config: &Config, disk_bytes: u64) -> Option<String> {
+    let log_bytes = config.wal_segment_bytes.saturating_mul(config.wal_spare_segments as u64 + 1);
+    let needed = config.quota_bytes.saturating_add(log_bytes).saturating_add(config.ballast_bytes);
+    (config.quota_bytes > 0 && needed > disk_bytes).then(|| {
+        format!(
+            "the quota of {} MiB does not fit the disk: the data directory can grow to {} MiB, but needs at least {} MiB. \
+             Provide more space, or lower --quota-backend-bytes",
+            config.quota_bytes / MIB,
+            disk_bytes / MIB,
+            needed / MIB
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Asked;
+
+    fn config(args: &[&str]) -> Config {
+        let args = args.iter().map(|arg| (*arg).to_owned());
+        let Ok(Asked::Serve(config, _)) = Config::read(args, []) else { panic!("flags") };
+        Config::clone(&config)
+    }
+
+    #[test]
+    fn the_defaults_of_the_chart_fit() {
+        assert_eq!(memory_warning(512 * MIB, 3072 * MIB), None);
+        assert_eq!(disk_warning(&config(&["--quota-backend-bytes=536870912"]), 768 * MIB), None);
+    }
+
+    #[test]
+    fn a_quota_that_does_not_fit_gets_a_warning() {
+        let warning = memory_warning(2048 * MIB, 512 * MIB).expect("a warning");
+        assert!(warning.contains("memory limit of 512 MiB: writes are refused at 170 MiB"), "{warning}");
+        assert_eq!([memory_warning(0, MIB), memory_warning(u64::MAX, 0)], [None, None]);
+        assert!(memory_warning(u64::MAX, MIB).is_some());
+        let warning = disk_warning(&config(&[]), 2303 * MIB).expect("a warning");
+        assert!(warning.contains("grow to 2303 MiB, but needs at least 2304 MiB"), "{warning}");
+        assert_eq!(disk_warning(&config(&["--quota-backend-bytes=-1"]), 0), None);
+    }
+
+    #[test]
+    fn buffers_shrink_only_under_small_limits() {
+        let buffers = |limit: i64| {
+            let config = fit(config(&[&format!("--memory-limit-bytes={}", limit << 20)]));
+            [config.request_memory_bytes, config.response_memory_bytes, config.wal_segment_bytes]
+                .map(|bytes| bytes / MIB)
+        };
+        assert_eq!([-1, 2048, 128].map(buffers), [[256, 512, 64], [256, 512, 64], [16, 32, 16]]);
+    }
+}
