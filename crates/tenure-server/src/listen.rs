@@ -26,6 +26,7 @@ pub(crate) mod authority;
 mod bind;
 mod frame;
 pub(crate) mod guard;
+mod streams;
 mod worker;
 
 use accept::Acceptor;
@@ -44,8 +45,6 @@ const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
 /// h2's default of 20, the connection would be closed, and the renewals waiting in it would be lost. [`guard`] counts resets, and so stops
 /// floods of them.
 const PENDING_RESETS_MAX: usize = 10_000;
-/// h2's default. It is set explicitly, because it stops floods of errors.
-const LOCAL_RESETS_MAX: usize = 1024;
 /// Maximum time for the headers of an HTTP/1.1 request, including the time in which the connection is idle. A request fails if its
 /// connection is closed as it is sent, so this is longer than the intervals at which clients renew leases or poll.
 const HEADER_WAIT: Duration = Duration::from_secs(2 * 3600);
@@ -258,7 +257,8 @@ fn settings(config: &Config) -> Builder<TokioExecutor> {
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
-        .max_local_error_reset_streams(LOCAL_RESETS_MAX);
+        // This would count for the whole life of a connection. The guard limits the rate of errors instead.
+        .max_local_error_reset_streams(None);
     http
 }
 

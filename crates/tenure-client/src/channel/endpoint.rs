@@ -17,6 +17,10 @@ const DEFAULT_PORT: u16 = 2379;
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// h2 counts small frames with up to 256 bytes against half of this window while they are unread, and for good if their call was
+/// cancelled. With hyper's default of 5 MiB, it would close the connection after about 10,000. The window of each call limits the memory.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
+
 #[derive(Clone)]
 pub struct Endpoint {
     /// The normal form, with scheme and port.
@@ -54,7 +58,10 @@ impl Endpoint {
             .user_agent(concat!("tenure-client/", env!("CARGO_PKG_VERSION")))
             .map_err(invalid)?
             .connect_timeout(dial_timeout)
-            .tcp_nodelay(true);
+            .tcp_nodelay(true)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            // Each frame that crosses a cancellation would count, for the whole life of the connection.
+            .http2_max_local_error_reset_streams(None);
         if let Some(origin) = origin {
             transport = transport.origin(origin.parse().map_err(|_| refuse("it is not a URL"))?);
         }

@@ -2,6 +2,7 @@
 
 mod failover;
 mod fake;
+mod late_frames;
 mod leases;
 mod login;
 mod pem;

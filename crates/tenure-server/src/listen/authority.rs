@@ -6,6 +6,8 @@
 //! depending on their size, so the replacement decodes to the same length. Requests that only refer to the table pass unchanged.
 //! So does everything that cannot be parsed: the library answers it. An empty value stays as well, because no valid value has its
 //! length.
+//!
+//! The same reader replaces the frame heads that [`Streams`] names.
 
 pub(crate) mod fuzzed;
 
@@ -18,6 +20,7 @@ use hyper::http::uri::Authority;
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::frame::{END_STREAM, HEAD_BYTES, HEADERS, Head, PREFACE};
+use super::streams::Streams;
 
 /// The largest header block that is examined, with its frame heads. It is the largest frame that the library accepts, so a
 /// block that was split over several frames fits into one.
@@ -41,6 +44,7 @@ pub(super) struct Requests {
     /// Data that the library gets before anything else is read.
     ready: Vec<u8>,
     ready_sent: usize,
+    pub(super) streams: Streams,
 }
 
 /// What to do with the next bytes.
@@ -96,7 +100,7 @@ impl Requests {
     fn pass(&mut self, data: &[u8]) -> usize {
         let mut passed = 0;
         while passed < data.len()
-            && let Next::Pass(len) = self.next(&data[passed..])
+            && let Next::Pass(len) = self.next(&data[passed..], false)
         {
             passed += len;
         }
@@ -108,7 +112,7 @@ impl Requests {
         let held = std::mem::take(&mut self.held);
         let mut rest = &held[..];
         while !rest.is_empty() {
-            match self.next(rest) {
+            match self.next(rest, true) {
                 Next::Pass(len) => {
                     self.ready.extend_from_slice(&rest[..len]);
                     rest = &rest[len..];
@@ -123,8 +127,8 @@ impl Requests {
         self.held = rest.to_vec();
     }
 
-    /// Examines the beginning of `data`, which is not empty.
-    fn next(&mut self, data: &[u8]) -> Next {
+    /// Examines the beginning of `data`, which is not empty. Unless `may_replace`, a replacement waits for another call.
+    fn next(&mut self, data: &[u8], may_replace: bool) -> Next {
         if !self.begun {
             let len = data.len().min(PREFACE.len());
             if data[..len] != PREFACE[..len] {
@@ -139,15 +143,23 @@ impl Requests {
         }
         if self.skip == 0 {
             let Some(head) = data.first_chunk().map(Head::read) else { return Next::Wait };
-            let len = if head.kind == HEADERS {
-                match block(head, data) {
-                    Next::Pass(len) => len,
-                    other => return other,
-                }
-            } else {
-                HEAD_BYTES + head.payload_bytes
+            let (next, following) = match self.streams.replacement(head) {
+                Some(other) => (Next::Replace(HEAD_BYTES, other.write().to_vec()), head.payload_bytes),
+                None if head.kind == HEADERS => (block(head, data), 0),
+                None => (Next::Pass(HEAD_BYTES + head.payload_bytes), 0),
             };
-            self.skip = len as u64;
+            match next {
+                Next::Pass(len) => {
+                    self.streams.received(head);
+                    self.skip = len as u64;
+                }
+                Next::Replace(..) if may_replace => {
+                    self.streams.received(head);
+                    self.skip = following as u64;
+                    return next;
+                }
+                Next::Replace(..) | Next::Wait => return Next::Wait,
+            }
         }
         let passed = usize::try_from(self.skip).unwrap_or(usize::MAX).min(data.len());
         self.skip -= passed as u64;

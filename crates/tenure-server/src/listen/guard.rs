@@ -2,7 +2,7 @@
 //!
 //! The HTTP/2 library keeps only one PING and one SETTINGS in memory at a time. So a flood of them does not use up memory, but can keep a
 //! core busy, because the library does not count them. This file examines the bytes that are read, but only to find where frames begin and
-//! what kinds they have.
+//! what kinds they have. A frame that the library answers with an error counts like one without content.
 
 pub(crate) mod fuzzed;
 
@@ -11,14 +11,14 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::authority::Requests;
-use super::frame::{END_STREAM, HEAD_BYTES, HEADERS, Head, PREFACE};
+use super::frame::{DATA, END_STREAM, HEAD_BYTES, HEADERS, Head, PREFACE};
 use crate::calls::response_memory::{Reading, Unread};
 
 /// Maximum number of frames without content (such as PINGs) that a client can send at once. etcd's Go client measures the bandwidth with a
@@ -114,10 +114,26 @@ impl<S> Guarded<S> {
 }
 
 impl<S> Guarded<S> {
-    fn written(&mut self, bytes: usize) {
+    fn written(&mut self, result: &Poll<io::Result<usize>>, bufs: &[io::IoSlice<'_>]) {
+        let Poll::Ready(Ok(mut bytes)) = *result else { return self.requests.streams.blocked() };
         self.has_written = true;
         self.signs.reading.written();
         self.frames.written(bytes);
+        if !self.frames.is_http2 {
+            return;
+        }
+        for buf in bufs {
+            let part = &buf[..bytes.min(buf.len())];
+            bytes -= part.len();
+            (0..self.requests.streams.written(part)).for_each(|_| self.frames.spend());
+        }
+        self.look_for_flood();
+    }
+
+    fn look_for_flood(&self) {
+        if self.frames.is_flood() || self.requests.streams.is_flood() {
+            self.signs.flooding.store(true, Ordering::Relaxed);
+        }
     }
 }
 
@@ -173,9 +189,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guarded<S> {
         if this.frames.opened() {
             this.signs.opened.store(true, Ordering::Relaxed);
         }
-        if this.frames.is_flood() {
-            this.signs.flooding.store(true, Ordering::Relaxed);
-        }
+        this.look_for_flood();
         Poll::Ready(Ok(()))
     }
 }
@@ -198,9 +212,9 @@ impl<S: AsyncRead + Unpin> Guarded<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Guarded<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.inner).poll_write(cx, buf))?;
-        self.written(written);
-        Poll::Ready(Ok(written))
+        let result = Pin::new(&mut self.inner).poll_write(cx, buf);
+        self.written(&result, &[io::IoSlice::new(buf)]);
+        result
     }
 
     fn poll_write_vectored(
@@ -208,9 +222,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Guarded<S> {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.inner).poll_write_vectored(cx, bufs))?;
-        self.written(written);
-        Poll::Ready(Ok(written))
+        let result = Pin::new(&mut self.inner).poll_write_vectored(cx, bufs);
+        self.written(&result, bufs);
+        result
     }
 
     /// h2 asks before the first write, and again with each write. If the first answer is "no", it collects responses of less than a KiB, and
@@ -310,7 +324,6 @@ impl Frames {
 
     /// Called when a frame head is complete.
     fn frame(&mut self) {
-        const DATA: u8 = 0;
         const WINDOW_UPDATE: u8 = 8;
         let Head { payload_bytes, kind, flags, .. } = Head::read(&self.head);
         self.missing = payload_bytes;
@@ -320,7 +333,14 @@ impl Frames {
             HEADERS | WINDOW_UPDATE => true,
             _ => false,
         };
-        if carries || self.flood {
+        if !carries {
+            self.spend();
+        }
+    }
+
+    /// Counts a frame without content.
+    fn spend(&mut self) {
+        if self.flood {
             return;
         }
         if self.free == 0 {

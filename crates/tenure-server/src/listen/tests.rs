@@ -1,5 +1,6 @@
 //! Tests on real sockets, with a service of a single method.
 
+mod counters;
 mod gateway;
 
 use std::io::{self, Read, Write};
