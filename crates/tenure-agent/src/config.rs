@@ -49,7 +49,7 @@ pub use reader::{Latest, Reader};
 
 use self::{
     complete::parse,
-    items::{Items, assign, find, get, remove},
+    items::{Items, assign, each_leaf, find, get, remove},
     keys::{NEW, PREFIXES, history_key, overrides_key, set_key, version_key},
 };
 use crate::names;
@@ -58,6 +58,9 @@ const VERSION_COUNT_MAX: u64 = 100;
 
 /// A publish contains the set twice, and a request can have 1.5 MiB.
 const SET_BYTES_MAX: usize = 512 * 1024;
+
+/// A patch fails early if it gives items longer names than this in total. It is more than a set can have, because it may remove them again.
+const DOTTED_NAMES_BYTES_MAX: usize = 8 * SET_BYTES_MAX;
 
 /// A configuration set, which may not exist yet.
 #[derive(Debug, Clone)]
@@ -201,13 +204,21 @@ impl ConfigSet {
     /// Publishes changes to several items at once. `null` removes an item.
     pub async fn patch(&self, by: &Author, changes: &Items) -> Result<Option<u64>, ConfigError> {
         self.publish(by, |items| {
-            for (path, value) in items::leaves(changes) {
+            let mut names_bytes = 0;
+            for (path, value) in each_leaf(changes) {
                 let name = path.join(".");
                 match (find(items, &name), value) {
                     (found, Value::Null) => found.iter().for_each(|path| remove(items, path)),
                     (Some(_), Value::Object(_)) => {}
                     (found, value) => {
                         names::check_last(&name).map_err(|why| invalid("item", &name, why))?;
+                        // The items of an object get dotted names if a value takes its place.
+                        let displaced = get(items, &name).and_then(Value::as_object).into_iter();
+                        let inner = displaced.flat_map(each_leaf).map(|(inner, _)| inner.join(".").len());
+                        names_bytes += inner.map(|bytes| name.len() + bytes).sum::<usize>();
+                        if names_bytes > DOTTED_NAMES_BYTES_MAX {
+                            return Err(self.too_large(names_bytes));
+                        }
                         assign(items, &found.unwrap_or(path), value.clone());
                     }
                 }
@@ -240,14 +251,19 @@ impl ConfigSet {
     ) -> Result<Option<u64>, ConfigError> {
         loop {
             let mut stored = self.stored().await?;
-            let old = stored.items.as_ref().ok().cloned().flatten();
+            let old = stored.items.as_ref().ok().and_then(Option::as_ref).map(encode);
             let items = new(std::mem::replace(&mut stored.items, Ok(None)).map(Option::unwrap_or_default))?;
-            if old.as_ref() == Some(&items) {
+            if old == Some(encode(&items)) {
                 return Ok(None);
             }
-            let unchanged =
-                self.parents(&items).await?.map_or(Txn::new(), |parents| parents.unchanged(Txn::new()));
-            if let Some(version) = self.write(unchanged, &stored, Some(items), by).await? {
+            // Parsed items are large, so they are gone before the next wait.
+            let extends = items.get(EXTENDS).map(|parent| parent.as_str().map(str::to_owned));
+            let (mut txn, version) = self.change(Txn::new(), &stored, Some(items), by)?;
+            if let Some(parent) = extends {
+                let parent = parent.ok_or_else(|| ConfigError::Extends(self.name.clone()))?;
+                txn = self.parents(&parent).await?.unchanged(txn);
+            }
+            if self.client.txn(txn).await?.succeeded {
                 return Ok(Some(version));
             }
         }
@@ -289,7 +305,8 @@ impl ConfigSet {
             if stored.mod_revision == 0 {
                 return Err(ConfigError::NoSet(self.name.clone()));
             }
-            if let Some(version) = self.write(unchanged, &stored, None, by).await? {
+            let (txn, version) = self.change(unchanged, &stored, None, by)?;
+            if self.client.txn(txn).await?.succeeded {
                 return Ok(version);
             }
         }
@@ -375,6 +392,10 @@ impl ConfigSet {
         Ok((count, revision))
     }
 
+    fn too_large(&self, bytes: usize) -> ConfigError {
+        ConfigError::TooLarge { what: format!("the set {}", self.name), bytes, max: SET_BYTES_MAX }
+    }
+
     fn no_item(&self, item: &str) -> ConfigError {
         ConfigError::NoItem { set: self.name.clone(), item: item.to_owned() }
     }
@@ -412,78 +433,70 @@ impl ConfigSet {
         }
     }
 
-    /// The set that these items extend, with those that it extends.
-    async fn parents(&self, items: &Items) -> Result<Option<Complete>, ConfigError> {
-        let parent = match items.get(EXTENDS) {
-            None => return Ok(None),
-            Some(Value::String(parent)) => parent,
-            Some(_) => return Err(ConfigError::Extends(self.name.clone())),
-        };
+    /// The set that this one is to extend, with those that it extends.
+    async fn parents(&self, parent: &str) -> Result<Complete, ConfigError> {
         let set = self.name.clone();
-        if *parent == set {
+        if parent == set {
             return Err(ConfigError::Cycle(vec![set.clone(), set]));
         }
         names::check(parent).map_err(|why| invalid("set", parent, why))?;
-        let parents = match Complete::read(&self.client, vec![parent.clone()]).await {
+        let parents = match Complete::read(&self.client, vec![parent.to_owned()]).await {
             Err(ConfigError::NoSet(parent)) => return Err(ConfigError::NoParent { set, parent }),
             Err(ConfigError::Client(error)) if error.is_permission_denied() => {
-                return Err(ConfigError::ParentDenied { set, parent: parent.clone() });
+                return Err(ConfigError::ParentDenied { set, parent: parent.to_owned() });
             }
             parents => parents?,
         };
         let names = parents.names();
         match names.iter().position(|name| *name == set) {
             Some(end) => Err(ConfigError::Cycle([&[set][..], &names[..=end]].concat())),
-            None => Ok(Some(parents)),
+            None => Ok(parents),
         }
     }
 
-    /// Writes the set and its history in one transaction. Returns `None` if something has changed meanwhile.
-    async fn write(
+    /// The transaction that writes the set and its history, and the number of the new version. It fails if something has changed meanwhile.
+    fn change(
         &self,
         unchanged: Txn,
         stored: &Stored,
         items: Option<Items>,
         by: &Author,
-    ) -> Result<Option<u64>, ConfigError> {
+    ) -> Result<(Txn, u64), ConfigError> {
         let key = set_key(&self.name);
         let number = stored.versions.last().map_or(1, |last| last + 1);
         let version_key = |version| version_key(&self.name, version);
-        let change = match &items {
-            Some(items) => {
-                let value = encode(items);
-                if value.len() > SET_BYTES_MAX {
-                    let what = format!("the set {}", self.name);
-                    return Err(ConfigError::TooLarge { what, bytes: value.len(), max: SET_BYTES_MAX });
-                }
-                // serde_json reserves some names, and limits nesting.
-                if !serde_json::from_slice::<Items>(&value).is_ok_and(|read| encode(&read) == value) {
-                    return Err(ConfigError::Unreadable(self.name.clone()));
-                }
-                Txn::new().then(Put::new(key.clone(), value))
-            }
-            None => {
-                let overrides = KeyRange::prefix(overrides_key(&self.name, ""));
-                Txn::new().then(Delete::key(key.clone())).then(Delete::new(overrides))
-            }
-        };
+        let value = items.as_ref().map(encode);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64);
-        let version = Version {
+        let version = encode(&Version {
             version: number,
             published_at_unix_ms: now,
             by: by.clone(),
             items,
             forgotten: Vec::new(),
+        });
+        let change = match value {
+            Some(value) if value.len() > SET_BYTES_MAX => return Err(self.too_large(value.len())),
+            // serde_json reserves some names, and limits nesting.
+            Some(value)
+                if !serde_json::from_slice::<Items>(&value).is_ok_and(|read| encode(&read) == value) =>
+            {
+                return Err(ConfigError::Unreadable(self.name.clone()));
+            }
+            Some(value) => Txn::new().then(Put::new(key.clone(), value)),
+            None => {
+                let overrides = KeyRange::prefix(overrides_key(&self.name, ""));
+                Txn::new().then(Delete::key(key.clone())).then(Delete::new(overrides))
+            }
         };
         let mut txn = unchanged
             .when(Compare::mod_revision(key).equal(stored.mod_revision))
             .when(Compare::create_revision(version_key(number)).equal(0))
             .then(change)
-            .then(Put::new(version_key(number), encode(&version)));
+            .then(Put::new(version_key(number), version));
         for old in stored.versions.iter().filter(|old| **old + VERSION_COUNT_MAX <= number) {
             txn = txn.then(Delete::key(version_key(*old)));
         }
-        Ok(self.client.txn(txn).await?.succeeded.then_some(number))
+        Ok((txn, number))
     }
 }
 

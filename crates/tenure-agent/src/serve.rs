@@ -37,6 +37,7 @@ mod sets;
 mod settings;
 mod state_dir;
 mod tokens;
+mod weight;
 
 use std::{net::SocketAddr, sync::Arc};
 

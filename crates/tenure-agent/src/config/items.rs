@@ -15,19 +15,24 @@ pub type Path = Vec<String>;
 
 /// All values that are not objects, in order. An empty object counts as a value.
 pub fn leaves(items: &Items) -> Vec<(Path, &Value)> {
-    let mut found = Vec::new();
-    for (name, value) in items {
-        match value {
-            Value::Object(inner) if !inner.is_empty() => {
-                for (mut path, value) in leaves(inner) {
-                    path.insert(0, name.clone());
-                    found.push((path, value));
+    each_leaf(items).collect()
+}
+
+/// Like [`leaves`], but one at a time. All paths together can be hundreds of times larger than the items.
+pub(super) fn each_leaf(items: &Items) -> impl Iterator<Item = (Path, &Value)> {
+    let (mut levels, mut above) = (vec![items.iter()], Path::new());
+    std::iter::from_fn(move || {
+        loop {
+            match levels.last_mut()?.next() {
+                Some((name, Value::Object(inner))) if !inner.is_empty() => {
+                    levels.push(inner.iter());
+                    above.push(name.clone());
                 }
+                Some((name, value)) => return Some((above.iter().chain([name]).cloned().collect(), value)),
+                None => drop((levels.pop(), above.pop())),
             }
-            value => found.push((vec![name.clone()], value)),
         }
-    }
-    found
+    })
 }
 
 /// Where the item with this name is, or else the object with this name; `None` if there is neither.
@@ -75,7 +80,7 @@ pub fn put(items: &mut Items, path: &[String], value: Value) {
 /// Like [`put`], but keeps the items whose names begin with this one, or that it begins with. Only an object replaces an object.
 pub(super) fn assign(items: &mut Items, path: &[String], value: Value) {
     // An item of the new object may exist with another nesting, and would hide the new value.
-    for (inner, _) in value.as_object().map(leaves).unwrap_or_default() {
+    for (inner, _) in value.as_object().into_iter().flat_map(each_leaf) {
         if let Some(old) = find_if(items, &[path, &inner].concat().join("."), is_leaf) {
             remove(items, &old);
         }
@@ -96,7 +101,7 @@ fn insert(items: &mut Items, path: &[String], value: Value) {
     if let Some(Value::Object(displaced)) = items.insert(name.clone(), value)
         && !replaces_object
     {
-        for (inner, value) in leaves(&displaced) {
+        for (inner, value) in each_leaf(&displaced) {
             let name = format!("{name}.{}", inner.join("."));
             if !(value.is_object() && items.contains_key(&name)) {
                 insert(items, &[name], value.clone());
@@ -121,7 +126,7 @@ pub fn remove(items: &mut Items, path: &[String]) {
 
 /// Adds items. Those that exist are replaced where they are.
 pub fn merge(items: &mut Items, more: &Items) {
-    for (path, value) in leaves(more) {
+    for (path, value) in each_leaf(more) {
         let name = path.join(".");
         let adds_nothing = value.is_object() && find(items, &name).is_some();
         if !adds_nothing {

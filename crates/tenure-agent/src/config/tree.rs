@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use serde_json::{Map, Number, Value};
+use sha2::{Digest, Sha256};
 use tenure_text::node::{Content, Entry, Node, Precedence};
 
 /// Readers parse at most 128 levels, and the history adds some.
@@ -19,7 +20,7 @@ pub fn from_json(text: &str) -> Result<Value, String> {
 }
 
 pub fn value(root: &Node, plain: Plain) -> Result<Value, String> {
-    Converter { plain, lines: HashMap::new() }.value(root, Some(""), 0)
+    Converter { plain, lines: HashMap::new() }.value(root, Some(&Name::default()), 0)
 }
 
 pub fn check_depth(line: usize, depth: usize) -> Result<(), String> {
@@ -31,13 +32,26 @@ pub fn check_depth(line: usize, depth: usize) -> Result<(), String> {
 
 struct Converter {
     plain: Plain,
-    /// Where each item is set.
-    lines: HashMap<String, usize>,
+    /// Where each item is set, by the hash of its name. The names can be hundreds of times larger than the document.
+    lines: HashMap<[u8; 32], usize>,
+}
+
+/// A dotted name. The hash of a prefix is computed only once for all its items.
+#[derive(Default)]
+struct Name {
+    text: String,
+    hash: Sha256,
+}
+
+impl Name {
+    fn and(&self, more: &str) -> Name {
+        Name { text: [&self.text, more].concat(), hash: self.hash.clone().chain_update(more) }
+    }
 }
 
 impl Converter {
     /// The names of the items in this node begin with `prefix`. It is `None` in a list, because a list is one item.
-    fn value(&mut self, node: &Node, prefix: Option<&str>, depth: usize) -> Result<Value, String> {
+    fn value(&mut self, node: &Node, prefix: Option<&Name>, depth: usize) -> Result<Value, String> {
         check_depth(node.line, depth)?;
         check_tag(node)?;
         match &node.content {
@@ -51,7 +65,7 @@ impl Converter {
         }
     }
 
-    fn entry(&mut self, entry: Entry, prefix: Option<&str>, depth: usize) -> Result<Value, String> {
+    fn entry(&mut self, entry: Entry, prefix: Option<&Name>, depth: usize) -> Result<Value, String> {
         let Entry { name, key, value } = entry;
         check_tag(key)?;
         if key.plain().is_some() && name.starts_with(tenure_text::is_blank) {
@@ -60,13 +74,14 @@ impl Converter {
             );
         }
         let Some(prefix) = prefix else { return self.value(value, None, depth) };
-        let name = format!("{prefix}{name}");
-        if name.len() > NAME_BYTES_MAX {
+        let name = prefix.and(name);
+        if name.text.len() > NAME_BYTES_MAX {
             return Err(key.error(format!("the name has more than {NAME_BYTES_MAX} bytes")));
         }
-        let value = self.value(value, Some(&format!("{name}.")), depth)?;
+        let value = self.value(value, Some(&name.and(".")), depth)?;
+        let Name { text: name, hash } = name;
         if value.as_object().is_none_or(Map::is_empty)
-            && let Some(other) = self.lines.insert(name.clone(), key.line)
+            && let Some(other) = self.lines.insert(hash.finalize().into(), key.line)
         {
             return Err(key
                 .error(format!("{name} is also set in line {other}; nested and dotted names are the same")));

@@ -12,13 +12,14 @@ use hyper::{
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tokio::time::timeout;
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
 use super::{
     access::Caller,
     context::Context,
     fields::Fields,
     problem::{Problem, Result},
+    weight::parsed_bytes,
 };
 
 /// The limit for bodies, unless a route has a lower one. A value of 1.5 MiB fits into it as base64.
@@ -37,12 +38,14 @@ pub(super) struct Call {
     pub(super) path: Vec<String>,
     pub(super) query: Query,
     pub(super) body: Incoming,
+    /// Counts the body, and what is parsed from it, until the handler returns.
+    pub(super) memory: Vec<OwnedSemaphorePermit>,
 }
 
 impl Call {
     /// The body must be a JSON object, whatever its `Content-Type` says: `curl -d` sends that of a form.
     pub(super) async fn object(&mut self, bytes_max: usize) -> Result<Map<String, Value>> {
-        let text = tenure_text::decode(&self.bytes(bytes_max).await?)
+        let text = tenure_text::decode(&self.json_bytes(bytes_max).await?)
             .map_err(|why| Problem::invalid(format!("the body is not text: {why}")))?;
         if text.trim().is_empty() {
             return Ok(Map::new());
@@ -53,6 +56,15 @@ impl Call {
 
     pub(super) async fn fields(&mut self) -> Result<Fields> {
         self.object(BODY_BYTES_MAX).await.map(Fields::new)
+    }
+
+    /// Reads a body, and waits until there is memory to parse it as JSON.
+    pub(super) async fn json_bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
+        let bytes = self.bytes(bytes_max).await?;
+        // The caller reports a body that is not text.
+        let needed = tenure_text::decode(&bytes).map_or(0, |text| parsed_bytes(&text));
+        self.memory.extend(self.agent.reserve_parsed(needed).await?);
+        Ok(bytes)
     }
 
     pub(super) async fn bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
@@ -75,6 +87,7 @@ impl Call {
                 memory.merge(self.agent.reserve_body(data.len())?);
                 bytes.extend_from_slice(data);
             }
+            self.memory.push(memory);
             Ok(bytes)
         };
         let late = |_| {

@@ -2,8 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use hyper::StatusCode;
 use tenure_client::Client;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{OnceCell, OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
 
 use super::{
     catalog::Catalog,
@@ -23,8 +27,15 @@ use crate::{
     web_session::{CachedSessions, WebSessions},
 };
 
-/// The memory for all bodies that have not arrived completely.
+/// The memory for the bodies of all requests that have no response yet.
 const BODIES_BYTES_MAX: usize = 64 << 20;
+
+/// The memory for the JSON that is parsed from them. It has room for a patch that replaces all items of the most complex set.
+const PARSED_BYTES_MAX: usize = 112 << 20;
+
+/// Up to this size, parsed JSON does not count, so that reports of checks do not wait behind large bodies. Headers can take more.
+const PARSED_BYTES_FREE: usize = 32 << 10;
+const PARSE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The list of members waits this long for one that hangs.
 const STATUS_TIME_MAX: Duration = Duration::from_secs(1);
@@ -51,6 +62,7 @@ pub(super) struct Context {
     pub(super) connections: Arc<Semaphore>,
     waits: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
+    parsed_bytes: Arc<Semaphore>,
 }
 
 impl Context {
@@ -76,6 +88,7 @@ impl Context {
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
+            parsed_bytes: Arc::new(Semaphore::new(PARSED_BYTES_MAX)),
             impatient_client: client.with_request_timeout(STATUS_TIME_MAX),
             member_connections: Connections::default(),
             client,
@@ -96,7 +109,21 @@ impl Context {
     pub(super) fn reserve_body(&self, bytes: usize) -> Result<OwnedSemaphorePermit> {
         let reserved =
             Arc::clone(&self.body_bytes).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
-        reserved.map_err(|_| Problem::too_many("the agent is receiving too many large bodies; try again"))
+        reserved.map_err(|_| too_many_bodies())
+    }
+
+    /// Waits until other requests have released enough memory.
+    pub(super) async fn reserve_parsed(&self, bytes: usize) -> Result<Option<OwnedSemaphorePermit>> {
+        if bytes <= PARSED_BYTES_FREE {
+            return Ok(None);
+        }
+        if bytes > PARSED_BYTES_MAX {
+            let text = "the body has too many values; a set or a value can have 524288 bytes as JSON";
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        let reserved =
+            timeout(PARSE_WAIT_MAX, Arc::clone(&self.parsed_bytes).acquire_many_owned(bytes as u32));
+        Ok(Some(reserved.await.map_err(|_| too_many_bodies())?.expect("it is never closed")))
     }
 
     pub(super) fn connection_count(&self) -> usize {
@@ -106,6 +133,10 @@ impl Context {
     pub(super) fn wait_count(&self) -> usize {
         wait_count_max(&self.settings) - self.waits.available_permits()
     }
+}
+
+fn too_many_bodies() -> Problem {
+    Problem::too_many("the agent is receiving too many large bodies; try again")
 }
 
 /// The other connections remain for registrations and reports.

@@ -84,8 +84,9 @@ impl Fields {
     /// Refuses the remaining fields, so that a typo is not ignored. Clients send empty ones for features that they do not use.
     pub(super) fn finish(self) -> Result<()> {
         let Some((name, _)) = self.rest.iter().find(|(_, value)| !is_empty(value)) else { return Ok(()) };
+        // Its memory grows with the second text.
         let distance =
-            |known: &&String| strsim::osa_distance(&known.to_ascii_lowercase(), &name.to_ascii_lowercase());
+            |known: &&String| strsim::osa_distance(&name.to_ascii_lowercase(), &known.to_ascii_lowercase());
         let why = match self.known.iter().min_by_key(distance) {
             Some(known) if letters(known).eq(letters(name)) => "is set twice".to_owned(),
             Some(known) if distance(&known) <= 2 => format!("is unknown; did you mean {known}?"),

@@ -26,6 +26,9 @@ use super::{
     problem::{Problem, Result},
 };
 
+/// Errors quote parts of the request, which can be megabytes.
+const MESSAGE_LEN_MAX: usize = 16 * 1024;
+
 struct Route {
     method: Method,
     path: &'static str,
@@ -165,7 +168,8 @@ async fn handle(
     check_site(&head.headers, route.need, door, &agent.hosts)?;
     let caller = authorize(&head.headers, route.need, door, &agent.tokens)?;
     let query = Query::parse(head.uri.query().unwrap_or_default());
-    let handled = (route.handler)(Call { agent, caller, headers: head.headers, path: path?, query, body });
+    let call = Call { agent, caller, headers: head.headers, path: path?, query, body, memory: Vec::new() };
+    let handled = (route.handler)(call);
     if route.method == Method::GET {
         return handled.await;
     }
@@ -211,9 +215,10 @@ fn no_route(request: &Request<Incoming>, others: &[&Route]) -> Problem {
 
 /// Consul's errors are plain text.
 fn explain(problem: &Problem, is_consul: bool) -> Response {
+    let message = format!("{:.MESSAGE_LEN_MAX$}", problem.message);
     let response = match is_consul {
-        true => content("text/plain; charset=utf-8", format!("{problem}\n")),
-        false => json(&json!({"error": problem.message})),
+        true => content("text/plain; charset=utf-8", message + "\n"),
+        false => json(&json!({"error": message})),
     };
     match problem.status {
         status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {

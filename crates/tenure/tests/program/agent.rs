@@ -8,6 +8,7 @@ mod dns;
 mod faults;
 mod limits;
 mod locks;
+mod memory;
 mod operators;
 mod services;
 mod sessions;

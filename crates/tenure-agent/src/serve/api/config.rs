@@ -72,12 +72,18 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn publish(mut call: Call) -> Result<Response> {
     let (items, set) = (items(&mut call).await?, to_change(&call)?);
-    published(&call, &set, set.replace(&author(&call)?, |_| Ok(items.clone())).await?).await
+    let new = move |old| {
+        drop(old);
+        Ok(items.clone())
+    };
+    published(&call, &set, set.replace(&author(&call)?, new).await?).await
 }
 
 pub(in crate::serve) async fn patch(mut call: Call) -> Result<Response> {
     let (items, set) = (items(&mut call).await?, to_change(&call)?);
-    published(&call, &set, set.patch(&author(&call)?, &items).await?).await
+    let version = set.patch(&author(&call)?, &items).await?;
+    drop(items);
+    published(&call, &set, version).await
 }
 
 pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
@@ -152,7 +158,7 @@ fn item(call: &Call) -> Result<&str> {
 
 /// As in `tenure config import`, it refuses what would lose a value, such as two items with the same name.
 async fn items(call: &mut Call) -> Result<Items> {
-    let bytes = call.bytes(BODY_BYTES_MAX).await?;
+    let bytes = call.json_bytes(BODY_BYTES_MAX).await?;
     if bytes.trim_ascii().is_empty() {
         return Err(Problem::invalid("the body is empty; send the items as a JSON object"));
     }
