@@ -7,7 +7,10 @@ use std::{collections::HashSet, ops::RangeInclusive};
 
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use tenure_client::{Client, ClientError};
+use tenure_client::{
+    Client, ClientError, LeaseId,
+    leases::{Lease, ListRequest},
+};
 
 use super::{HISTORY_S, LATE_S_MAX, clock::SKEW_S_MAX, schedule::Schedule};
 
@@ -43,12 +46,15 @@ pub struct Entry {
     /// Some of them may have exited. Empty if an older program has written the entry.
     #[serde(default)]
     pub runners: Vec<Runner>,
+    /// The lease of the last run. Older programs drop it. Their leases are not used, because another user may have granted them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
 }
 
 impl Entry {
     pub fn new(schedule: &Schedule, now: i64) -> Entry {
         let stored = Stored { every: schedule.every(), zone: schedule.zone(), last: now };
-        Entry { stored, since: Some(now), runners: Vec::new() }
+        Entry { stored, since: Some(now), runners: Vec::new(), history: None }
     }
 
     /// `None` if it is invalid, or if this machine does not know its zone.
@@ -121,4 +127,20 @@ pub async fn has_ended(client: &Client, session: &str) -> Result<bool, ClientErr
         Err(ClientError::LeaseNotFound { .. }) => Ok(true),
         Err(error) => Err(error),
     }
+}
+
+/// Like [`has_ended`], but also if another user has taken the ID since.
+pub async fn has_ever_ended(client: &Client, session: &str) -> Result<bool, ClientError> {
+    let Ok(id) = session.parse() else { return Ok(true) };
+    match first_end(client, id).await {
+        Ok(Some(_)) => Ok(true),
+        Err(error) if !error.needs_upgrade() => Err(error),
+        _ => has_ended(client, session).await,
+    }
+}
+
+/// The oldest ended lease with this ID. A session has a random ID, so later ones belong to others.
+pub async fn first_end(client: &Client, session: LeaseId) -> Result<Option<Lease>, ClientError> {
+    let request = ListRequest { ids: vec![session.0], ended: true, ..ListRequest::default() };
+    Ok(client.lease_pages(request).collect().await?.pop())
 }

@@ -4,7 +4,7 @@ mod check;
 
 use std::time::Duration;
 
-use tenure_client::{Client, Compare, Get, Put, Session, Txn};
+use tenure_client::{Client, Compare, Get, LeaseId, Put, Session, Txn};
 use tokio::{
     sync::{broadcast, watch},
     time::{Instant, sleep, sleep_until},
@@ -13,13 +13,13 @@ use tonic::Code;
 
 use self::check::Checked;
 use super::{
-    LATE_S_MAX, RETRY_PAUSE,
+    DAY_S, LATE_S_MAX, RETRY_PAUSE,
     clock::Clock,
     entry::{Entry, Runner, Stored},
     error::CronError,
     keys::{check_name, encode, job_key, parse, read, run_key},
     notice::{JobNotice, Reporter},
-    run::{Record, Run, lease_of},
+    run::{Record, Run, grant_history},
     schedule::Schedule,
 };
 
@@ -225,8 +225,12 @@ impl Job {
     /// Returns false if another process has got the run, or has changed the entry.
     async fn claim(&mut self, due: i64, checked: Checked) -> Result<bool, CronError> {
         let Checked { mut entry, mod_revision, .. } = checked;
-        entry.stored.last = due;
-        let lease = lease_of(&self.client, &self.name, due).await?;
+        let shared = self.shared_lease(&entry, due).await?;
+        let lease = match shared {
+            Some(lease) => lease,
+            None => grant_history(&self.client, &self.name).await?,
+        };
+        (entry.stored.last, entry.history) = (due, Some(lease.to_string()));
         let record = Record {
             scheduled: due,
             host: self.runner.host.clone(),
@@ -241,7 +245,25 @@ impl Job {
             .when(Compare::create_revision(key.clone()).equal(0))
             .then(Put::new(key.clone(), encode(&record)).lease(lease));
         self.tried = Some(Run::new(&self.client, &self.reporter, key, record));
-        Ok(self.client.txn(txn).await?.succeeded)
+        let outcome = self.client.txn(txn).await;
+        let has_failed = match &outcome {
+            Ok(response) => !response.succeeded,
+            Err(error) => error.is_permission_denied(),
+        };
+        if has_failed && shared.is_none() {
+            // If this fails too, the unused lease expires.
+            let _ = self.client.revoke(lease).await;
+        }
+        Ok(outcome?.succeeded)
+    }
+
+    /// All runs of a day share a lease, so that a job that runs every minute does not fill the lease table. While the last run is attached
+    /// to it, only users of the job can revoke it, so nobody else can have taken its ID.
+    async fn shared_lease(&self, entry: &Entry, due: i64) -> Result<Option<LeaseId>, CronError> {
+        let named = entry.history.as_ref().and_then(|id| id.parse::<LeaseId>().ok());
+        let Some(lease) = named.filter(|_| entry.stored.last / DAY_S == due / DAY_S) else { return Ok(None) };
+        let last = read(&self.client, run_key(&self.name, entry.stored.last)).await?;
+        Ok(last.is_some_and(|kv| kv.lease == lease.0).then_some(lease))
     }
 
     fn replace(&self, entry: &Entry, mod_revision: i64) -> Txn {

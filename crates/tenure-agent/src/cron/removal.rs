@@ -1,9 +1,9 @@
 //! Removes jobs. Runners write a deleted key again, so a removal also revokes their sessions, with a reason that tells them to stop.
 
-use tenure_client::{Client, ClientError, Compare, Delete, KeyRange, LeaseId, Txn, leases::ListRequest};
+use tenure_client::{Client, ClientError, Compare, Delete, KeyRange, LeaseId, Txn};
 
 use super::{
-    entry::{Entry, has_ended},
+    entry::{Entry, first_end, has_ended},
     error::CronError,
     keys::{job_key, parse, read, runs_prefix},
 };
@@ -42,13 +42,8 @@ async fn dismiss(client: &Client, session: LeaseId) -> Result<(), ClientError> {
 
 /// Whether [`remove`] has ended this session. etcd keeps no reasons. There, it counts if both the session and the job's key are gone.
 pub async fn is_dismissed(client: &Client, session: LeaseId, has_key: bool) -> Result<bool, ClientError> {
-    match client
-        .list_leases(ListRequest { ids: vec![session.0], ended: true, ..ListRequest::default() })
-        .await
-    {
-        Ok(page) => {
-            Ok(page.leases.iter().filter_map(|lease| lease.end.as_ref()).any(|end| end.reason == REASON))
-        }
+    match first_end(client, session).await {
+        Ok(lease) => Ok(lease.and_then(|lease| lease.end).is_some_and(|end| end.reason == REASON)),
         Err(error) if error.needs_upgrade() => Ok(!has_key && has_ended(client, &session.to_string()).await?),
         Err(error) => Err(error),
     }

@@ -1,14 +1,10 @@
 //! One run of a job, and its record.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    time::Instant,
-};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 use tenure_client::{Client, ClientError, Compare, LeaseId, Put, Txn, leases::NewLease};
 use tokio::time::sleep;
-use tonic::Code;
 
 use super::{DAY_S, HISTORY_S, RETRY_PAUSE, error::CronError, keys::encode, notice::Reporter};
 
@@ -64,16 +60,10 @@ impl Run {
     }
 }
 
-/// All runs of a job on the same day share a lease, so that a job that runs every minute does not fill the lease table.
-pub async fn lease_of(client: &Client, job: &str, scheduled: i64) -> Result<LeaseId, ClientError> {
-    let mut hasher = DefaultHasher::new();
-    (job, scheduled / DAY_S).hash(&mut hasher);
-    let id = (hasher.finish() >> 1).cast_signed().max(1);
+/// Grants the lease for the runs of one day. Its ID is random, because any user can take an ID that is known in advance.
+pub async fn grant_history(client: &Client, job: &str) -> Result<LeaseId, ClientError> {
     let ttl_ms = ((HISTORY_S + DAY_S) * 1000).unsigned_abs();
-    let lease = NewLease { id, ttl_ms, holder: job.to_owned(), forget: true, ..NewLease::default() };
-    match client.grant_anywhere(lease).await {
-        // It was granted to another user, or before authentication was enabled.
-        Err(error) if error.code() == Some(Code::AlreadyExists) => Ok(LeaseId(id)),
-        granted => granted,
-    }
+    client
+        .grant_anywhere(NewLease { ttl_ms, holder: job.to_owned(), forget: true, ..NewLease::default() })
+        .await
 }

@@ -44,18 +44,18 @@ impl End {
         if until.has_passed() { End::expired() } else { End::Deregistered }
     }
 
-    /// A lease that the cluster does not remember counts as expired.
-    async fn of_lease(client: &Client, id: LeaseId) -> Result<End, ClientError> {
-        let row =
-            rows(client, ListRequest { ids: vec![id.0], ended: true, ..ListRequest::default() }).await?.pop();
-        let revoke = row.and_then(|row| row.end).filter(|end| end.cause() == Cause::RevokedByClient);
-        Ok(match revoke.as_ref().map(|end| end.reason.as_str()) {
+    /// The first end of a lease with this ID, if the cluster remembers one. Another user may have taken the ID since.
+    async fn of_lease(client: &Client, id: LeaseId) -> Result<Option<End>, ClientError> {
+        let ended = ListRequest { ids: vec![id.0], ended: true, ..ListRequest::default() };
+        let Some(row) = rows(client, ended).await?.pop() else { return Ok(None) };
+        let revoke = row.end.filter(|end| end.cause() == Cause::RevokedByClient);
+        Ok(Some(match revoke.as_ref().map(|end| end.reason.as_str()) {
             None => End::expired(),
             Some(DEREGISTERED) => End::Deregistered,
             Some(REPLACED) => End::Replaced,
             Some("") => End::Lost("its lease was revoked".to_owned()),
             Some(reason) => End::Lost(format!("its lease was revoked ({reason})")),
-        })
+        }))
     }
 }
 
@@ -85,7 +85,7 @@ impl Lease {
         };
         match renewed {
             Some(grant) => Ok(Ok(Lease::keep(client, group, &grant))),
-            None => Ok(Err(End::of_lease(client, id).await?)),
+            None => Ok(Err(End::of_lease(client, id).await?.unwrap_or_else(End::expired))),
         }
     }
 
@@ -136,10 +136,9 @@ impl Lease {
         let live = ListRequest { ids: vec![self.id().0], ..ListRequest::default() };
         match self {
             Lease::Grouped { is_lost, .. } => {
-                if !is_lost && !rows(client, live).await?.is_empty() {
-                    return Ok(None);
-                }
-                Ok(Some(End::of_lease(client, self.id()).await?))
+                // A hidden lease belongs to another user, who has taken the ID.
+                let is_live = !is_lost && rows(client, live).await?.iter().any(|row| !row.hidden);
+                Ok(End::of_lease(client, self.id()).await?.or((!is_live).then(End::expired)))
             }
             Lease::Single { end: Some(end), .. } => Ok(Some(end.clone())),
             Lease::Single { until, .. } => match client.time_to_live(self.id(), false).await {

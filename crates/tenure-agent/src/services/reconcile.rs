@@ -199,7 +199,11 @@ impl Registrar {
     }
 
     async fn resume(&mut self, id: LeaseId, found: &KeyValue) -> Result<Option<End>, ClientError> {
-        let resumed = Lease::resume(&self.client, &self.group, id).await?;
+        let resumed = match Lease::resume(&self.client, &self.group, id).await? {
+            // Only the key proves that the ID still belongs to the same lease.
+            Ok(lease) if found.lease != id.0 => lease.end(&self.client).await?.map_or(Ok(lease), Err),
+            resumed => resumed,
+        };
         self.memory.earlier = None;
         match resumed {
             Ok(lease) => (self.memory.lease, self.memory.attached) = (Some(lease), Some(id)),

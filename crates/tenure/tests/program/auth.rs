@@ -6,6 +6,7 @@ mod hidden_leases;
 mod leases;
 mod logins;
 mod recovery;
+mod taken_ids;
 mod users;
 
 use crate::harness::{Endpoints, Server};

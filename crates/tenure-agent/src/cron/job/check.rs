@@ -7,7 +7,7 @@ use tenure_client::SessionState;
 use super::Job;
 use crate::cron::{
     clock::Verdict,
-    entry::{Entry, Runner, Stored, ended_sessions, has_ended},
+    entry::{Entry, Runner, Stored, ended_sessions, has_ended, has_ever_ended},
     error::CronError,
     keys::{job_key, parse, read, run_key},
     notice::JobNotice,
@@ -97,7 +97,7 @@ impl Job {
         differing.sort_by_key(|runner| runner.revision);
         let mut ended = HashSet::new();
         while let Some(runner) = differing.pop()
-            && has_ended(&self.client, &runner.session).await?
+            && has_ever_ended(&self.client, &runner.session).await?
         {
             ended.insert(runner.session.clone());
         }
