@@ -3,7 +3,7 @@
 pub use crate::auth::jwt::fuzzed::jwt;
 pub use crate::edge::etcd::fuzzed::{Asked, METHODS, ask, range_stream};
 pub use crate::edge::tenure::fuzzed::ask_about_leases;
-pub use crate::http::gateway::fuzzed::json_and_back;
+pub use crate::http::gateway::fuzzed::{json_and_back, json_paths};
 pub use crate::listen::authority::fuzzed::read as with_valid_authorities;
 pub use crate::listen::guard::fuzzed::free_frames;
 pub use crate::peer::fuzzed::{Answered, Called, answered, called, frame};

@@ -18,6 +18,7 @@ mod crash;
 mod dev;
 mod discovery;
 mod etcd_scripts;
+mod generated;
 mod harness;
 mod leases;
 mod limits;

@@ -3,7 +3,7 @@
 use bytes::Buf as _;
 use tenure_state::ids::Revision;
 
-use super::routes::route;
+use super::routes::{ROUTES, route};
 use super::{request, to_json};
 use crate::edge::large::PREFIX_BYTES;
 
@@ -17,4 +17,12 @@ pub fn json_and_back(path: &str, body: &[u8]) -> Option<String> {
         to_json::convert(rest.split_off(..len).expect("the message is complete"), route.request, &mut json);
     }
     Some(String::from_utf8(json).expect("JSON is text"))
+}
+
+/// The paths of the gateway for a gRPC method such as `/etcdserverpb.KV/Put`, in order.
+pub fn json_paths(method: &str) -> Vec<&'static str> {
+    let routes = ROUTES.iter().filter(|(_, route)| route.method == method);
+    let mut paths: Vec<_> = routes.map(|(path, _)| path.as_str()).collect();
+    paths.sort_unstable();
+    paths
 }
