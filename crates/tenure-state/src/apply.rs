@@ -68,7 +68,7 @@ enum Work {
         at: Nanos,
     },
     Delete(Deleting),
-    Txn(Executing),
+    Txn(Box<Executing>),
     Trees(Ending, AfterTrees),
 }
 
@@ -199,7 +199,9 @@ impl State {
             Write::DeleteRange(delete) => {
                 return self.work_on(Work::Delete(Deleting::new(delete.clone())), draft);
             }
-            Write::Txn(txn) => return self.work_on(Work::Txn(Executing::new((**txn).clone())), draft),
+            Write::Txn(txn) => {
+                return self.work_on(Work::Txn(Box::new(Executing::new((**txn).clone()))), draft);
+            }
             Write::Compact { revision, physical: _ } => {
                 self.mvcc.compact(*revision)?;
                 Reply::Compact { revision: self.mvcc.revision() }
