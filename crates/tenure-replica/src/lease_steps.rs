@@ -4,6 +4,9 @@
 //! One step is in flight at a time. Renewals that arrive meanwhile go into the next one, so many renewals share the cost of one commit.
 //! While a step is not committed, time stops for leases. If it is committed but waits behind a long entry, *extra* steps follow. They only
 //! renew leases, and members answer them before they are applied.
+//!
+//! A step that begins in the hold after a pause expires nothing. If it lasts until the next pause, the next step begins in a hold too, and
+//! so on. So while steps are slow and a lease is due, the next one waits for the end of the hold.
 
 use tenure_state::State;
 use tenure_state::bugs::{Bug, Bugs};
@@ -42,6 +45,11 @@ pub(crate) struct LeaseSteps {
     stamped: Nanos,
     /// No lease expires before this. The process was paused, so the renewals that wait in the sockets are read first.
     expiry_held_until: Nanos,
+    /// The last step took longer than [`FLIGHT_USUAL`], as each step does that a pause interrupts, or it outlasted a hold. A new leader
+    /// assumes this.
+    is_slow: bool,
+    /// The next step waits for the end of the hold.
+    waits_for_hold: bool,
     /// The number of steps of this leader that can expire leases.
     expiring_proposed: u64,
     expiring_applied: u64,
@@ -72,6 +80,8 @@ impl LeaseSteps {
             last_index: 0,
             stamped: now,
             expiry_held_until: now,
+            is_slow: true,
+            waits_for_hold: false,
             expiring_proposed: 0,
             expiring_applied: 0,
             lost: LostTime::default(),
@@ -118,6 +128,7 @@ impl LeaseSteps {
     pub(crate) fn stamp_now(&mut self) {
         if self.in_flight == 0 {
             self.stamped = Nanos::ZERO;
+            self.is_slow = false;
         }
     }
 
@@ -194,11 +205,13 @@ impl LeaseSteps {
             return Vec::new();
         }
         let may_expire = self.expiry_held_until <= now;
-        let due = may_expire && (self.more || state.lease_due(stamp.clock).is_some());
+        let waits = self.is_slow && !self.bugs.has(Bug::StepsMissExpiry);
+        let due = (may_expire || waits) && (self.more || state.lease_due(stamp.clock).is_some());
+        self.waits_for_hold = due && !may_expire;
         let stamp_every = if alone { STAMP_EVERY_ALONE } else { STAMP_EVERY };
         let renews = renewals.propose_at().is_some_and(|at| at <= now);
         let stamp_due = state.needs_clock() && self.stamped + stamp_every <= now;
-        if !(due || renews || stamp_due) {
+        if self.waits_for_hold || !(due || renews || stamp_due) {
             return Vec::new();
         }
         let mut chunks = renewals.take();
@@ -267,6 +280,8 @@ impl LeaseSteps {
         *waiting = waiting.checked_sub(1).expect("a step of this leader was on its way");
         if self.in_flight == 0 {
             clock.step_applied();
+            let outlasted_hold = !may_expire && self.expiry_held_until <= now;
+            self.is_slow = outlasted_hold || now > self.stamped + FLIGHT_USUAL;
         }
         if may_expire {
             self.expiring_applied += 1;
@@ -297,7 +312,8 @@ impl LeaseSteps {
     /// When the next turn for leases is needed.
     pub(crate) fn next_deadline(&self, now: Nanos, state: &State, renewals: &Renewals) -> Option<Nanos> {
         let clock = self.clock.as_ref()?;
-        let renews = renewals.propose_at().filter(|_| self.in_flight == 0);
+        let earliest = if self.waits_for_hold { self.expiry_held_until } else { Nanos::ZERO };
+        let renews = renewals.propose_at().filter(|_| self.in_flight == 0).map(|at| at.max(earliest));
         let wanted = state.needs_clock() && !self.bugs.has(Bug::SlowWhenIdle);
         let reading = wanted.then(|| clock.next_reading());
         let due = match state.next_lease_due() {

@@ -91,10 +91,14 @@ pub enum Bug {
     ShortPausesLost,
     /// L18: leases may expire right after a pause, before the sockets are read.
     ExpiryRightAfterPause,
+    /// L2: under a CPU limit with a slow disk, each lease step begins right after a pause, and so expires nothing.
+    StepsMissExpiry,
+    /// K9: a write fails when the disk has stalled for an election timeout, before its deadline.
+    StallFailsWrites,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 41] = [
+    pub const ALL: [Bug; 43] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -136,6 +140,8 @@ impl Bug {
         Bug::QuotaAlarmOfOthersStays,
         Bug::ShortPausesLost,
         Bug::ExpiryRightAfterPause,
+        Bug::StepsMissExpiry,
+        Bug::StallFailsWrites,
     ];
 }
 

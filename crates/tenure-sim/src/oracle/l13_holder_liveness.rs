@@ -56,11 +56,9 @@ fn grace(evidence: &Evidence<'_>, report: &mut Report) {
         // If a request was executed long after it was sent, a part of the time had already passed.
         let asked = evidence.told.get(life).into_iter().flatten().map(|said| said.send);
         let asked = asked.filter(|send| *send <= lease.renewed).max();
-        let Some(asked) = asked.filter(|asked| asked + span >= lease.renewed) else { continue };
-        // The three grace periods count from the deadline, also if the lease was long overdue.
-        let clock = |at| history.stamps.iter().rfind(|stamp| stamp.at <= at).map_or(0, |stamp| stamp.clock.0);
-        let overdue = clock(take_over).saturating_sub(clock(asked) + lease.ttl.0);
-        let span = span.min((3 * span).saturating_sub(overdue));
+        if asked.is_none_or(|asked| asked + span < lease.renewed) {
+            continue;
+        }
         if (take_over + 1..take_over + span).contains(&end.at) && !evidence.is_voluntary(*life, end.at) {
             let what = format!(
                 "{life:?} of {}, renewed at {}, ended at {}, right after the take-over at {take_over}",
