@@ -347,10 +347,12 @@ impl Client {
         (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX))
     }
 
-    /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.
+    /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried. A member
+    /// also hangs if it does not apply what the cluster has committed, because its disk has stalled.
     pub(crate) async fn patiently<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
         let Some(silence) = self.silence() else { return Some(answer.await) };
         let mut answer = pin!(answer);
+        let mut behind = None;
         loop {
             if let Ok(answer) = time::timeout(silence, &mut answer).await {
                 return Some(answer);
@@ -359,9 +361,12 @@ impl Client {
             tokio::select! {
                 biased;
                 answer = &mut answer => return Some(answer),
-                is_there = is_there => if is_there.is_err() {
-                    tracing::debug!(endpoint = link.endpoint, "the member hangs");
-                    return None;
+                told = is_there => {
+                    let before = std::mem::replace(&mut behind, told.as_ref().ok().and_then(|told| *told.as_ref().ok()?));
+                    if told.is_err() || (behind.is_some() && behind == before) {
+                        tracing::debug!(endpoint = link.endpoint, "the member hangs");
+                        return None;
+                    }
                 }
             }
         }
@@ -420,7 +425,9 @@ impl Client {
             };
             let link = link?;
             let asked_at = time::Instant::now();
-            let mut answer = pin!(call(link.channel.clone()));
+            // Reads are retried instead.
+            let waits = if repeat == Repeat::Harmless { Duration::ZERO } else { until - asked_at };
+            let mut answer = pin!(call(link.channel.clone().waiting_for(waits)));
             let answered = match time::timeout_at(until, self.patiently(&link, answer.as_mut())).await {
                 Ok(Some(answered)) => Some(answered),
                 // Others need not find out, too; but whether a write was done only this one can say, should it come back.

@@ -409,6 +409,12 @@ impl Consensus {
         self.node.raft.commit_to_current_term()
     }
 
+    /// Whether an entry of this term is applied. After that, no entry of an earlier leader follows.
+    pub(crate) fn applied_in_term(&self) -> bool {
+        let raft = &self.node.raft;
+        raft.raft_log.match_term(raft.raft_log.applied, raft.term)
+    }
+
     pub(crate) fn has_ready(&self) -> bool {
         self.node.has_ready() || !self.messages.is_empty()
     }

@@ -22,6 +22,11 @@ pub enum Input {
         user: Arc<str>,
         request: Box<Input>,
     },
+    /// A write whose client waits for this long. Other writes fail after the request timeout. [`Input::Of`] goes around this.
+    Within {
+        timeout: Nanos,
+        write: Box<Input>,
+    },
     /// Propose a change. The response is sent when it is applied.
     Write {
         ticket: Ticket,

@@ -449,7 +449,9 @@ impl Replica {
 
     fn propose_own(&mut self, now: Nanos, write: Option<Write>) {
         if let Some(write) = write {
-            self.proposals.add(None, None, write, now).expect("the replica's own writes are always taken");
+            self.proposals
+                .add(None, None, write, now, Nanos::ZERO)
+                .expect("the replica's own writes are always taken");
         }
     }
 

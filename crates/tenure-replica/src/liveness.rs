@@ -57,6 +57,17 @@ impl Liveness {
             || self.heard.get(&member).is_some_and(|heard| now < *heard + self.election_timeout)
     }
 
+    /// How many of the voters are reachable, including this member, and how many there are.
+    pub(crate) fn reachable_voters(&self, now: Nanos, consensus: &Consensus) -> (usize, usize) {
+        let voters = &consensus.membership().voters;
+        (voters.iter().filter(|voter| self.is_reachable(now, MemberId(**voter))).count(), voters.len())
+    }
+
+    pub(crate) fn reaches_quorum(&self, now: Nanos, consensus: &Consensus) -> bool {
+        let (reachable, all) = self.reachable_voters(now, consensus);
+        2 * reachable > all
+    }
+
     /// Whether no leader was heard for an election timeout.
     pub(crate) fn is_leader_silent(&self, now: Nanos) -> bool {
         self.leader_heard + self.election_timeout <= now

@@ -4,10 +4,11 @@
 //! know it crash right after one of them acknowledged the removal. The others would still count the removed member for their quorum, and
 //! might never elect a leader again. So a leader that applies a change proposes a seal behind it: an entry that does nothing. A member
 //! that has persisted the seal has persisted with it that the change is committed, and the seal is committed by a majority of the
-//! current voters. Requests for the change are answered when the seal is applied.
+//! current voters. Requests for the change are answered when the seal is applied. If the leader changes before that, the next one
+//! proposes a seal.
 
 use tenure_state::State;
-use tenure_state::ids::MemberId;
+use tenure_state::ids::{MemberId, Nanos};
 
 use crate::effect::{Answer, Failure};
 use crate::ids::Ticket;
@@ -16,7 +17,7 @@ use crate::ids::Ticket;
 pub(crate) struct MembershipAcks {
     /// Requests for applied changes whose seal is not applied.
     waiting: Vec<Waiting>,
-    /// This leader applied a change, and has not proposed its seal.
+    /// This member applied a change, and has neither proposed nor applied its seal.
     needs_seal: bool,
 }
 
@@ -24,13 +25,14 @@ pub(crate) struct MembershipAcks {
 struct Waiting {
     index: u64,
     ticket: Ticket,
+    until: Nanos,
     answer: Answer,
 }
 
 impl MembershipAcks {
     /// A change that affects votes was applied.
-    pub(crate) fn changed(&mut self, is_leader: bool) {
-        self.needs_seal = is_leader;
+    pub(crate) fn changed(&mut self) {
+        self.needs_seal = true;
     }
 
     /// While this is true, no other change is proposed: a seal is for all changes before it.
@@ -48,6 +50,7 @@ impl MembershipAcks {
         &mut self,
         index: u64,
         ticket: Ticket,
+        until: Nanos,
         answer: Result<Answer, Failure>,
         state: &State,
         member: MemberId,
@@ -55,7 +58,7 @@ impl MembershipAcks {
         let waits = state.voters().count() > 2 && state.member(member).is_some();
         match answer {
             Ok(answer) if waits => {
-                self.waiting.push(Waiting { index, ticket, answer });
+                self.waiting.push(Waiting { index, ticket, until, answer });
                 None
             }
             answer => Some(answer),
@@ -64,12 +67,18 @@ impl MembershipAcks {
 
     /// The seal at `index` is applied. Returns the answers to all changes before it.
     pub(crate) fn sealed(&mut self, index: u64) -> Vec<(Ticket, Answer)> {
+        self.needs_seal = false;
         let sealed = self.waiting.extract_if(.., |waiting| waiting.index < index);
         sealed.map(|waiting| (waiting.ticket, waiting.answer)).collect()
     }
 
+    /// The requests whose time is over. A leader that has restarted since the change proposes no seal.
+    pub(crate) fn expire(&mut self, now: Nanos) -> impl Iterator<Item = Ticket> {
+        self.waiting.extract_if(.., move |waiting| waiting.until <= now).map(|waiting| waiting.ticket)
+    }
+
     /// There may be no leader that proposes the seal.
-    pub(crate) fn give_up(&mut self) -> impl Iterator<Item = Ticket> {
+    pub(crate) fn give_up(&mut self) -> impl Iterator<Item = Ticket> + use<> {
         std::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.ticket)
     }
 }

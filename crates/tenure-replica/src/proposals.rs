@@ -1,6 +1,6 @@
 //! Handles writes from their arrival to their response: limits, numbers, and the requests that wait.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use crate::entry::{self, FromLeader, Proposal};
 use crate::ids::{ProposalId, Ticket};
 use crate::message::Why;
 use crate::room;
+use crate::stalls::Patience;
 
 /// The number of writes that can wait at the same time. etcd has the same limit for entries that are committed but not applied.
 const PENDING_MAX: usize = 5000;
@@ -31,9 +32,18 @@ pub(crate) struct Pending {
     /// `None` if the replica itself proposed it.
     pub(crate) ticket: Option<Ticket>,
     pub(crate) since: Nanos,
+    /// How long its client waits. 0 if that is unknown.
+    pub(crate) timeout: Nanos,
+    is_renewal: bool,
     /// A physical compaction. Its response is sent once the old versions are deleted, also in the checkpoint.
     pub(crate) physical: bool,
     bytes: usize,
+}
+
+impl Pending {
+    fn fails_at(&self, patience: Patience) -> Nanos {
+        self.since + if self.is_renewal { patience.renewal } else { patience.write(self.timeout) }
+    }
 }
 
 #[derive(Debug)]
@@ -47,7 +57,7 @@ pub(crate) struct Proposals {
     dropped: Vec<(u64, Bytes)>,
     /// Writes that were sent to another member, which leads, and have no response.
     forwarded: BTreeMap<u64, Bytes>,
-    /// The forwarded writes that went to an earlier leader, and until when they wait for their outcome.
+    /// The writes that an earlier leader got, and until when they wait for their outcome.
     kept: BTreeMap<u64, Nanos>,
     /// Writes of other members. In this turn, each is proposed or refused.
     foreign: Vec<(ProposalId, Bytes)>,
@@ -118,6 +128,7 @@ impl Proposals {
         user: Option<Arc<str>>,
         write: Write,
         now: Nanos,
+        timeout: Nanos,
     ) -> Result<(), Failure> {
         let bytes = weight(&write) + user.as_deref().map_or(0, str::len);
         // Its entry might not fit into a message to the other members.
@@ -134,7 +145,8 @@ impl Proposals {
         let number = self.next_number;
         self.next_number += 1;
         let physical = matches!(write, Write::Compact { physical: true, .. });
-        self.pending.insert(number, Pending { ticket, since: now, physical, bytes });
+        let is_renewal = matches!(write, Write::Renew(_));
+        self.pending.insert(number, Pending { ticket, since: now, timeout, is_renewal, physical, bytes });
         self.pending_bytes += bytes;
         self.outgoing.push_back((number, Outgoing::New { write, user }));
         Ok(())
@@ -271,6 +283,18 @@ impl Proposals {
         }
     }
 
+    /// The same for the writes that this member has in its log, because it led.
+    pub(crate) fn keep_proposed(&mut self, until: Nanos) {
+        let outgoing = self.outgoing.iter().map(|(number, _)| *number);
+        let unproposed: BTreeSet<u64> =
+            outgoing.chain(self.dropped.iter().map(|(number, _)| *number)).collect();
+        for (number, pending) in &self.pending {
+            if pending.ticket.is_some() && !unproposed.contains(number) {
+                self.kept.entry(*number).or_insert(until);
+            }
+        }
+    }
+
     pub(crate) fn keep_none(&mut self) {
         self.kept.clear();
     }
@@ -291,7 +315,7 @@ impl Proposals {
         self.dropped.clear();
         self.forwarded.retain(|number, _| self.kept.contains_key(number));
         let mut known = BTreeMap::new();
-        for number in self.outgoing.iter().map(|(number, _)| number).chain(self.forwarded.keys()) {
+        for number in self.outgoing.iter().map(|(number, _)| number).chain(self.kept.keys()) {
             if let Some(pending) = self.pending.remove(number) {
                 known.insert(*number, pending);
             }
@@ -317,13 +341,21 @@ impl Proposals {
         Some(pending)
     }
 
-    /// Times out requests that have waited since before `since`. Their entries may still be applied.
-    pub(crate) fn expire(&mut self, since: Nanos, mut give_up: impl FnMut(Ticket)) {
-        while let Some(first) = self.pending.first_entry() {
-            if first.get().since >= since {
-                break;
-            }
-            let (number, pending) = first.remove_entry();
+    /// No write times out before this.
+    pub(crate) fn next_timeout(&self, now: Nanos, patience: Patience) -> Option<Nanos> {
+        let earliest = self.waiting_since()? + patience.renewal;
+        if earliest > now {
+            return Some(earliest);
+        }
+        self.pending.values().map(|pending| pending.fails_at(patience)).min()
+    }
+
+    /// Times out the requests that have waited too long. Their entries may still be applied.
+    pub(crate) fn expire(&mut self, now: Nanos, patience: Patience, mut give_up: impl FnMut(Ticket)) {
+        let old = self.pending.iter().take_while(|(_, pending)| pending.since + patience.renewal <= now);
+        let over = old.filter(|(_, pending)| pending.fails_at(patience) <= now);
+        for number in over.map(|(number, _)| *number).collect::<Vec<u64>>() {
+            let pending = self.pending.remove(&number).expect("it was just found");
             self.pending_bytes -= pending.bytes;
             self.forwarded.remove(&number);
             // Writes that are not proposed yet must not be proposed after the request has timed out.

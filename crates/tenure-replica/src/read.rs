@@ -205,27 +205,26 @@ impl Reads {
         self.open.push(Waiting { asker: Asker::Member { member, life, context }, since: now, clock });
     }
 
-    /// Creates one batch for all reads of this turn, to ask the leader, which is another member. Returns the context.
+    /// Creates one batch for all reads of this turn, to ask the leader, which is another member. Returns the context. It also asks
+    /// for batches without a response. They keep their contexts, because a leader with a slow disk answers late.
     pub(crate) fn ask_leader(&mut self, now: Nanos, retry_after: Nanos) -> Option<u64> {
-        self.reopen_stale(now, retry_after);
-        if self.open.is_empty() {
-            return None;
-        }
-        Some(self.batch_up(now, None))
+        let stale =
+            self.batches.values_mut().filter(|it| it.index.is_none() && it.asked + retry_after <= now);
+        let mut again = 0;
+        stale.for_each(|batch| (batch.asked, again) = (now, again + 1));
+        self.counts.batches_again += again;
+        (again > 0 || !self.open.is_empty()).then(|| self.batch_up(now, None))
     }
 
     /// Batches without a response for too long are retried as a new batch, because no context can be used twice.
     fn reopen_stale(&mut self, now: Nanos, retry_after: Nanos) {
-        let is_stale = |batch: &Batch| batch.index.is_none() && batch.asked + retry_after <= now;
-        let open = &mut self.open;
         let before = self.batches.len();
         self.batches.retain(|_, batch| {
-            if is_stale(batch) {
-                open.append(&mut batch.reads);
-                false
-            } else {
-                true
+            let is_stale = batch.index.is_none() && batch.asked + retry_after <= now;
+            if is_stale {
+                self.open.append(&mut batch.reads);
             }
+            !is_stale
         });
         self.counts.batches_again += (before - self.batches.len()) as u64;
     }
@@ -251,9 +250,9 @@ impl Reads {
         asked.min().map(|asked| asked + retry_after)
     }
 
-    /// The leader, which is another member, returned the read index of a batch.
+    /// The leader, which is another member, returned the read index of a batch. It is valid for earlier batches too.
     pub(crate) fn told(&mut self, context: u64, index: u64, clock: Nanos) {
-        if let Some(batch) = self.batches.get_mut(&context) {
+        for (_, batch) in self.batches.range_mut(..=context).filter(|(_, batch)| batch.index.is_none()) {
             batch.index = Some(index);
             for waiting in &mut batch.reads {
                 waiting.clock = waiting.clock.max(clock);

@@ -1,22 +1,29 @@
-//! Detects that this member makes no progress because its disk or the quorum does not respond. A leader that is stalled steps down.
+//! Detects that this member makes no progress because its disk or the quorum does not respond, and decides what follows: how long
+//! requests wait, and whether a leader steps down.
 
+use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::Nanos;
 
 use crate::config::Config;
 
 /// A link that carries this many bytes a second is slow, not stalled.
 const LINK_BYTES_PER_SECOND: u64 = 256 << 10;
+/// The limit for the timeout of a client. The replica does not learn that a client has left, so a write that is lost keeps its place until
+/// then.
+const CLIENT_TIMEOUT_MAX: Nanos = Nanos::from_secs(300);
 
 #[derive(Debug)]
 pub(crate) struct Stalls {
     election_timeout: Nanos,
     request_timeout: Nanos,
-    is_stalled: bool,
+    stall: Option<Stall>,
     applied: u64,
     /// When an entry was last applied.
     applied_at: Nanos,
     /// Since when a leader has entries that are not applied. Starts again each time that it applies some of them.
     open_since: Option<Nanos>,
+    /// Since when some of these entries are committed, so that only this leader's disk lacks them.
+    outrun_since: Option<Nanos>,
     /// The last batch that was given to the disk.
     given: u64,
     /// Since when the disk has had work without completing any.
@@ -24,6 +31,33 @@ pub(crate) struct Stalls {
     /// The longest time that the disk took. Older measurements count less.
     disk_took: Nanos,
     leader: Option<StalledLeader>,
+}
+
+/// Why a member makes no progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    /// Entries wait for an fsync, here or on members that respond. They are applied when it ends.
+    Disks,
+    /// The leader does not reach a quorum, or this follower's requests do not reach the leader's log.
+    Links,
+}
+
+/// How long requests may wait at present.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Patience {
+    /// For renewals. It is the shortest: their clients must try another member before the leases expire.
+    pub(crate) renewal: Nanos,
+    /// For reads, and for writes whose client has no longer timeout.
+    pub(crate) request: Nanos,
+    /// For all writes.
+    longest: Nanos,
+}
+
+impl Patience {
+    /// For a write whose client waits for `timeout`.
+    pub(crate) fn write(self, timeout: Nanos) -> Nanos {
+        timeout.min(self.longest).max(self.request)
+    }
 }
 
 /// When a leader stalled, and how far it had applied the log then. Clients that waited were answered, so nothing else shows it.
@@ -36,7 +70,7 @@ struct StalledLeader {
 /// What a stalled leader does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StalledStep {
-    /// It hands the leadership over, if another member has the whole log and so can be elected at once.
+    /// It hands the leadership over to the member with the longest log.
     HandOver,
     /// It steps down, with no successor.
     StepDown,
@@ -47,10 +81,11 @@ impl Stalls {
         Stalls {
             election_timeout: config.election_timeout,
             request_timeout: config.request_timeout,
-            is_stalled: false,
+            stall: None,
             applied: 0,
             applied_at: Nanos::ZERO,
             open_since: None,
+            outrun_since: None,
             given: 0,
             disk_since: None,
             disk_took: Nanos::ZERO,
@@ -72,15 +107,18 @@ impl Stalls {
     }
 
     /// The log is applied up to `applied`. `last` is its last index if this member leads.
-    pub(crate) fn applied(&mut self, applied: u64, last: Option<u64>, now: Nanos) {
+    pub(crate) fn applied(&mut self, applied: u64, committed: u64, last: Option<u64>, now: Nanos) {
         if std::mem::replace(&mut self.applied, applied) != applied {
             self.applied_at = now;
-            self.open_since = None;
+            (self.open_since, self.outrun_since) = (None, None);
         }
         if last.is_some_and(|last| last > applied) {
             self.open_since.get_or_insert(now);
+            if committed > applied {
+                self.outrun_since.get_or_insert(now);
+            }
         } else {
-            self.open_since = None;
+            (self.open_since, self.outrun_since) = (None, None);
         }
     }
 
@@ -101,17 +139,24 @@ impl Stalls {
         Some(disk.map_or(quorum, |disk| disk.min(quorum)) + usual.max(self.election_timeout))
     }
 
-    pub(crate) fn set_stalled(&mut self, is_stalled: bool) {
-        self.is_stalled = is_stalled;
+    pub(crate) fn set_stall(&mut self, stall: Option<Stall>) {
+        self.stall = stall;
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        self.is_stalled
+        self.stall.is_some()
     }
 
-    /// How long a request may wait. While this member is stalled, requests fail early.
-    pub(crate) fn wait_max(&self) -> Nanos {
-        if self.is_stalled { self.election_timeout } else { self.request_timeout }
+    /// In any stall, renewals fail early. Other requests do so only if they do not wait for a disk.
+    pub(crate) fn patience(&self, bugs: Bugs) -> Patience {
+        let (early, request) = (self.election_timeout, self.request_timeout);
+        match self.stall {
+            None => Patience { renewal: request, request, longest: CLIENT_TIMEOUT_MAX },
+            Some(Stall::Disks) if !bugs.has(Bug::StallFailsWrites) => {
+                Patience { renewal: early, request, longest: CLIENT_TIMEOUT_MAX }
+            }
+            Some(_) => Patience { renewal: early, request: early, longest: early },
+        }
     }
 
     /// This member does not lead, or has no other member to hand the leadership to.
@@ -119,14 +164,14 @@ impl Stalls {
         self.leader = None;
     }
 
-    /// What this leader does about a stall.
-    pub(crate) fn leader_step(&mut self, now: Nanos) -> Option<StalledStep> {
+    /// What this leader does about a stall. `reaches_all`: all voters respond.
+    pub(crate) fn leader_step(&mut self, now: Nanos, reaches_all: bool) -> Option<StalledStep> {
         match self.leader {
-            None if self.is_stalled => {
+            None if self.is_in_the_way(now, reaches_all) => {
                 self.leader = Some(StalledLeader { since: now, applied: self.applied });
                 Some(StalledStep::HandOver)
             }
-            Some(stall) if !self.is_stalled && stall.applied < self.applied => {
+            Some(stall) if !self.is_stalled() && stall.applied < self.applied => {
                 self.leader = None;
                 None
             }
@@ -135,6 +180,22 @@ impl Stalls {
                 Some(StalledStep::StepDown)
             }
             None | Some(_) => None,
+        }
+    }
+
+    /// Whether another leader may do better. If the disks of a quorum are slow, none does, and an election would need them too.
+    fn is_in_the_way(&self, now: Nanos, reaches_all: bool) -> bool {
+        match (self.stall, self.open_since) {
+            (Some(Stall::Links), _) => true,
+            (Some(Stall::Disks), Some(open)) => {
+                // An election needs two fsyncs within an election timeout.
+                let quick = open + Nanos(self.election_timeout.0 / 2);
+                let others_are_quick = self.outrun_since.is_some_and(|since| since <= quick);
+                // Or they have waited for this disk for long, or may reach a member that this one does not.
+                let since = if reaches_all { self.outrun_since } else { Some(open) };
+                others_are_quick || since.is_some_and(|since| since + self.request_timeout <= now)
+            }
+            (Some(Stall::Disks), None) | (None, _) => false,
         }
     }
 

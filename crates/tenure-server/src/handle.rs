@@ -5,6 +5,7 @@ mod renew;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tenure_mailbox::Sender;
 use tenure_replica::effect::{
@@ -40,6 +41,24 @@ macro_rules! only {
     };
 }
 use only;
+
+/// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+tokio::task_local! {
+    /// How long the client of the current call waits.
+    static CLIENT_TIMEOUT: Duration;
+}
+
+/// Runs a part of a call whose client waits for `timeout`. Its writes may wait for as long.
+pub(crate) fn within<T>(timeout: Duration, work: impl FnOnce() -> T) -> T {
+    if timeout > SHORT_TIMEOUT { CLIENT_TIMEOUT.sync_scope(timeout, work) } else { work() }
+}
+
+/// Gives the timeout of the current call to work that runs in a task of its own.
+pub(crate) fn within_call<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    CLIENT_TIMEOUT.scope(CLIENT_TIMEOUT.try_with(Duration::clone).unwrap_or_default(), work)
+}
 
 /// Sends requests to the replica, each with a response of its own type. Cheap to clone.
 #[derive(Clone)]
@@ -112,8 +131,12 @@ impl Handle {
     async fn write<T>(&self, write: Write, response: fn(Reply) -> Option<(Revision, T)>) -> Answered<T> {
         let ticket = self.ticket();
         let response = |answer| if let Answer::Applied(reply) = answer { response(reply) } else { None };
-        let (header, (revision, response)) =
-            self.ask(ticket, Input::Write { ticket, write }, response).await?;
+        let mut input = Input::Write { ticket, write };
+        if let Ok(timeout @ 1..) = CLIENT_TIMEOUT.try_with(Duration::as_nanos) {
+            let timeout = u64::try_from(timeout).map_or(Nanos::MAX, Nanos);
+            input = Input::Within { timeout, write: Box::new(input) };
+        }
+        let (header, (revision, response)) = self.ask(ticket, input, response).await?;
         Ok((Header { revision, ..header }, response))
     }
 

@@ -6,6 +6,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
+    time::Duration,
 };
 
 use tonic::{
@@ -55,11 +56,25 @@ impl Token {
 pub struct ClientChannel {
     channel: Channel,
     pub(super) token: Option<Arc<Token>>,
+    /// The value of `grpc-timeout`.
+    timeout_seconds: Option<u64>,
 }
 
 impl ClientChannel {
     pub(super) fn new(channel: Channel) -> ClientChannel {
-        ClientChannel { channel, token: None }
+        ClientChannel { channel, token: None, timeout_seconds: None }
+    }
+
+    /// Tells the server that the client waits for this long, if the server might give up earlier. It adds over a second, so that the
+    /// client's own timer ends the request.
+    pub(super) fn waiting_for(mut self, timeout: Duration) -> ClientChannel {
+        /// The request timeout of a server is longer.
+        const SHORT: Duration = Duration::from_secs(5);
+        /// The header has at most eight digits.
+        const SECONDS_MAX: u64 = 99_999_999;
+        self.timeout_seconds =
+            (timeout > SHORT).then(|| timeout.as_secs().saturating_add(2).min(SECONDS_MAX));
+        self
     }
 }
 
@@ -75,6 +90,10 @@ impl Service<Request<Body>> for ClientChannel {
     fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
         if let Some(token) = &self.token {
             request.headers_mut().insert("token", token.value.clone());
+        }
+        if let Some(seconds) = self.timeout_seconds {
+            let value = format!("{seconds}S").try_into().expect("digits and a letter");
+            request.headers_mut().insert("grpc-timeout", value);
         }
         self.channel.call(request)
     }

@@ -59,7 +59,7 @@ impl Link {
         // With TLS 1.3, a server refuses the client's certificate only after the handshake.
         if is_one_of_several || endpoint.uses_tls() {
             match link.greet().await {
-                Ok(()) => (),
+                Ok(_) => (),
                 Err(ClientError::Broken { why, .. }) => {
                     return Err(endpoint.objection().await.unwrap_or(why));
                 }
@@ -111,16 +111,21 @@ impl Link {
         self.connection.spoke.store(true, Ordering::Relaxed);
     }
 
-    /// Sends a request that the member answers by itself. Any answer shows that it does not hang.
-    pub(super) async fn greet(&self) -> Result<(), ClientError> {
+    /// Sends a request that the member answers by itself. Any answer shows that it does not hang. Returns its applied index if it
+    /// has committed entries that it has not applied.
+    pub(super) async fn greet(&self) -> Result<Option<u64>, ClientError> {
         let told = MaintenanceClient::new(self.channel.clone()).status(StatusRequest {}).await;
+        let behind = told.as_ref().ok().map(tonic::Response::get_ref).and_then(|status| {
+            // Before 3.4, etcd reports no applied index.
+            (1..status.raft_index).contains(&status.raft_applied_index).then_some(status.raft_applied_index)
+        });
         let error = told.err().map(|status| self.error(&status, Outcome::NothingChanged));
         if let Some(error @ (ClientError::Connect { .. } | ClientError::Broken { .. })) = error {
             return Err(error);
         }
         // A refusal counts, too, and so does an answer that is not gRPC: then the request itself will fail.
         self.answered();
-        Ok(())
+        Ok(behind)
     }
 
     /// The error for a member that hangs. For reads only.

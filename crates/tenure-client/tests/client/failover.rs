@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use tenure_client::{
-    Client, Get, Hold, LeaseId, Login, Notice, Options, Watch, etcdserverpb::WatchResponse, leases::NewLease,
+    Client, Get, Hold, LeaseId, Login, Notice, Options, Put, Watch, etcdserverpb::WatchResponse,
+    leases::NewLease,
 };
 
 use crate::{
-    client,
+    client, client_with,
     fake::{Fake, Guard, Script},
     until, within,
 };
@@ -102,6 +103,28 @@ async fn probes_move_a_watch_off_a_member_that_hangs() {
     let why = within(outage.wait_for(Option::is_some)).await.expect("an outage").clone();
     assert!(why.as_ref().is_some_and(|why| why.ends_with("the server has stopped responding")), "{why:?}");
     assert!(matches!(within(next).await, Ok(Ok(Notice::Progress { .. }))));
+}
+
+#[tokio::test]
+async fn a_read_leaves_a_member_that_does_not_apply_what_is_committed() {
+    let members = members::<2>();
+    let client = connected(&members, None).await;
+    members[0].script().kv_delay = FOREVER;
+    members[0].script().indexes = (9, 5);
+    within(client.get(Get::key("k"))).await.expect("read");
+    assert_eq!(members[1].script().kv_requests, 1);
+}
+
+#[tokio::test]
+async fn a_write_tells_the_server_a_long_timeout() {
+    let [member] = members();
+    for (seconds, is_told) in [(5, false), (3600, true)] {
+        let client = client_with(&[&member], Duration::from_secs(seconds));
+        within(client.put(Put::new("k", "v"))).await.expect("written");
+        let told = member.script().put_timeout.clone();
+        let told = told.map(|told| told.trim_end_matches('S').parse::<u64>().expect("seconds"));
+        assert_eq!(told.is_some_and(|told| told + 60 > seconds), is_told, "{told:?}");
+    }
 }
 
 #[tokio::test]

@@ -53,6 +53,10 @@ pub struct Script {
     pub kv_requests: usize,
     /// The delay before a read is answered.
     pub kv_delay: Duration,
+    /// The `grpc-timeout` of the last put.
+    pub put_timeout: Option<String>,
+    /// The committed and the applied index in the status.
+    pub indexes: (u64, u64),
     /// The cluster ID in response headers.
     pub cluster_id: u64,
     /// The revision in response headers.
@@ -111,7 +115,9 @@ impl kv_server::Kv for Member {
         self.kv_answer(pb::RangeResponse::default())
     }
 
-    async fn put(&self, _: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+    async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+        let timeout = request.metadata().get("grpc-timeout");
+        self.script().put_timeout = timeout.map(|value| value.to_str().expect("text").to_owned());
         self.kv_answer(pb::PutResponse::default())
     }
 
@@ -187,7 +193,10 @@ impl watch_server::Watch for Member {
 #[tonic::async_trait]
 impl maintenance_server::Maintenance for Member {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+        let (raft_index, raft_applied_index) = self.script().indexes;
         Ok(Response::new(pb::StatusResponse {
+            raft_index,
+            raft_applied_index,
             header: self.header(),
             version: "3.7.3".into(),
             ..Default::default()

@@ -139,7 +139,7 @@ impl Replica {
             }
             _ => {}
         }
-        let Some(Pending { ticket: Some(ticket), physical, .. }) = pending else { return };
+        let Some(Pending { ticket: Some(ticket), physical, since, timeout, .. }) = pending else { return };
         self.effects.extend(denial.map(Effect::Denied));
         if self.alarms.is_quota_proposed() && applied.reply == Err(Refusal::NoSpace) {
             self.alarms.wait(ticket);
@@ -151,7 +151,10 @@ impl Replica {
                 return self.answer_at(revision, ticket, answer);
             }
             let (state, member) = (&self.state, self.config.member);
-            if let Some(answer) = self.membership_acks.wait(running.index, ticket, answer, state, member) {
+            let until = since + self.stalls.patience(self.bugs).write(timeout);
+            if let Some(answer) =
+                self.membership_acks.wait(running.index, ticket, until, answer, state, member)
+            {
                 self.answer(ticket, answer);
             }
         }
@@ -186,7 +189,7 @@ impl Replica {
     fn members_changed(&mut self, change: Option<Reconfig>) {
         if let Some(change) = change {
             self.consensus.apply_change(change);
-            self.membership_acks.changed(self.role.is_leader);
+            self.membership_acks.changed();
         }
         self.tell_members();
         if change == Some(Reconfig::Remove(self.config.member)) {

@@ -25,8 +25,12 @@ impl Replica {
     }
 
     fn receive_from(&mut self, now: Nanos, user: Option<Arc<str>>, input: Input) {
+        let (timeout, input) = match input {
+            Input::Within { timeout, write } => (timeout, *write),
+            input => (Nanos::ZERO, input),
+        };
         match input {
-            Input::Of { .. } => unreachable!("a request has one user"),
+            Input::Of { .. } | Input::Within { .. } => unreachable!("a request has one user and one timeout"),
             Input::Write { ticket, write } => {
                 let format = entry::format_of_write(&write, user.as_ref());
                 if format > self.state.format()
@@ -38,7 +42,7 @@ impl Replica {
                     // Its response may have to follow those of earlier renewals on its stream.
                     self.renewals.limit(Delay::NONE);
                 }
-                if let Err(failure) = self.proposals.add(Some(ticket), user, write, now) {
+                if let Err(failure) = self.proposals.add(Some(ticket), user, write, now, timeout) {
                     self.fail([ticket], failure);
                 }
             }

@@ -46,12 +46,16 @@ impl Replica {
         } else {
             self.after_quiet_ticks()
         };
-        let time_out = requests.into_iter().flatten().map(|since| since + self.stalls.wait_max());
-        let stall = self.stalls_at().filter(|_| !self.stalls.is_stalled());
-        let time_out = time_out
-            .chain(stall)
-            .chain(self.proposals.kept_until())
-            .map(|at| at.max(self.pauses.held_until()));
+        let patience = self.stalls.patience(self.bugs);
+        let [_, renewals, reads] = requests;
+        let time_out = [
+            self.proposals.next_timeout(now, patience),
+            renewals.map(|since| since + patience.renewal),
+            reads.map(|since| since + patience.request),
+            self.stalls_at().filter(|_| !self.stalls.is_stalled()),
+            self.kept_until(),
+        ];
+        let time_out = time_out.into_iter().flatten().map(|at| at.max(self.pauses.held_until()));
         [
             Some(tick),
             again,

@@ -5,7 +5,7 @@ use tenure_state::ids::{MemberId, Nanos};
 use crate::Replica;
 use crate::effect::Failure;
 use crate::ids::Ticket;
-use crate::stalls::StalledStep;
+use crate::stalls::{Stall, StalledStep};
 
 impl Replica {
     /// Comes after apply, so that requests that this turn completed are answered. Does nothing right after a pause of the process, in which
@@ -18,25 +18,34 @@ impl Replica {
         if self.commits.has_work() {
             return;
         }
-        let mut unknown = Vec::new();
-        self.proposals.give_up_kept(now, |ticket| unknown.push(ticket));
-        self.fail(unknown, Failure::LeaderChanged);
+        if self.kept_until().is_some() {
+            let mut unknown = Vec::new();
+            self.proposals.give_up_kept(now, |ticket| unknown.push(ticket));
+            self.fail(unknown, Failure::LeaderChanged);
+        }
         self.check_stall(now);
         if self.is_leaderless(now) {
             return self.fail_without_leader();
         }
-        let since = now.saturating_sub(self.stalls.wait_max());
+        let patience = self.stalls.patience(self.bugs);
+        let since = now.saturating_sub(patience.request);
         let failure = if self.role.leader == 0 { Failure::NoLeader } else { Failure::TimedOut };
         if self.alarms.is_quota_overdue(since) {
             // The requests that wait for the alarm were refused in any case. The next one that is refused raises it again.
             self.alarm_applied();
         }
         let (mut writes, mut renewals) = (Vec::new(), Vec::new());
-        self.proposals.expire(since, |ticket| writes.push(ticket));
-        self.renewals.expire(since, |ticket| renewals.push(ticket));
+        self.proposals.expire(now, patience, |ticket| writes.push(ticket));
+        writes.extend(self.membership_acks.expire(now));
+        self.renewals.expire(now.saturating_sub(patience.renewal), |ticket| renewals.push(ticket));
         self.with_reads(|reads, _, out| reads.expire(since, failure, out));
         self.fail(writes, Failure::TimedOut);
         self.fail(renewals, failure);
+    }
+
+    /// When the next write fails that an earlier leader got. None does while an entry of that leader may still be applied.
+    pub(crate) fn kept_until(&self) -> Option<Nanos> {
+        self.proposals.kept_until().filter(|_| self.role.leader != 0 && self.consensus.applied_in_term())
     }
 
     /// When this member counts as stalled if nothing more happens.
@@ -50,25 +59,35 @@ impl Replica {
         self.stalls.stalls_at(waiting.into_iter().flatten().min(), bytes)
     }
 
-    /// A leader that cannot commit entries hands the leadership over, or steps down.
+    /// A leader that cannot commit entries hands the leadership over, or steps down, if another one may do better.
     fn check_stall(&mut self, now: Nanos) {
         let (_, last) = self.consensus.last();
-        self.stalls.applied(self.state.applied(), self.role.is_leader.then_some(last), now);
-        let is_stalled = self.stalls_at().is_some_and(|at| at <= now);
-        self.stalls.set_stalled(is_stalled);
+        let applied = self.state.applied();
+        self.stalls.applied(applied, self.consensus.committed(), self.role.is_leader.then_some(last), now);
+        let stall = self.stalls_at().filter(|at| *at <= now).map(|_| {
+            // Responses to heartbeats do not wait for the disk.
+            let waits_for_disks = if self.role.is_leader {
+                self.liveness.reaches_quorum(now, &self.consensus)
+            } else {
+                last > applied
+            };
+            if waits_for_disks { Stall::Disks } else { Stall::Links }
+        });
+        self.stalls.set_stall(stall);
         if !self.role.is_leader || self.consensus.is_sole_voter() {
             return self.stalls.cannot_step_down();
         }
-        match self.stalls.leader_step(now) {
+        let (reachable, all) = self.liveness.reachable_voters(now, &self.consensus);
+        match self.stalls.leader_step(now, reachable == all) {
             None => {}
             Some(StalledStep::HandOver) => {
                 tracing::warn!(
                     "this leader cannot commit entries: its disk or the other members do not respond"
                 );
-                self.give_up_unknown();
-                let successor = self.liveness.successor(now, &self.consensus, |_| true);
-                let (_, last) = self.consensus.last();
-                if let Some(successor) = successor.filter(|peer| peer.matched == last) {
+                if stall == Some(Stall::Links) {
+                    self.give_up_unknown();
+                }
+                if let Some(successor) = self.liveness.successor(now, &self.consensus, |_| true) {
                     self.consensus.transfer(successor.member);
                 }
             }
@@ -93,10 +112,14 @@ impl Replica {
     }
 
     /// The leader or the term changed. An old leader that still responds has probably handed the leadership over. It returns the writes
-    /// that it did not propose, and the new leader commits the others. So the writes that were sent to it wait for their outcome.
+    /// that it did not propose, and the new leader commits the others. So the writes that it got wait for their outcome.
     pub(crate) fn leader_changed(&mut self, now: Nanos, old: MemberId) {
         self.liveness.leader_changed(now);
-        if old != self.config.member && self.liveness.is_reachable(now, old) {
+        if old == self.config.member {
+            if self.liveness.reaches_quorum(now, &self.consensus) {
+                self.proposals.keep_proposed(now);
+            }
+        } else if self.liveness.is_reachable(now, old) {
             self.proposals.keep_forwarded(now + self.config.election_timeout);
         }
         self.give_up_unkept();
@@ -106,13 +129,14 @@ impl Replica {
     pub(crate) fn give_up_unknown(&mut self) {
         self.proposals.keep_none();
         self.give_up_unkept();
+        let unsealed = self.membership_acks.give_up();
+        self.fail(unsealed, Failure::LeaderChanged);
     }
 
     fn give_up_unkept(&mut self) {
         self.alarms.given_up();
         let mut unknown = Vec::new();
         self.proposals.give_up_unknown(|ticket| unknown.push(ticket));
-        unknown.extend(self.membership_acks.give_up());
         self.fail(unknown, Failure::LeaderChanged);
     }
 

@@ -13,4 +13,5 @@ mod reads_ahead;
 mod renewals;
 mod restored;
 mod room;
+mod slow_disks;
 mod waiting;

@@ -30,6 +30,11 @@ impl Deadline {
         }
     }
 
+    /// The whole time of a call that has not been polled yet. 0 if it has no deadline.
+    pub(crate) fn timeout(&self) -> Duration {
+        if let Deadline::In(timeout) = self { *timeout } else { Duration::ZERO }
+    }
+
     /// Ready with the error when the deadline has passed.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         if let Deadline::In(timeout) = *self {

@@ -6,6 +6,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -17,6 +18,7 @@ use super::deadline::Deadline;
 use super::errors::{self, Invalid};
 use super::leader::{Leaderless, WhileLed};
 use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission};
+use crate::handle;
 
 /// The API version of the client. It has no effect, but must be valid text.
 const CLIENT_API_VERSION: &str = "client-api-version";
@@ -101,7 +103,7 @@ where
         } else {
             State::Passed(serve(request))
         };
-        Passing { state, deadline, wording }
+        Passing { state, timeout: deadline.timeout(), deadline, wording }
     }
 }
 
@@ -110,6 +112,7 @@ pub(super) struct Passing<F> {
     state: State<F>,
     /// When it has passed, the call is dropped with its unfinished work. A write that was proposed may still be applied.
     deadline: Deadline,
+    timeout: Duration,
     wording: Wording,
 }
 
@@ -167,16 +170,16 @@ where
     type Output = Result<Response, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        let answered = match &mut self.state {
+        let answered = handle::within(self.timeout, || match &mut self.state {
             State::Refused(status) => {
                 let status = status.take().expect("a future is not polled after its end");
-                return Poll::Ready(Ok(status.into_http()));
+                Poll::Ready(Ok(status.into_http()))
             }
             State::Passed(service) => Pin::new(service).poll(cx).map_ok(encoded_body::unpack),
             State::Led(service, leaderless) => Pin::new(service).poll(cx).map_ok(|response| {
                 encoded_body::unpack(response).map(|body| Body::new(WhileLed::new(body, leaderless.clone())))
             }),
-        };
+        });
         let Poll::Ready(Ok(response)) = answered else {
             return self.deadline.poll(cx).map(|over| Ok(over.into_http()));
         };

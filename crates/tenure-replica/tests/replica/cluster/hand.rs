@@ -1,4 +1,4 @@
-//! Simulates a cluster. Tests control the time. Messages take a millisecond, and disks sync at once unless they are stalled.
+//! Simulates a cluster. Tests control the time. Messages take a millisecond, and disks sync at once unless they are slow or stalled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +52,10 @@ pub struct Disk {
     pub appends: Vec<Append>,
     pub synced: usize,
     pub stalled: bool,
+    /// How long an fsync takes.
+    pub fsync: Nanos,
+    /// When the current fsync ends, and how many appends it covers.
+    pub syncing: Option<(Nanos, usize)>,
 }
 
 impl Disk {
@@ -227,7 +231,10 @@ impl Cluster {
         if node.disk.stalled || node.paused || node.disk.synced == node.disk.appends.len() {
             return;
         }
-        node.disk.synced = node.disk.appends.len();
+        let disk = &mut node.disk;
+        disk.syncing.get_or_insert((self.now + disk.fsync, disk.appends.len()));
+        let Some((_, count)) = disk.syncing.take_if(|(end, _)| *end <= self.now) else { return };
+        node.disk.synced = count;
         let batch = node.disk.appends[node.disk.synced - 1].batch;
         self.turn(id, vec![Input::Appended { batch }]);
     }

@@ -201,12 +201,12 @@ fn a_leader_that_cannot_commit_steps_down_even_if_only_writes_wait() {
     let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     assert!(cluster.put(leader, "k", 0).is_ok());
-    for (id, node) in &mut cluster.nodes {
-        node.disk.stalled = *id != leader;
-    }
+    cluster.isolate(leader);
+    let begun = cluster.now;
     let write = cluster.ask(leader, |ticket| Input::Write { ticket, write: put("k", 0) });
     assert!(matches!(cluster.answer(leader, write), Err(Failure::LeaderChanged)));
-    // The write has failed, and no other request waits. The other members are reachable, but none has the whole log.
+    assert!(cluster.now < begun + ELECTION + ms(50));
+    // The write has failed, and no other request waits.
     cluster.run(Nanos(ELECTION.0 / 2));
     assert!(!cluster.status(leader).is_leader);
 }
@@ -218,10 +218,8 @@ fn a_leader_that_cannot_commit_steps_down_even_if_only_other_members_wait() {
     let via = cluster.follower();
     assert!(cluster.put(leader, "k", 0).is_ok());
     cluster.nodes.get_mut(&leader).expect("it leads").disk.stalled = true;
-    let other = cluster.others(leader)[1];
-    cluster.nodes.get_mut(&other).expect("it is there").disk.stalled = true;
     cluster.ask(via, |ticket| Input::Write { ticket, write: put("k", 0) });
-    cluster.run(ELECTION + ELECTION);
+    cluster.run(ELECTION + ms(100));
     assert!(!cluster.status(leader).is_leader, "its own disk does nothing");
 }
 

@@ -123,10 +123,13 @@ fn all_requests_fail_if_the_disk_stalls_forever() {
     }]);
     member.run(Nanos::from_millis(900));
     assert!(member.answer(put).is_none() && member.answer(ticket).is_none(), "given up too early");
-    // After an election timeout, the requests fail.
+    // The renewal fails after an election timeout, and the write after the request timeout.
+    member.run(Nanos::from_millis(200));
+    assert!(matches!(member.answer(ticket), Some(Err(Failure::TimedOut))));
+    member.run(Nanos::from_millis(5800));
+    assert!(member.answer(put).is_none(), "given up too early");
     member.run(Nanos::from_millis(200));
     assert!(matches!(member.answer(put), Some(Err(Failure::TimedOut))));
-    assert!(matches!(member.answer(ticket), Some(Err(Failure::TimedOut))));
 }
 
 #[test]
@@ -177,7 +180,7 @@ fn writes_that_wait_are_bounded_by_their_bytes_too() {
         member.disk_works = works;
         let asked: Vec<Ticket> = (0..40).map(|_| member.ticket()).collect();
         member.turn(asked.iter().map(|&ticket| Input::Write { ticket, write: large() }).collect());
-        member.run(Nanos::from_secs(2));
+        member.run(Nanos::from_secs(8));
         for ticket in asked {
             let answer = member.answer(ticket);
             assert!(!matches!(answer, None | Some(Err(Failure::TooManyRequests))), "{answer:?}");

@@ -22,7 +22,7 @@ use tonic::{Code, Status};
 use super::call_lease;
 use crate::edge::errors::Invalid;
 use crate::edge::{Context, errors};
-use crate::handle::Handle;
+use crate::handle::{self, Handle};
 
 /// Pause before a request is repeated that failed because there was no leader.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -49,7 +49,8 @@ impl Place {
         value: Bytes,
     ) -> Result<Place, Status> {
         // In a task, because the client can cancel the call before it is known what there is to remove.
-        let taken = tokio::spawn(Place::enter(ctx.clone(), resource, lease, value)).await;
+        let taken =
+            tokio::spawn(handle::within_call(Place::enter(ctx.clone(), resource, lease, value))).await;
         taken.unwrap_or_else(|_| Err(errors::stopped()))
     }
 

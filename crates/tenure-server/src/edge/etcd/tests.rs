@@ -343,7 +343,12 @@ async fn a_call_ends_with_its_timeout() {
     }
     let malformed = "malformed grpc-timeout: transport: timeout unit is not recognized: \"5x\"";
     check(put(&silent, "5x").await, Code::Internal, malformed);
-    put(&putting(), "1H").await.expect("there is time");
+    put(&putting(), "5S").await.expect("there is time");
+    let patient = Fake::new(|input| match input {
+        Input::Within { timeout, .. } if timeout == Nanos::from_secs(3600) => Some(Err(Failure::TimedOut)),
+        other => panic!("the replica does not learn the timeout: {other:?}"),
+    });
+    check(put(&patient, "1H").await, Code::Unavailable, "etcdserver: request timed out");
 }
 
 #[tokio::test]

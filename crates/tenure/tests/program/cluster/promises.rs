@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::in_full;
 use crate::harness::{
     Cluster, Endpoints, PATIENCE, QUICK, block_on, eventually, eventually_within, put_when_possible, say,
+    without_strace,
 };
 
 const AT_ONCE: i64 = 64;
@@ -165,6 +166,21 @@ async fn renew_all(channel: tonic::transport::Channel, first: i64, many: i64) ->
     }
     sending.await.expect("no panic");
     renewed
+}
+
+/// The fsync takes longer than the request timeout of the server.
+#[test]
+fn a_write_waits_for_a_slow_fsync_as_long_as_its_client() {
+    if without_strace() {
+        return;
+    }
+    let cluster = Cluster::start(1, &QUICK);
+    block_on(async {
+        let client = cluster.members[0].client_with_timeout(PATIENCE);
+        put_when_possible(&client, "before").await;
+        let _stall = cluster.stall(0, Duration::from_millis(6500));
+        client.put(Put::new("k", "slowly")).await.expect("the write is only slow");
+    });
 }
 
 /// A member that cannot reach a majority acknowledges nothing. Writes, reads and open keep-alive streams all get an
