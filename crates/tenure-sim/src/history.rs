@@ -260,6 +260,7 @@ pub enum Finding {
 pub struct History {
     pub grace: Nanos,
     pub election_timeout: u64,
+    pub request_timeout: u64,
     /// There are several members, or others may join.
     pub is_cluster: bool,
     /// The only faults are transfers of leadership.

@@ -36,10 +36,11 @@ use crate::history::History;
 use crate::member::{Member, Shape};
 use crate::rng::Rng;
 use crate::world::World;
-use crate::world::faults::Faults;
+use crate::world::faults::{Fault, Faults, OF_CLIENTS};
+use crate::world::pairs::Pair;
 use crate::world::workload::{
     Admin, Author, Compactor, Filler, Fleet, Holder, Kv, LeaseWatcher, LockHolder, MassHolder, Operator,
-    Role, USERS, Visitor, Watcher,
+    Renewer, Role, USERS, Visitor, Watcher,
 };
 
 /// The clients of a run, and the faults that affect them. Each workload has its own runs: the same seed is another run in the other one.
@@ -53,6 +54,8 @@ pub enum Workload {
     Users,
     /// Clients that fill the quota or the memory with history.
     Full,
+    /// Two kinds of faults that strike together, with the clients of [`Workload::Mixed`] or [`Workload::Locks`].
+    Pairs,
 }
 
 /// The result of a run.
@@ -73,30 +76,67 @@ const FIRST_MEMBER: u64 = 0x8e9e_05c5_2164_694d;
 const CLUSTER: u64 = 7;
 const LOCK_HOLDERS: u64 = 10;
 
+/// The members and faults of a run, without its clients.
+struct Setup {
+    world: World,
+    rng: Rng,
+    /// Whose clients the run has.
+    clients: Workload,
+    /// An operator changes the members.
+    changing: bool,
+}
+
+impl Setup {
+    fn new(workload: Workload, seed: u64, bug: Option<Bug>) -> Setup {
+        let mut rng = Rng::new(seed);
+        let mut shape = shape(&mut rng, bug);
+        if workload == Workload::Full {
+            (shape.config.quota_bytes, shape.config.memory_bytes) = *rng.pick(&[(60_000, 0), (0, 300_000)]);
+        }
+        if workload == Workload::Pairs {
+            return Setup::of_pair(rng, shape, Pair::of(seed));
+        }
+        let count = *rng.pick(&[1, 1, 1, 3, 3, 3, 3, 5]);
+        let changing = rng.chance(if count > 1 { 500 } else { 300 });
+        // Uses a separate generator, so that the other runs stay the same.
+        let is_restored = workload == Workload::Locks && rng.clone().fork().chance(400);
+        let members = members(&mut rng, &shape, count, workload, is_restored);
+        let mut faults = Faults::choose(&mut rng, count > 1 || changing, changing);
+        if workload == Workload::Locks {
+            faults.of_clients(&mut rng);
+        }
+        let heal_at = rng.between(12 * SEC, 50 * SEC);
+        let mut world = World::new(rng.fork(), members, faults, heal_at, heal_at + HEALED);
+        if is_restored {
+            world.begin_restored();
+        }
+        Setup { world, rng, clients: workload, changing }
+    }
+
+    fn of_pair(mut rng: Rng, mut shape: Shape, pair: Pair) -> Setup {
+        if pair.has(Fault::SlowDisk) {
+            // The fault multiplies this. A fast disk would still be fast.
+            shape.sync_ns = 5 * MS;
+        }
+        let count = if pair.is_alone { 1 } else { *rng.pick(&[3, 3, 3, 5]) };
+        // Only the operator replaces a member that lost its disk.
+        let changing = pair.has(Fault::LoseDisk) || (!pair.is_alone && rng.chance(200));
+        let has_locks = OF_CLIENTS.into_iter().any(|fault| pair.has(fault)) || rng.chance(400);
+        let clients = if has_locks { Workload::Locks } else { Workload::Mixed };
+        let members = members(&mut rng, &shape, count, clients, false);
+        let faults = Faults::of_pair(&mut rng, pair.faults, !pair.is_alone);
+        let heal_at = rng.between(12 * SEC, 16 * SEC);
+        let world = World::new(rng.fork(), members, faults, heal_at, heal_at + HEALED);
+        Setup { world, rng, clients, changing }
+    }
+}
+
 /// Runs a seed, with a deliberate bug if `bug` is set.
 pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Run {
-    let mut rng = Rng::new(seed);
-    let mut shape = shape(&mut rng, bug);
-    if workload == Workload::Full {
-        (shape.config.quota_bytes, shape.config.memory_bytes) = *rng.pick(&[(60_000, 0), (0, 300_000)]);
-    }
-    let count = *rng.pick(&[1, 1, 1, 3, 3, 3, 3, 5]);
-    let changing = rng.chance(if count > 1 { 500 } else { 300 });
-    // Uses a separate generator, so that the other runs stay the same.
-    let is_restored = workload == Workload::Locks && rng.clone().fork().chance(400);
-    let members = members(&mut rng, &shape, count, workload, is_restored);
-    let mut faults = Faults::choose(&mut rng, count > 1 || changing, changing);
-    if workload == Workload::Locks {
-        faults.of_clients(&mut rng);
-    }
-    let heal_at = rng.between(12 * SEC, 50 * SEC);
-    let mut world = World::new(rng.fork(), members, faults, heal_at, heal_at + HEALED);
+    let Setup { mut world, mut rng, clients, changing } = Setup::new(workload, seed, bug);
     world.trace.verbose = verbose;
-    if is_restored {
-        world.begin_restored();
-    }
-    let mut roles = match workload {
-        Workload::Mixed => cast(&mut rng, changing),
+    let mut roles = match clients {
+        Workload::Mixed | Workload::Pairs => cast(&mut rng, changing),
         Workload::Locks => Vec::new(),
         Workload::Full => vec![
             Role::Filler(Filler::default()),
@@ -115,6 +155,9 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
             ]
         }
     };
+    if workload == Workload::Pairs {
+        roles.push(Role::Renewer(Renewer::default()));
+    }
     if changing {
         roles.push(Role::Operator(Operator::new(*rng.pick(&[30 * MS, 100 * MS, 3 * SEC]))));
     }
@@ -122,10 +165,10 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
         let fast_ppm = rng.between(0, 1000) as i64 - 500;
         world.add_client(role, Clock::new(rng.below(1 << 50), fast_ppm), None);
     }
-    if workload == Workload::Users {
+    if clients == Workload::Users {
         add_authors(&mut rng, &mut world);
     }
-    if workload == Workload::Locks {
+    if clients == Workload::Locks {
         add_lock_holders(&mut rng, &mut world, Bugs::plant(bug));
     }
     let (history, trace) = world.run();
@@ -288,6 +331,7 @@ pub fn failed_seeds() -> impl Iterator<Item = (Workload, u64)> {
             Some(("locks", rest)) => (Workload::Locks, rest),
             Some(("users", rest)) => (Workload::Users, rest),
             Some(("full", rest)) => (Workload::Full, rest),
+            Some(("pairs", rest)) => (Workload::Pairs, rest),
             _ => (Workload::Mixed, line),
         };
         Some((workload, line.split_whitespace().next()?.parse().ok()?))
@@ -301,6 +345,7 @@ pub fn command(workload: Workload, seed: u64, bug: Option<Bug>) -> String {
         Workload::Locks => " --locks",
         Workload::Users => " --users",
         Workload::Full => " --full",
+        Workload::Pairs => " --pairs",
     };
     let bug = bug.map_or(String::new(), |bug| format!(" --bug {bug:?}"));
     format!("cargo run -p tenure-sim --release -- --seed {seed}{clients}{bug}")

@@ -16,6 +16,7 @@ mod k5_never_back;
 mod k6_compaction;
 mod k7_equal;
 mod k8_headers;
+mod k9_slow_disks;
 mod l10_attach_is_atomic;
 mod l11_last_put_owns;
 mod l12_revoke;
@@ -140,6 +141,7 @@ pub fn check(history: &History) -> Report {
         k6_compaction::check,
         k7_equal::check,
         k8_headers::check,
+        k9_slow_disks::check,
         l1_never_early::check,
         l2_bounded_lateness::check,
         l3_vanish_at_once::check,

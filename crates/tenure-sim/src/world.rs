@@ -6,6 +6,7 @@ pub(crate) mod faults;
 mod health;
 mod links;
 mod network;
+pub(crate) mod pairs;
 mod process;
 mod restore;
 mod snapshots;
@@ -78,8 +79,10 @@ pub(crate) enum Event {
     KillAgain(u64),
     /// The second group of members goes down: (members, with a power loss, duration).
     OtherTurn(Vec<u64>, bool, u64),
-    /// An additional fault.
-    Strike(Fault),
+    /// An additional fault, maybe of a given member.
+    Strike(Fault, Option<u64>),
+    /// Two faults that overlap.
+    Pair([Fault; 2]),
     /// Transfers the leadership. Repeated at this interval.
     TransferAgain(u64),
     /// The next period of a CPU limit: (member, the time for which it runs).
@@ -192,6 +195,9 @@ pub struct World {
     moving_until: u64,
     /// How many snapshots per thousand are lost.
     transfers_lost: u64,
+    /// The faults so far: (kind, start, end).
+    #[cfg(test)]
+    struck: Vec<(Fault, u64, u64)>,
 }
 
 impl World {
@@ -201,6 +207,7 @@ impl World {
         let history = History {
             grace: shape.config.grace,
             election_timeout: shape.config.election_timeout.0,
+            request_timeout: shape.config.request_timeout.0,
             transfers_only: faults.kinds.iter().all(|(fault, _)| matches!(fault, Fault::TransferStorm)),
             is_cluster,
             ..History::default()
@@ -234,6 +241,8 @@ impl World {
             storm_until: 0,
             moving_until: 0,
             transfers_lost: 100,
+            #[cfg(test)]
+            struck: Vec::new(),
         };
         let ids: Vec<u64> = world.members.keys().copied().collect();
         let first = State::first(ids.iter().map(|id| crate::first_row(*id)));
@@ -243,9 +252,13 @@ impl World {
             let at = if world.history.is_cluster { world.rng.below(50 * MS) } else { 0 };
             world.push(at, Event::Start(id));
         }
-        for (fault, mean) in world.faults.kinds.clone() {
-            let at = world.rng.wait(mean);
-            world.push(at, Event::Fault(fault, mean));
+        if let Some(pair) = world.faults.pair {
+            world.push(pairs::FIRST_AT, Event::Pair(pair));
+        } else {
+            for (fault, mean) in world.faults.kinds.clone() {
+                let at = world.rng.wait(mean);
+                world.push(at, Event::Fault(fault, mean));
+            }
         }
         world.push(heal_at, Event::Heal);
         if world.history.is_cluster {
@@ -265,6 +278,13 @@ impl World {
     }
 
     pub(crate) fn run(mut self) -> (History, Trace) {
+        self.run_events();
+        self.history.end = self.end_at;
+        self.finish();
+        (self.history, self.trace)
+    }
+
+    fn run_events(&mut self) {
         while let Some(Reverse(entry)) = self.heap.pop() {
             if entry.at > self.end_at {
                 break;
@@ -272,9 +292,6 @@ impl World {
             self.h = entry.at;
             self.handle(entry.event);
         }
-        self.history.end = self.end_at;
-        self.finish();
-        (self.history, self.trace)
     }
 
     /// Records the final state.
@@ -423,7 +440,10 @@ impl World {
                 self.kill(&side, power_loss, span);
             }
             Event::OtherTurn(..) => {}
-            Event::Strike(fault) => self.strike(fault),
+            Event::Strike(fault, victim) => {
+                self.strike(fault, victim);
+            }
+            Event::Pair(faults) => self.strike_pair(faults),
             Event::TransferAgain(pace) => self.transfer_again(pace),
             Event::LimitCpu(id, runs) => self.limit_cpu(id, runs),
             Event::Look => self.look(),

@@ -10,6 +10,8 @@ use tenure_sim::{Workload, run};
 use tenure_state::bugs::Bug;
 
 const SEEDS_MAX: u64 = 300;
+/// Seeds of [`Workload::Pairs`] that differ by this have the same pair of faults.
+const PAIRS: u64 = 403;
 
 /// The guarantees that a run violates. A panic counts as a violated invariant.
 fn broken(workload: Workload, seed: u64, bug: Option<Bug>) -> Vec<String> {
@@ -30,7 +32,8 @@ fn finds_in(workload: Workload, bug: Bug, known: u64, promises: &[&str]) {
     std::panic::set_hook(Box::new(|_| {}));
     let shows =
         |seed| broken(workload, seed, Some(bug)).iter().any(|promise| promises.contains(&promise.as_str()));
-    let found = if shows(known) { Some(known) } else { (1..=SEEDS_MAX).find(|seed| shows(*seed)) };
+    let nth = |n| if workload == Workload::Pairs { known % PAIRS + (n - 1) * PAIRS } else { n };
+    let found = if shows(known) { Some(known) } else { (1..=SEEDS_MAX).map(nth).find(|seed| shows(*seed)) };
     let good = found.map(|seed| broken(workload, seed, None));
     let _ = std::panic::take_hook();
     let found = found.unwrap_or_else(|| panic!("{bug:?} was not seen breaking {promises:?}"));
@@ -135,6 +138,16 @@ fn finds_leases_that_a_cpu_limit_stretches() {
 #[test]
 fn finds_leases_that_expire_before_the_sockets_are_read() {
     finds(Bug::ExpiryRightAfterPause, 59, &["L18"]);
+}
+
+#[test]
+fn finds_steps_that_expire_nothing_under_a_cpu_limit_with_a_slow_disk() {
+    finds_in(Workload::Pairs, Bug::StepsMissExpiry, 813, &["L2"]);
+}
+
+#[test]
+fn finds_a_write_that_a_slow_disk_fails_early() {
+    finds_in(Workload::Pairs, Bug::StallFailsWrites, 6, &["K9"]);
 }
 
 #[test]

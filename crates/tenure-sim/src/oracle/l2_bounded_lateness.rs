@@ -12,6 +12,7 @@ const B: u64 = 1500 * MS;
 const CATCH_UP: u64 = 300 * MS;
 
 pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
+    by_the_lease_clock(evidence, report);
     let history = evidence.history;
     for (life, lease) in &history.leases {
         let end = lease.end.map_or(history.end, |end| end.at);
@@ -21,6 +22,28 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
             let late = (end - bound) as f64 / 1e6;
             let what =
                 format!("{life:?} of {}, renewed by {last}, ended at {end}: {late} ms late", lease.ttl);
+            broken(report, PROMISE, what);
+        }
+    }
+}
+
+/// The lease clock stops in outages, so they are no excuse here. This finds leases that stay although steps are committed.
+fn by_the_lease_clock(evidence: &Evidence<'_>, report: &mut Report) {
+    let history = evidence.history;
+    for (life, lease) in history.leases.iter().filter(|(_, lease)| lease.is_independent()) {
+        let end = lease.end.map_or(history.end, |end| end.at);
+        let before = &history.stamps[..history.stamps.partition_point(|stamp| stamp.at <= end)];
+        let Some(stamp) = before.last() else { continue };
+        let take_overs = history.take_overs.iter().filter(|at| (lease.renewed..=end).contains(*at)).count();
+        let extended = lease.ttl_max.min(history.grace).0 * if take_overs > 0 { 3 } else { 0 };
+        // Without leases, no step stops the clock. So a grant that commits slowly can be overdue before the first step sees it.
+        let Some(first) = before.get(before.partition_point(|stamp| stamp.at < lease.renewed)) else {
+            continue;
+        };
+        let due = ((lease.base + lease.details.grace).0 + extended).max(first.clock.0);
+        let overdue = stamp.clock.0.saturating_sub(due);
+        if overdue > B {
+            let what = format!("{life:?} ended at {end}, {} ms overdue by the lease clock", overdue / MS);
             broken(report, PROMISE, what);
         }
     }
@@ -61,8 +84,11 @@ pub fn latest(evidence: &Evidence<'_>, from: u64, until: u64, span: u64) -> u64 
 
 #[cfg(test)]
 mod tests {
+    use tenure_state::ids::Nanos;
+
     use super::super::example::Example;
     use super::*;
+    use crate::history::Stamp;
 
     #[test]
     fn a_late_end_is_found() {
@@ -74,6 +100,19 @@ mod tests {
         example.breaks(PROMISE);
         example.history.outages.push((2 * SEC, 5 * SEC, Outage::Paused));
         example.is_good();
+    }
+
+    #[test]
+    fn a_lease_that_is_long_overdue_by_the_lease_clock_is_found_despite_outages() {
+        let mut example = Example::new();
+        example.grant(SEC, 7, 2 * SEC);
+        example.history.leases.values_mut().for_each(|lease| lease.base = Nanos(3 * SEC));
+        example.ends(6 * SEC, 7, &[]);
+        example.history.outages.push((2 * SEC, 5 * SEC, Outage::DiskStalled));
+        example.history.stamps = [2, 4].map(|at| Stamp { at: at * SEC, clock: Nanos(at * SEC) }).into();
+        example.is_good();
+        example.history.stamps[1] = Stamp { at: 5 * SEC, clock: Nanos(5 * SEC) };
+        example.breaks(PROMISE);
     }
 
     #[test]

@@ -85,6 +85,15 @@ const AMONG_SEVERAL: [Fault; 12] = [
 
 const OF_MANY: [Fault; 3] = [Fault::TakeTurns, Fault::KillAll, Fault::PowerLossAll];
 
+/// Only the holders of locks have these.
+pub const OF_CLIENTS: [Fault; 2] = [Fault::CutOffClient, Fault::PauseClient];
+
+/// All kinds that a cluster or a single member can have.
+pub fn all(cluster: bool) -> Vec<Fault> {
+    let several = AMONG_SEVERAL.into_iter().chain([Fault::Undialed]).filter(|_| cluster);
+    [Fault::CpuLimit].into_iter().chain(ALONE).chain(OF_CLIENTS).chain(several).collect()
+}
+
 #[derive(Clone, Debug)]
 pub struct Faults {
     /// Each kind with its mean interval.
@@ -92,13 +101,14 @@ pub struct Faults {
     /// There are several members, or others may join.
     pub cluster: bool,
     pub network: Network,
+    /// The two kinds strike together, instead of each at its own interval.
+    pub pair: Option<[Fault; 2]>,
 }
 
 impl Faults {
     /// One run in eight has no faults. The others have some.
     pub fn choose(rng: &mut Rng, cluster: bool, changing: bool) -> Faults {
-        let network = Network { delay: *rng.pick(&[100_000, MS, 4 * MS]) };
-        let mut faults = Faults { kinds: Vec::new(), cluster, network };
+        let mut faults = Faults::none(rng, cluster);
         if rng.chance(125) {
             return faults;
         }
@@ -134,9 +144,19 @@ impl Faults {
         faults
     }
 
+    pub fn of_pair(rng: &mut Rng, pair: [Fault; 2], cluster: bool) -> Faults {
+        let kinds = pair.map(|fault| (fault, 0)).into();
+        Faults { kinds, pair: Some(pair), ..Faults::none(rng, cluster) }
+    }
+
+    fn none(rng: &mut Rng, cluster: bool) -> Faults {
+        let network = Network { delay: *rng.pick(&[100_000, MS, 4 * MS]) };
+        Faults { kinds: Vec::new(), cluster, network, pair: None }
+    }
+
     /// Adds faults of clients.
     pub fn of_clients(&mut self, rng: &mut Rng) {
-        for fault in [Fault::CutOffClient, Fault::PauseClient] {
+        for fault in OF_CLIENTS {
             if rng.chance(700) {
                 self.kinds.push((fault, rng.between(200 * MS, 4 * SEC)));
             }

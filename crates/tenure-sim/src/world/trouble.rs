@@ -13,7 +13,7 @@ impl World {
         }
         let next = h + self.rng.wait(mean) + 10 * MS;
         self.push(next, Event::Fault(fault, mean));
-        self.strike(fault);
+        self.strike(fault, None);
     }
 
     /// Called when members change. Often causes a fault soon afterwards.
@@ -22,19 +22,27 @@ impl World {
         if self.rng.chance(per_mille) && !self.history.transfers_only {
             let (fault, _) = *self.rng.pick(&self.faults.kinds);
             let at = self.h + self.rng.wait(10 * MS);
-            self.push(at, Event::Strike(fault));
+            self.push(at, Event::Strike(fault, None));
         }
     }
 
-    pub(super) fn strike(&mut self, fault: Fault) {
+    /// Returns the member that the fault affects, and when it ends. `None` after the time for faults.
+    pub(super) fn strike(&mut self, fault: Fault, victim: Option<u64>) -> Option<(u64, u64)> {
         let h = self.h;
         if h >= self.heal_at {
-            return;
+            return None;
         }
         self.trace.event(h, "fault", fault as u64);
         let span = fault.duration(&mut self.rng);
         let until = (h + span).min(self.heal_at);
-        let id = self.victim();
+        let id = victim.filter(|id| self.living().contains(id)).unwrap_or_else(|| self.victim());
+        if self.trace.verbose {
+            println!("{:>14.6} ms  {fault:?} of {id} for {} ms", h as f64 / 1e6, (until - h) / MS);
+        }
+        #[cfg(test)]
+        if fault != Fault::LoseDisk || self.may_lose(id) {
+            self.struck.push((fault, h, until));
+        }
         match fault {
             Fault::Kill => self.crash(id, false, until),
             Fault::CrashLoop => {
@@ -119,6 +127,7 @@ impl World {
                 self.push(h, Event::TransferAgain(pace));
             }
         }
+        Some((id, until))
     }
 
     fn draw_client(&mut self) -> usize {

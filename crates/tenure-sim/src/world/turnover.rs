@@ -74,7 +74,7 @@ impl World {
 
     /// All voters must be running, and no change of members may be pending. All members must know that this one has started. Otherwise they
     /// would not stop it if it returned without data.
-    fn may_lose(&self, id: u64) -> bool {
+    pub(super) fn may_lose(&self, id: u64) -> bool {
         let voters = self.voters();
         let is_sure = self.changes_unsure == 0 && self.lost().is_none();
         let is_there = |id: &u64| self.members.get(id).is_some_and(|member| member.process.is_some());

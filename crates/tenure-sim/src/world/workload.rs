@@ -10,6 +10,7 @@ mod lock_holder;
 mod mass;
 mod operator;
 mod prober;
+mod renewer;
 mod visitor;
 mod watcher;
 
@@ -31,6 +32,7 @@ pub use lock_holder::LockHolder;
 pub use mass::MassHolder;
 pub use operator::Operator;
 pub use prober::Prober;
+pub use renewer::Renewer;
 pub use visitor::Visitor;
 pub use watcher::Watcher;
 
@@ -51,6 +53,7 @@ pub enum Role {
     Watcher(Watcher),
     Operator(Operator),
     Prober(Prober),
+    Renewer(Renewer),
     Visitor(Visitor),
     /// Temporary value while the role's own code runs.
     Taken,
@@ -193,6 +196,7 @@ pub fn wake(world: &mut World, client: usize, token: u64) {
         Role::Watcher(watcher) => watcher.wake(cx, token),
         Role::Operator(operator) => operator.wake(cx),
         Role::Prober(prober) => prober.wake(cx),
+        Role::Renewer(renewer) => renewer.wake(cx),
         Role::Visitor(visitor) => visitor.wake(cx),
         Role::Taken => unreachable!("a role does not wake itself"),
     });
@@ -204,7 +208,7 @@ pub fn answered(world: &mut World, client: usize, op: usize) {
     with(world, client, move |role, cx| match role {
         Role::Admin(admin) => admin.answered(cx, op),
         Role::Kv(kv) => kv.answered(cx, op),
-        Role::Author(_) | Role::Compactor(_) | Role::Watcher(_) => {}
+        Role::Author(_) | Role::Compactor(_) | Role::Renewer(_) | Role::Watcher(_) => {}
         Role::Holder(holder) => holder.answered(cx, op),
         Role::Mass(mass) => mass.answered(cx, op),
         Role::Filler(filler) => filler.answered(cx, op),
