@@ -1,12 +1,14 @@
 """No `with` block starts without its lock or session, however often and wherever the object is used."""
 
 import asyncio
+import contextlib
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
-from conftest import PATIENCE, Cluster
+from conftest import PATIENCE, Cluster, until
 
 import tenure
 from tenure import Cause, Client, Lock, LockLost
@@ -127,6 +129,72 @@ def test_a_block_can_end_in_another_thread(client: Client, lock: Lock) -> None:
         assert holds(client, lock)
 
 
+def test_a_second_task_cannot_enter_a_synchronous_lock(client: Client, lock: Lock) -> None:
+    async def use() -> None:
+        with lock, lock:
+            await asyncio.sleep(0)
+            assert holds(client, lock)
+
+    async def main() -> None:
+        first, second = await asyncio.gather(use(), use(), return_exceptions=True)
+        assert first is None and isinstance(second, RuntimeError) and "tenure.aio" in str(second)
+        await use()
+
+    asyncio.run(main())
+    with lock:
+        asyncio.run(main())
+        assert holds(client, lock)
+    assert client.leader("a") is None
+
+
+def test_an_outer_block_can_end_before_a_nested_one(client: Client) -> None:
+    lock = client.lock("a", ttl=60, timeout=0)
+
+    def steps() -> Iterator[None]:
+        with lock:
+            lock.release()
+            yield
+
+    outer = steps()
+    next(outer)
+    with ThreadPoolExecutor() as pool, pytest.raises(LockLost), lock:
+        outer.close()
+        assert holds(client, lock)
+        client.delete(lock.key)
+        assert isinstance(pool.submit(lock.__enter__).exception(), tenure.LockTimeout)
+    with lock:
+        assert holds(client, lock)
+
+
+def test_a_dropped_generator_releases_its_lock(client: Client, lock: Lock) -> None:
+    def steps() -> Iterator[None]:
+        with lock:
+            yield
+
+    def start() -> None:
+        dropped = steps()
+        next(dropped)
+
+    start()
+    assert client.leader("a") is None
+
+
+def test_a_monitor_thread_does_not_hide_a_release(lock: Lock) -> None:
+    with ThreadPoolExecutor() as pool, pytest.raises(LockLost), lock:
+        assert not pool.submit(lock.wait_lost, 0).result()
+        pool.submit(lock.release).result()
+
+
+def test_a_full_store_accepts_writes_again_after_the_advice_of_its_error(tmp_path: Path) -> None:
+    with Cluster(tmp_path, flags=["--quota-backend-bytes=1000000"]) as cluster, cluster.client() as client:
+        with pytest.raises(tenure.StoreFull, match="Delete keys and compact") as full:
+            until(lambda: not client.put("big", bytes(300_000)))
+        assert "disarm" not in str(full.value)
+        client.delete("big")
+        cluster.cli("compact", str(client.txn().revision))
+        until(lambda: cluster.cli("put", "k", "v", check=False).returncode == 0)
+
+
 def run(server: Cluster, scenario: Callable[[tenure.aio.Client], Awaitable[None]]) -> None:
     async def main() -> None:
         async with tenure.aio.Client(server.endpoints, timeout=PATIENCE) as aio:
@@ -171,6 +239,81 @@ def test_only_a_release_from_outside_cancels_an_async_block(client: Client, serv
         async with lock:
             await asyncio.create_task(lock.release())
             assert await aio.leader("a") is None
+
+    run(server, scenario)
+
+
+@pytest.mark.parametrize("wait", [tenure.aio.Lock.wait_at_risk, tenure.aio.Lock.wait_lost])
+def test_a_monitor_task_does_not_hide_a_release(client: Client, server: Cluster, wait: Callable) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        lock = await aio.lock("a", ttl=60)
+
+        async def release(is_due: asyncio.Event) -> None:
+            await is_due.wait()
+            await lock.release()
+
+        releasing = asyncio.create_task(release(is_due := asyncio.Event()))
+        with pytest.raises(LockLost):
+            async with lock:
+                assert not await asyncio.create_task(wait(lock, 0))
+                is_due.set()
+                await asyncio.sleep(PATIENCE)
+        await releasing
+        releasing = asyncio.create_task(release(is_due := asyncio.Event()))
+        async with lock:
+            is_due.set()
+            assert await wait(lock)
+        await releasing
+
+    run(server, scenario)
+
+
+@pytest.mark.parametrize("has_stack", [True, False])
+@pytest.mark.parametrize("ends_in_new_task", [True, False])
+def test_a_generator_does_not_end_a_later_block(
+    client: Client, server: Cluster, has_stack: bool, ends_in_new_task: bool
+) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        opening = aio.lock("a", ttl=60)
+
+        async def plain() -> AsyncIterator[tenure.aio.Lock]:
+            async with opening as lock:
+                yield lock
+
+        async def stacked() -> AsyncIterator[tenure.aio.Lock]:
+            async with contextlib.AsyncExitStack() as stack:
+                yield await stack.enter_async_context(opening)
+
+        steps = stacked() if has_stack else plain()
+        loser = await asyncio.ensure_future(anext(steps))
+        client.delete(loser.key)
+        async with opening as lock:
+            await (asyncio.ensure_future(steps.aclose()) if ends_in_new_task else steps.aclose())
+            assert holds(client, lock)
+        assert client.leader("a") is None
+
+    run(server, scenario)
+
+
+def test_a_nested_block_keeps_its_alarm_when_the_outer_one_ends(client: Client, server: Cluster) -> None:
+    async def scenario(aio: tenure.aio.Client) -> None:
+        lock = await aio.lock("a", ttl=60)
+
+        async def steps() -> AsyncIterator[None]:
+            async with lock:
+                await lock.release()
+                yield
+
+        outer = steps()
+        await anext(outer)
+        with pytest.raises(LockLost):
+            async with lock:
+                await asyncio.ensure_future(outer.aclose())
+                if not holds(client, lock):
+                    pytest.fail("the generator ended the nested block")
+                client.delete(lock.key)
+                await asyncio.sleep(PATIENCE)
+                pytest.fail("the block was not cancelled")
 
     run(server, scenario)
 

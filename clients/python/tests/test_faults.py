@@ -125,7 +125,7 @@ def test_a_full_store_keeps_locks_and_releases_them(tmp_path):
     with Cluster(tmp_path, flags=["--quota-backend-bytes=1000000"]) as cluster, cluster.client() as client:
         session = client.session(6)
         with session.lock("a"):
-            with pytest.raises(tenure.StoreFull, match="alarm disarm"):
+            with pytest.raises(tenure.StoreFull, match="Delete keys and compact"):
                 until(lambda: not client.put("big", bytes(300_000)))
             with pytest.raises(tenure.StoreFull):
                 session.lock("b")

@@ -6,23 +6,82 @@ Otherwise, the loser could write with the token of its successor.
 
 import asyncio
 import contextvars
+import inspect
+import threading
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ._clock import now
 from ._core import Core, Entry
 from .errors import Cause, Loss
 
+_PACKAGE = __name__.rpartition(".")[0] + "."
 # The blocks around the running code. Tasks inherit them.
 _AROUND: contextvars.ContextVar[tuple["Block", ...]] = contextvars.ContextVar("tenure_blocks", default=())
+
+
+@dataclass(frozen=True)
+class Owner:
+    thread: threading.Thread
+    task: "asyncio.Task[object] | None"
+
+    @staticmethod
+    def current() -> "Owner":
+        try:
+            task = asyncio.current_task()
+        except RuntimeError:
+            task = None
+        return Owner(threading.current_thread(), task)
+
+    def includes(self, other: "Owner") -> bool:
+        """A block that started outside of a task includes the tasks of an `asyncio.run` inside it."""
+        return self == other if self.task else self.thread is other.thread
+
+
+@dataclass(frozen=True)
+class Place:
+    """Where a block starts or ends. `__exit__` is not told its block, and a generator can end in any thread or task."""
+
+    owner: Owner
+    # These identify frames. References would keep their variables alive, so a dropped generator could keep its lock.
+    caller: object
+    generator: object
+
+    @staticmethod
+    def current() -> "Place":
+        frame = inspect.currentframe()
+        while frame and frame.f_globals.get("__name__", "").startswith(_PACKAGE):
+            frame = frame.f_back
+        caller = frame and (id(frame), frame.f_code)
+        while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
+            frame = frame.f_back
+        return Place(Owner.current(), caller, frame and (id(frame), frame.f_code))
+
+    def find_start(self, starts: Sequence["Place"]) -> int:
+        """The index of the block that ends here. `starts` has the oldest block first."""
+
+        def rank(at: int) -> tuple[int, ...]:
+            start = starts[at]
+            return (
+                # A `with` statement starts and ends in one frame.
+                start.caller == self.caller,
+                # An exit stack or another wrapper does not, but it stays in its generator, thread or task.
+                start.generator is not None and start.generator == self.generator,
+                start.owner == self.owner,
+                # Otherwise, the block was handed over. Later owners must keep their lock.
+                start.owner == starts[0].owner,
+                at,
+            )
+
+        return max(range(len(starts)), key=rank)
 
 
 @dataclass(eq=False)
 class Block:
     entry: Entry
-    # A thread or a task.
-    owner: object
-    # Only the outermost block has the turn, until it has ended.
-    has_turn: bool
+    start: Place
+    # Nested blocks share the turn, each until it has ended.
+    has_turn: bool = True
     # The block has released the lock itself, or waits for its end. For other blocks, a release is a loss.
     expects_release: bool = False
 
@@ -41,6 +100,8 @@ class Blocks:
         # The first block takes its turn from this list. If it waited for the loop, a cancellation could leave the lock held.
         self._first = [entry]
         self._turn = asyncio.Semaphore(0)
+        # The number of blocks that share the turn. In generators, an outer block can end before a nested one.
+        self._share_count = 1
         self._open: list[Block] = []
 
     @property
@@ -52,42 +113,63 @@ class Blocks:
         block = self._innermost
         return block.entry if block else self._latest
 
-    def adopt(self, owner: object) -> Block | None:
+    def adopt(self, start: Place) -> Block | None:
         """Gives the first block the acquisition that made the object, if that still holds."""
         try:
             entry = self._first.pop()
         except IndexError:
             return None
         if entry.loss():
-            self._core.runner.post(self._turn.release)
+            self._core.runner.post(self._leave_turn)
             return None
-        return Block(entry, owner, has_turn=True)
+        return Block(entry, start)
 
-    async def acquire(self, owner: object) -> Block:
+    def check_thread_can_wait(self, owner: Owner) -> None:
         outer = self._innermost
-        if outer and outer.owner is owner:
+        if outer and outer.start.owner.thread is owner.thread and not outer.start.owner.includes(owner):
+            raise RuntimeError(
+                "another asyncio task of this thread is in a `with` block of this lock, and waiting for it would "
+                "block the event loop. Use `async with` and a lock of `tenure.aio.Client`."
+            )
+
+    async def acquire(self, start: Place) -> Block:
+        outer = self._innermost
+        if outer and outer.start.owner.includes(start.owner):
             outer.check_release()
-            entry = await (self._again(self._timeout) if outer.entry.is_released else outer.entry.reenter())
-            return Block(entry, owner, has_turn=False)
+            self._share_count += 1
+            try:
+                entry = await (self._again(self._timeout) if outer.entry.is_released else outer.entry.reenter())
+            except BaseException:
+                self._leave_turn()
+                raise
+            return Block(entry, start)
         end = now() + self._timeout
         async with self._latest.claim.timeout_at(end):
             await self._turn.acquire()
+        self._share_count = 1
         try:
             # Reports a loss that happened before the first block.
             await self._core.release(self._latest)
-            return Block(await self._again(max(0, end - now())), owner, has_turn=True)
+            return Block(await self._again(max(0, end - now())), start)
         except BaseException:
-            self._turn.release()
+            self._leave_turn()
             raise
 
+    def _leave_turn(self) -> None:
+        self._share_count -= 1
+        if not self._share_count:
+            self._turn.release()
+
     def push(self, block: Block) -> None:
-        self._open.append(block)
-        if block.has_turn:
+        if not self._open:
             self._latest = block.entry
+        self._open.append(block)
         _AROUND.set((*_AROUND.get(), block))
 
     def pop(self) -> Block:
-        block = self._open.pop()
+        blocks = self._open.copy()
+        block = blocks[Place.current().find_start([block.start for block in blocks])]
+        self._open.remove(block)
         _AROUND.set(tuple(other for other in _AROUND.get() if other is not block))
         return block
 
@@ -100,15 +182,17 @@ class Blocks:
         finally:
             if block.has_turn:
                 block.has_turn = False
-                self._turn.release()
+                self._leave_turn()
 
     def to_release(self) -> Entry:
         """The acquisition that a call of `release` means."""
         block = self._innermost
-        if block in _AROUND.get():
-            self.expect_release()
+        if block and block in _AROUND.get():
+            block.expects_release = True
         return block.entry if block else self._latest
 
     def expect_release(self) -> None:
-        if block := self._innermost:
+        """Only the owner's waits count. A monitor in another thread or task does not stop the block's work."""
+        block = self._innermost
+        if block and block.start.owner.includes(Owner.current()):
             block.expects_release = True

@@ -38,7 +38,7 @@ _PASSING = {_Code.UNAVAILABLE, _Code.DEADLINE_EXCEEDED, _Code.CANCELLED, _Code.I
 _ADVICE: list[tuple[str, type[errors.TenureError], str]] = [
     ("permission denied", errors.PermissionDenied, "The user needs a role for these keys: `tenure role allow`."),
     ("authentication failed", errors.LoginFailed, "Check `user` and `password`."),
-    ("database space exceeded", errors.StoreFull, "Delete keys, compact, and run `tenure alarm disarm`."),
+    ("database space exceeded", errors.StoreFull, "Delete keys and compact, or raise --quota-backend-bytes."),
     ("has been compacted", errors.Compacted, "Read the current keys, and continue from their revision."),
     ("lease not found", errors.LeaseNotFound, "Open a new session."),
 ]

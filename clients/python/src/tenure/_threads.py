@@ -1,6 +1,5 @@
 """The client for threads. Each method waits for the implementation in `_core`. All objects may be shared between threads."""
 
-import threading
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Self, TypeVar
 
@@ -8,6 +7,7 @@ from . import _arguments as arguments
 from . import _kv as kv
 from . import _watch
 from ._arguments import Text
+from ._blocks import Place
 from ._cache import Mirror
 from ._core import Entry, LeaseSpec
 from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
@@ -58,6 +58,7 @@ class Lock(LockBase, _Waits):
     """A held lock. Its `with` block releases it, and raises `LockLost` if it was lost meanwhile.
 
     Each further block acquires it again. A nested block of the same thread re-enters it.
+    During the block of an asyncio task, a block of another task of that thread raises `RuntimeError`.
     """
 
     def txn(
@@ -93,8 +94,9 @@ class Lock(LockBase, _Waits):
             raise
 
     def __enter__(self) -> Self:
-        blocks, owner = self._blocks, threading.current_thread()
-        blocks.push(blocks.adopt(owner) or self._runner.block(blocks.acquire(owner), blocks.end))
+        blocks, start = self._blocks, Place.current()
+        blocks.check_thread_can_wait(start.owner)
+        blocks.push(blocks.adopt(start) or self._runner.block(blocks.acquire(start), blocks.end))
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:

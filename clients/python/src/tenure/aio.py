@@ -14,7 +14,7 @@ from . import _arguments as arguments
 from . import _kv as kv
 from . import _watch
 from ._arguments import Text
-from ._blocks import Block
+from ._blocks import Block, Place
 from ._cache import Mirror
 from ._core import Core, Entry, LeaseSpec
 from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
@@ -35,7 +35,7 @@ class Opening(Coroutine[Any, Any, _C]):
         self._work = work
         self._again = again
         self._was_entered = False
-        self._blocks: list[tuple[object, _C]] = []
+        self._blocks: list[tuple[Place, _C]] = []
 
     def __await__(self) -> Generator[Any, None, _C]:
         return self._work.__await__()
@@ -50,22 +50,20 @@ class Opening(Coroutine[Any, Any, _C]):
         self._work.close()
 
     async def __aenter__(self) -> _C:
-        task = asyncio.current_task()
-        opened = next((opened for owner, opened in self._blocks if owner is task), None)
+        start = Place.current()
+        opened = next((opened for outer, opened in self._blocks if outer.owner == start.owner), None)
         if opened is None:
             work = self._again() if self._again and self._was_entered else self._work
             self._was_entered = True
             opened = await work
         await opened.__aenter__()
-        self._blocks.append((task, opened))
+        self._blocks.append((start, opened))
         return opened
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        task = asyncio.current_task()
-        # The block of an asynchronous generator can end in another task.
-        at = next((at for at, (owner, _) in enumerate(self._blocks) if owner is task), -1)
+        at = Place.current().find_start([start for start, _ in self._blocks])
         await self._blocks.pop(at)[1].__aexit__(kind, error, trace)
 
 
@@ -122,7 +120,7 @@ class Lock(LockBase, _Waits):
 
     def __init__(self, core: Core, entry: Entry) -> None:
         super().__init__(core, entry)
-        self._alarms: list[tuple[asyncio.Timeout, asyncio.Task[None]]] = []
+        self._alarms: dict[Block, tuple[asyncio.Timeout, asyncio.Task[None]]] = {}
 
     async def txn(
         self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
@@ -154,12 +152,12 @@ class Lock(LockBase, _Waits):
             raise
 
     async def __aenter__(self) -> Self:
-        blocks, owner = self._blocks, asyncio.current_task()
-        block = blocks.adopt(owner) or await self._runner.wait(blocks.acquire(owner), blocks.end)
+        blocks, start = self._blocks, Place.current()
+        block = blocks.adopt(start) or await self._runner.wait(blocks.acquire(start), blocks.end)
         blocks.push(block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
         scope = await asyncio.timeout(None).__aenter__()
-        self._alarms.append((scope, asyncio.create_task(self._interrupt_at_loss(block, scope))))
+        self._alarms[block] = scope, asyncio.create_task(self._interrupt_at_loss(block, scope))
         return self
 
     async def _interrupt_at_loss(self, block: Block, scope: asyncio.Timeout) -> None:
@@ -171,7 +169,8 @@ class Lock(LockBase, _Waits):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        block, (scope, alarm) = self._blocks.pop(), self._alarms.pop()
+        block = self._blocks.pop()
+        scope, alarm = self._alarms.pop(block)
         alarm.cancel()
         try:
             await scope.__aexit__(kind, error, trace)
