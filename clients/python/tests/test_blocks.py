@@ -88,10 +88,12 @@ def test_a_block_keeps_the_timeout_and_cannot_replace_the_token_of_a_loser(clien
         assert client.get("k") is None
 
 
-def test_a_release_by_another_thread_is_a_loss_unless_the_block_waits_for_it(lock: Lock) -> None:
+def test_a_release_by_another_thread_ends_guarded_writes_but_not_the_block(lock: Lock) -> None:
     with ThreadPoolExecutor() as pool:
-        with pytest.raises(LockLost) as lost, lock:
+        with lock:
             pool.submit(lock.release).result()
+            with pytest.raises(LockLost) as lost:
+                lock.put("k", "v")
         assert lost.value.loss.cause is Cause.RELEASED
         with lock:
             pool.submit(lock.release)
@@ -179,10 +181,12 @@ def test_a_dropped_generator_releases_its_lock(client: Client, lock: Lock) -> No
     assert client.leader("a") is None
 
 
-def test_a_monitor_thread_does_not_hide_a_release(lock: Lock) -> None:
-    with ThreadPoolExecutor() as pool, pytest.raises(LockLost), lock:
-        assert not pool.submit(lock.wait_lost, 0).result()
-        pool.submit(lock.release).result()
+def test_an_exit_stack_releases_a_lock_that_it_did_not_enter(client: Client, lock: Lock) -> None:
+    with contextlib.ExitStack() as stack:
+        stack.push(lock)
+    assert client.leader("a") is None
+    with lock:
+        assert client.leader("a") is not None
 
 
 def test_a_full_store_accepts_writes_again_after_the_advice_of_its_error(tmp_path: Path) -> None:
@@ -228,42 +232,16 @@ def test_tasks_share_and_nest_a_lock(client: Client, server: Cluster, is_awaited
     run(server, scenario)
 
 
-def test_only_a_release_from_outside_cancels_an_async_block(client: Client, server: Cluster) -> None:
+def test_a_release_does_not_cancel_an_async_block(client: Client, server: Cluster) -> None:
     async def scenario(aio: tenure.aio.Client) -> None:
         lock = await aio.lock("a", ttl=60)
         releasing = asyncio.create_task(lock.release())
-        with pytest.raises(LockLost):
-            async with lock:
-                await asyncio.Event().wait()
-        await releasing
         async with lock:
-            await asyncio.create_task(lock.release())
+            await releasing
             assert await aio.leader("a") is None
-
-    run(server, scenario)
-
-
-@pytest.mark.parametrize("wait", [tenure.aio.Lock.wait_at_risk, tenure.aio.Lock.wait_lost])
-def test_a_monitor_task_does_not_hide_a_release(client: Client, server: Cluster, wait: Callable) -> None:
-    async def scenario(aio: tenure.aio.Client) -> None:
-        lock = await aio.lock("a", ttl=60)
-
-        async def release(is_due: asyncio.Event) -> None:
-            await is_due.wait()
-            await lock.release()
-
-        releasing = asyncio.create_task(release(is_due := asyncio.Event()))
-        with pytest.raises(LockLost):
-            async with lock:
-                assert not await asyncio.create_task(wait(lock, 0))
-                is_due.set()
-                await asyncio.sleep(PATIENCE)
-        await releasing
-        releasing = asyncio.create_task(release(is_due := asyncio.Event()))
-        async with lock:
-            is_due.set()
-            assert await wait(lock)
-        await releasing
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_exit(await aio.lock("a", ttl=60))
+        assert await aio.leader("a") is None
 
     run(server, scenario)
 

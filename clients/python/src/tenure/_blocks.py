@@ -5,7 +5,6 @@ Otherwise, the loser could write with the token of its successor.
 """
 
 import asyncio
-import contextvars
 import inspect
 import threading
 from collections.abc import Sequence
@@ -13,11 +12,8 @@ from dataclasses import dataclass
 
 from ._clock import now
 from ._core import Core, Entry
-from .errors import Cause, Loss
 
 _PACKAGE = __name__.rpartition(".")[0] + "."
-# The blocks around the running code. Tasks inherit them.
-_AROUND: contextvars.ContextVar[tuple["Block", ...]] = contextvars.ContextVar("tenure_blocks", default=())
 
 
 @dataclass(frozen=True)
@@ -82,12 +78,6 @@ class Block:
     start: Place
     # Nested blocks share the turn, each until it has ended.
     has_turn: bool = True
-    # The block has released the lock itself, or waits for its end. For other blocks, a release is a loss.
-    expects_release: bool = False
-
-    def check_release(self) -> None:
-        if self.entry.is_released and not self.expects_release:
-            raise self.entry.claim.error(Loss(Cause.RELEASED, "another thread or task released it during the block"))
 
 
 class Blocks:
@@ -135,7 +125,6 @@ class Blocks:
     async def acquire(self, start: Place) -> Block:
         outer = self._innermost
         if outer and outer.start.owner.includes(start.owner):
-            outer.check_release()
             self._share_count += 1
             try:
                 entry = await (self._again(self._timeout) if outer.entry.is_released else outer.entry.reenter())
@@ -164,35 +153,21 @@ class Blocks:
         if not self._open:
             self._latest = block.entry
         self._open.append(block)
-        _AROUND.set((*_AROUND.get(), block))
 
-    def pop(self) -> Block:
+    def pop(self) -> Block | None:
+        """The block that ends here. There is none if the lock was pushed on an exit stack without being entered."""
         blocks = self._open.copy()
+        if not blocks:
+            return None
         block = blocks[Place.current().find_start([block.start for block in blocks])]
         self._open.remove(block)
-        _AROUND.set(tuple(other for other in _AROUND.get() if other is not block))
         return block
 
     async def end(self, block: Block) -> None:
         """Raises if the lock was lost during the block. It is safe to repeat."""
         try:
-            block.check_release()
-            block.expects_release = True
             await self._core.release(block.entry)
         finally:
             if block.has_turn:
                 block.has_turn = False
                 self._leave_turn()
-
-    def to_release(self) -> Entry:
-        """The acquisition that a call of `release` means."""
-        block = self._innermost
-        if block and block in _AROUND.get():
-            block.expects_release = True
-        return block.entry if block else self._latest
-
-    def expect_release(self) -> None:
-        """Only the owner's waits count. A monitor in another thread or task does not stop the block's work."""
-        block = self._innermost
-        if block and block.start.owner.includes(Owner.current()):
-            block.expects_release = True

@@ -138,10 +138,6 @@ class LockBase(Held):
     def _lease(self) -> Lease:
         return self._entry.claim.lease
 
-    def _wait(self, until_lost: bool, timeout: float | None) -> Work[bool]:
-        self._blocks.expect_release()
-        return super()._wait(until_lost, timeout)
-
     @property
     def token(self) -> int:
         """The fencing token. It is higher than that of every earlier holder."""

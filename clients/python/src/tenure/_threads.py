@@ -77,7 +77,7 @@ class Lock(LockBase, _Waits):
 
     def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
-        entry = self._blocks.to_release()
+        entry = self._entry
         self._give_up(entry, self._core.release, entry)
 
     def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
@@ -102,8 +102,12 @@ class Lock(LockBase, _Waits):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         block = self._blocks.pop()
         try:
-            if not self._runner.is_forked:
+            if self._runner.is_forked:
+                return
+            if block:
                 self._give_up(block.entry, self._blocks.end, block)
+            else:
+                self.release()
         except LockLost:
             # A request to exit must not become an error that the program handles.
             if kind is None or issubclass(kind, Exception):

@@ -138,7 +138,7 @@ class Lock(LockBase, _Waits):
 
     async def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
-        entry = self._blocks.to_release()
+        entry = self._entry
         await self._give_up(entry, self._core.release, entry)
 
     async def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
@@ -163,13 +163,15 @@ class Lock(LockBase, _Waits):
     async def _interrupt_at_loss(self, block: Block, scope: asyncio.Timeout) -> None:
         with contextlib.suppress(Closed):
             await self._runner.wait(block.entry.lost())
-        if not (block.entry.is_released and block.expects_release):
+        if not block.entry.is_released:
             scope.reschedule(0)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         block = self._blocks.pop()
+        if not block:
+            return await self.release()
         scope, alarm = self._alarms.pop(block)
         alarm.cancel()
         try:
