@@ -153,6 +153,14 @@ pub struct Meta {
     pub pending_jump: Option<Jump>,
 }
 
+impl Meta {
+    /// Compacts up to the current revision. The next scrub also deletes the records that were kept for the previous compact revision.
+    pub fn compact_all(&mut self) {
+        self.scrubbed = self.scrubbed.min(RevisionAt { main: self.compacted, sub: 0 });
+        self.compacted = self.revision;
+    }
+}
+
 /// What the checkpoint stores besides users and roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuthSettings {

@@ -267,7 +267,7 @@ pub(crate) fn create(
         }
     };
     if mark_compacted {
-        meta.compacted = meta.revision;
+        meta.compact_all();
     }
     // The new cluster has a new log, and no member that could have raised an alarm.
     meta.applied = first.meta.applied;

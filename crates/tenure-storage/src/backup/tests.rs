@@ -56,8 +56,13 @@ fn root_user() -> User {
 
 /// A backup as a server sends it, from a cluster with two members and some history.
 fn backup() -> Vec<u8> {
+    backup_from(put("a", 2, LeaseId::NONE))
+}
+
+/// `first` is the record of the compact revision.
+fn backup_from(first: Change) -> Vec<u8> {
     let changes = [
-        put("a", 2, LeaseId::NONE),
+        first,
         put("b", 5, LeaseId(7)),
         Change::Lease(lease()),
         Change::Member(named("old", 0xa1)),
@@ -122,6 +127,23 @@ fn open(root: &Path) -> Recovered {
             .expect("it is a directory that was started on");
     assert!(storage.identity().boot > 1);
     recovered
+}
+
+#[test]
+fn a_deletion_at_the_compact_revision_is_restored() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let deletion = Record {
+        key: "a".into(),
+        value: "".into(),
+        create: Revision::ZERO,
+        at: RevisionAt { main: Revision(2), sub: 0 },
+        version: 0,
+        lease: LeaseId::NONE,
+    };
+    std::fs::write(&path, backup_from(Change::Record(Arc::new(deletion)))).expect("a file");
+    restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
+    assert_eq!(open(&root).state.stats().keys, 1);
 }
 
 #[test]
