@@ -19,8 +19,8 @@ use crate::rounding;
 
 /// How often the revision mode compacts.
 pub(crate) const REVISIONS_EVERY: Duration = Duration::from_secs(5 * 60);
-/// When it tries again, for example if there was no leader.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How often it checks whether space is needed, or retries after a failure.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Number of samples per period. Long periods are sampled more often.
 const SAMPLES_PER_SPAN: u32 = 10;
 const SAMPLE_EVERY_MAX: Duration = Duration::from_secs(6 * 60);
@@ -82,11 +82,20 @@ pub(crate) fn sample_every(span: Duration) -> Duration {
 
 /// Begins at the start, because the server may restart before a whole interval has passed.
 async fn by_revisions(handle: &Handle, keep: i64) {
+    let mut due_at = Instant::now();
     while let Ok((_, status)) = handle.status().await {
-        let revision = Revision(status.revision.0 - keep);
-        let is_done = revision.0 <= 0 || compact(handle, &status, revision).await;
-        sleep(if is_done { REVISIONS_EVERY } else { RETRY_AFTER }).await;
+        if Instant::now() >= due_at || needs_space(&status) {
+            let revision = Revision(status.revision.0 - keep);
+            if revision.0 <= 0 || compact(handle, &status, revision).await {
+                due_at = Instant::now() + REVISIONS_EVERY;
+            }
+        }
+        sleep(CHECK_EVERY).await;
     }
+}
+
+fn needs_space(status: &Status) -> bool {
+    status.is_out_of_space || !status.alarms.is_empty()
 }
 
 /// Returns whether it succeeded. Logs only the first of several failures.
@@ -103,8 +112,7 @@ async fn save(note: &Note, ages: &Ages, was_saved: bool) -> bool {
 /// Returns whether the history is compacted up to `revision` now.
 async fn compact(handle: &Handle, status: &Status, revision: Revision) -> bool {
     // Keeps whole groups for watches from rounded revisions, unless the space is needed.
-    let needs_space = status.is_out_of_space || !status.alarms.is_empty();
-    let revision = if needs_space { revision } else { rounding::group_start(revision) };
+    let revision = if needs_space(status) { revision } else { rounding::group_start(revision) };
     if revision <= status.compacted || status.leader == 0 {
         return revision <= status.compacted;
     }

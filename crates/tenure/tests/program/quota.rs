@@ -99,3 +99,16 @@ fn the_revision_mode_compacts_at_each_start() {
     server.admin().done(&["get", "k", "--rev", "3"]);
     assert!(server.admin().run(&["get", "k", "--rev", "2"]).2.contains("compacted"));
 }
+
+#[test]
+fn the_revision_mode_compacts_at_once_when_the_store_is_full() {
+    let server = Server::start_with(&[
+        SMALL_QUOTA,
+        "--auto-compaction-mode=revision",
+        "--auto-compaction-retention=1",
+    ]);
+    let value = "v".repeat(100_000);
+    wait_for("the store is full", || server.admin().run(&["put", "k", &value]).2.contains("space exceeded"));
+    server.process().wait_for("the alarm NOSPACE is off");
+    put(&server, &["k"]);
+}
