@@ -16,9 +16,7 @@ use crate::command::{Command, Entry, LeaseStep, Op, Txn, Write};
 use crate::ids::{LeaseId, Nanos};
 use crate::key::KeyRange;
 use crate::lease::LeaseTable;
-
-/// Each claim is compared with all deleted ranges. If there are more than this, all claims count as deleted.
-const RANGES_MAX: usize = 64;
+use crate::spans::Spans;
 
 /// What the entries after the applied one will do to leases.
 pub struct Forecast {
@@ -27,16 +25,15 @@ pub struct Forecast {
     /// The leases that may be granted, changed or ended. This also concerns those below them.
     doubted: BTreeSet<LeaseId>,
     /// The keys that may be written or deleted.
-    keys: BTreeSet<Bytes>,
-    ranges: Vec<KeyRange>,
+    keys: Spans,
     /// Leases with a deadline up to this time may expire.
     expired_until: Option<Nanos>,
 }
 
 impl Forecast {
     pub fn new(state: &State) -> Forecast {
-        let (leases, doubted, keys) = (state.leases.empty_copy(), BTreeSet::new(), BTreeSet::new());
-        Forecast { leases, doubted, keys, ranges: Vec::new(), expired_until: None }
+        let (leases, doubted, keys) = (state.leases.empty_copy(), BTreeSet::new(), Spans::default());
+        Forecast { leases, doubted, keys, expired_until: None }
     }
 
     /// Takes the next entry, beginning with the unfinished one if there is one. `state` may advance between calls, but not beyond this
@@ -63,7 +60,7 @@ impl Forecast {
     fn add_write(&mut self, write: &Write) {
         match write {
             Write::Put(put) => self.add_key(&put.key),
-            Write::DeleteRange(delete) => self.add_range(&delete.range),
+            Write::DeleteRange(delete) => self.keys.add(delete.range.clone()),
             Write::Txn(txn) => self.add_txn(txn),
             Write::Grant(terms) => self.doubted.extend([terms.id]),
             Write::GrantAll(leases) => {
@@ -82,22 +79,14 @@ impl Forecast {
             match op {
                 Op::Range(_) => {}
                 Op::Put(put) => self.add_key(&put.key),
-                Op::DeleteRange(delete) => self.add_range(&delete.range),
+                Op::DeleteRange(delete) => self.keys.add(delete.range.clone()),
                 Op::Txn(nested) => self.add_txn(nested),
             }
         }
     }
 
     fn add_key(&mut self, key: &Bytes) {
-        self.keys.insert(key.clone());
-    }
-
-    fn add_range(&mut self, range: &KeyRange) {
-        match range {
-            KeyRange::One(key) => self.add_key(key),
-            _ if self.ranges.len() == RANGES_MAX => self.ranges = Vec::from([KeyRange::From(Bytes::new())]),
-            _ => self.ranges.push(range.clone()),
-        }
+        self.keys.add(KeyRange::One(key.clone()));
     }
 
     fn renew(&mut self, state: &State, step: &LeaseStep, at: Nanos) -> Vec<Renewed> {
@@ -135,9 +124,6 @@ impl Forecast {
 
     fn may_change_claim(&self, id: LeaseId) -> bool {
         let resource = self.leases.terms(id).map(|terms| &terms.details().resource);
-        resource.filter(|resource| !resource.is_empty()).is_some_and(|resource| {
-            let claim = claim_key(resource, id);
-            self.keys.contains(&claim) || self.ranges.iter().any(|range| range.contains(&claim))
-        })
+        resource.is_some_and(|resource| !resource.is_empty() && self.keys.contains(&claim_key(resource, id)))
     }
 }

@@ -17,6 +17,7 @@ mod loader;
 mod mvcc;
 mod permission;
 mod quota;
+mod spans;
 mod write;
 
 pub mod applied;

@@ -83,9 +83,10 @@ pub(crate) fn kept_max(range: &Range) -> usize {
     limit.map_or(usize::MAX, |limit| limit.saturating_add(1).saturating_mul(2))
 }
 
-/// The additional [effort](crate::effort) of sorting values of this size. Each is compared many times.
-pub(crate) fn sort_effort(range: &Range, value_bytes: usize) -> usize {
-    if is_sorted(range) && range.sort.target == SortTarget::Value { value_bytes / 64 } else { 0 }
+/// The additional [effort](crate::effort) of sorting keys and values of these sizes. Each is compared many times.
+pub(crate) fn sort_effort(range: &Range, key_bytes: usize, value_bytes: usize) -> usize {
+    let value_bytes = if range.sort.target == SortTarget::Value { value_bytes } else { 0 };
+    if is_sorted(range) { key_bytes / 256 + value_bytes / 64 } else { 0 }
 }
 
 /// Fewer records than this are not trimmed.

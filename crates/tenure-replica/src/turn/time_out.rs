@@ -14,8 +14,13 @@ impl Replica {
         if now < self.pauses.held_until() {
             return;
         }
-        // An entry that takes long to apply is no stall.
-        if self.commits.has_work() {
+        // An entry that takes long to apply is no stall. But renewals that cannot be committed must move to another member.
+        if self.is_behind() {
+            if self.is_leaderless(now) {
+                let mut renewals = Vec::new();
+                self.renewals.expire(Nanos::MAX, |ticket| renewals.push(ticket));
+                self.fail(renewals, Failure::NoLeader);
+            }
             return;
         }
         if self.kept_until().is_some() {

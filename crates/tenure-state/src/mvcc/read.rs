@@ -62,7 +62,9 @@ impl Reading {
                 self.next = Some(key.clone());
                 return;
             }
-            effort.spend(1 + range::sort_effort(&self.range, record.map_or(0, |record| record.value.len())));
+            effort.spend(
+                1 + range::sort_effort(&self.range, key.len(), record.map_or(0, |record| record.value.len())),
+            );
             if let Some(record) = record {
                 self.count += 1;
                 self.records.push(Arc::clone(record));

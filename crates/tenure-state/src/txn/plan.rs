@@ -43,9 +43,10 @@ pub(super) struct Planning {
     open: Vec<vec::IntoIter<Op>>,
     /// Earlier operations delete all keys from this one on.
     gone_from: Option<Bytes>,
-    /// How many keys earlier operations put, and the size of their values. Later reads may meet them.
+    /// How many keys earlier operations put, and their sizes. Later reads may meet them.
     put_count: usize,
-    put_bytes: usize,
+    key_bytes: usize,
+    value_bytes: usize,
     /// See [`KEYS_READ_MAX`].
     keys_read: usize,
 }
@@ -59,7 +60,8 @@ impl Planning {
             open: Vec::new(),
             gone_from: None,
             put_count: 0,
-            put_bytes: 0,
+            key_bytes: 0,
+            value_bytes: 0,
             keys_read: 0,
         }
     }
@@ -122,7 +124,7 @@ impl Planning {
             Op::Range(range) => {
                 check_revision(range.revision, state.revision(), state.compacted())?;
                 if state.format >= BOUNDED_FORMAT && !matches!(range.range, KeyRange::One(_)) {
-                    let own = self.put_count + range::sort_effort(&range, self.put_bytes);
+                    let own = self.put_count + range::sort_effort(&range, self.key_bytes, self.value_bytes);
                     self.keys_read += if range::is_sorted(&range) { own * SORTED_COUNTS } else { own };
                     self.counting = Some(Counting { range: range.clone(), next: None, seen_count: 0 });
                 }
@@ -131,11 +133,12 @@ impl Planning {
             Op::Put(put) => {
                 self.check_put(state, &put)?;
                 self.put_count += 1;
-                self.put_bytes += put.value.as_ref().map_or(0, Bytes::len);
+                self.key_bytes += put.key.len();
+                self.value_bytes += put.value.as_ref().map_or(0, Bytes::len);
                 self.steps.push(Step::Put(put));
             }
             Op::DeleteRange(delete) => {
-                // No other deletion may include a key that the transaction puts. See `Spans::add` in `command/valid/txn.rs`.
+                // No other deletion may include a key that the transaction puts. See `written` in `command/valid/txn.rs`.
                 if let KeyRange::From(start) = &delete.range {
                     self.gone_from =
                         Some(self.gone_from.as_ref().map_or(start, |gone| gone.min(start)).clone());
@@ -188,7 +191,8 @@ impl Counting {
                 return false;
             }
             effort.spend(1);
-            let units = 1 + range::sort_effort(range, record.map_or(0, |record| record.value.len()));
+            let units =
+                1 + range::sort_effort(range, key.len(), record.map_or(0, |record| record.value.len()));
             let is_sorted = range::is_sorted(range) && self.seen_count < range::kept_max(range);
             *count += if is_sorted { units * SORTED_COUNTS } else { units };
             self.seen_count += 1;

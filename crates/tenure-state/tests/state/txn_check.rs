@@ -97,10 +97,25 @@ fn the_check_of_a_large_transaction_is_not_quadratic() {
         nest(then((0..21).flat_map(|_| [put(key()), delete(KeyRange::new(key(), Bytes::new()))]).collect()))
     };
     let txn = then((0..42).map(|_| nest(then((0..42).map(|_| leaf()).collect()))).collect());
-    // Unlike elapsed time, CPU time does not grow if the machine is busy.
+    let used = cpu_time_of_check(&txn);
+    assert!(used < Duration::from_secs(3), "{used:?}");
+}
+
+#[test]
+fn the_check_does_not_repeat_the_puts_at_each_level() {
+    let puts = then((0..10_000_u32).map(|number| put(format!("k{number}"))).collect());
+    let wrap = |inner, level| {
+        let deletion = delete(KeyRange::One(format!("d{level}").into()));
+        Txn { failure: vec![deletion, nest(inner)], ..Txn::default() }
+    };
+    let (flat, deep) = (cpu_time_of_check(&puts), cpu_time_of_check(&(0..45).fold(puts, wrap)));
+    assert!(deep < 15 * flat, "{deep:?} for 45 levels, and {flat:?} for one");
+}
+
+/// Unlike elapsed time, CPU time does not grow if the machine is busy.
+fn cpu_time_of_check(txn: &Txn) -> Duration {
     let cpu_time = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it is not negative");
     let start = cpu_time();
-    assert_eq!(check(&txn, OPS_MAX), Ok(()));
-    let used = cpu_time() - start;
-    assert!(used < Duration::from_secs(3), "{used:?}");
+    assert_eq!(check(txn, usize::MAX), Ok(()));
+    cpu_time() - start
 }

@@ -154,6 +154,15 @@ fn sorting_and_the_keys_of_the_transaction_itself_count_too() {
     let large = Bytes::from(vec![b'v'; 1 << 20]);
     log.done(txn((0..10).map(|key| put(key, large.clone(), 0)).collect()));
     log.refused(with_put(&sorted(SortTarget::Value, 0), 1), Refusal::TxnReadsTooMuch);
+
+    let long = |key| Put {
+        key: [&name(key), &large[..]].concat().into(),
+        value: Some("v".into()),
+        lease: PutLease::Set(LeaseId::NONE),
+        prev: false,
+    };
+    log.done(txn((0..30).map(long).map(Op::Put).collect()));
+    log.refused(with_put(&sorted(SortTarget::Version, 0), 1), Refusal::TxnReadsTooMuch);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use tenure_replica::effect::{Answer, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{Consistency, Input, Pace, Read, WatchCreate, WatchInput};
 use tenure_replica::{Replica, Start};
-use tenure_state::command::{DeleteRange, LeaseTerms, NewLease, Write};
+use tenure_state::command::{DeleteRange, LeaseTerms, NewLease, Op, Txn, Write};
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
 
@@ -97,6 +97,17 @@ fn a_renewal_waits_if_an_earlier_entry_may_change_its_result() {
         member.run(Nanos::from_millis(100));
         assert_eq!(remaining(&mut member, renewal), Some(expected), "lease {id}");
     }
+}
+
+#[test]
+fn the_deletion_of_many_other_ranges_does_not_hold_up_the_renewal_of_a_claim() {
+    let mut member = slow();
+    member.grant_all(vec![waiting(3, "lock")]);
+    let ranges = (0..100).map(|number| KeyRange::prefix(format!("x{number}/").into())).chain([keys()]);
+    let success = ranges.map(|range| Op::DeleteRange(DeleteRange { range, prev: false })).collect();
+    member.ask(Write::txn(Txn { success, ..Txn::default() }));
+    let renewal = send_renewal(&mut member, 3);
+    assert_eq!(remaining(&mut member, renewal), Some(Some(TTL)));
 }
 
 #[test]

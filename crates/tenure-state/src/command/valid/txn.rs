@@ -1,12 +1,13 @@
 //! The rules for transactions that do not depend on the state.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::Flaw;
 use crate::command::{Op, Txn};
 use crate::key::KeyRange;
+use crate::spans::Spans;
 
 /// A deeper transaction could not be decoded from the log: prost decodes 100 levels of messages, and each transaction takes two.
 const DEPTH_MAX: usize = 50;
@@ -39,12 +40,12 @@ pub(super) fn check_duplicates(txn: &Txn) -> Result<(), Flaw> {
     Ok(())
 }
 
-/// The keys that a list of operations may write. Nested transactions can have tens of thousands of operations, so nothing here may compare
-/// each put with each deletion.
+/// The keys that a list of operations may write. Each level of nested transactions costs only as much as the smaller of the sets that it
+/// combines, because the main loop checks a transaction again when it decodes it.
 #[derive(Default)]
 struct Written<'a> {
     puts: BTreeSet<&'a Bytes>,
-    deletes: Spans<'a>,
+    deletes: Spans,
 }
 
 impl<'a> Written<'a> {
@@ -53,68 +54,22 @@ impl<'a> Written<'a> {
     }
 
     /// The same as calling `add_put` for each of `puts`.
-    fn add_puts(&mut self, mut puts: BTreeSet<&'a Bytes>) -> Result<(), Flaw> {
-        if self.deletes.is_empty() && self.puts.len() < puts.len() {
-            core::mem::swap(&mut self.puts, &mut puts);
-        }
-        puts.into_iter().try_for_each(|key| self.add_put(key))
+    fn add_puts(&mut self, puts: BTreeSet<&'a Bytes>) -> Result<(), Flaw> {
+        let is_deleted = if puts.len() < self.deletes.len() {
+            puts.iter().any(|key| self.deletes.contains(key))
+        } else {
+            self.deletes.contains_any(|start| puts.range::<Bytes, _>(start..).next().copied())
+        };
+        let count = self.puts.len() + puts.len();
+        self.puts = union(core::mem::take(&mut self.puts), puts);
+        if is_deleted || self.puts.len() < count { Err(Flaw::DuplicateKey) } else { Ok(()) }
     }
 }
 
-/// A set of keys as spans that neither overlap nor touch. Each is stored under its first key.
-#[derive(Default)]
-struct Spans<'a>(BTreeMap<&'a [u8], End<'a>>);
-
-/// The end of a span: a key, and whether the span includes it. The order of these pairs is the order of the ends.
-type End<'a> = (&'a [u8], bool);
-
-impl<'a> Spans<'a> {
-    fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn contains(&self, key: &[u8]) -> bool {
-        self.0.range(..=key).next_back().is_some_and(|(_, end)| *end > (key, false))
-    }
-
-    fn add(&mut self, range: &'a KeyRange) {
-        match range {
-            KeyRange::One(key) => self.add_span(key, (key, true)),
-            KeyRange::Span { start, end } => self.add_span(start, (end, false)),
-            // etcd takes the end of this range, a single zero byte, for a normal key. No key is before it, so etcd allows any put besides
-            // this deletion. So do we.
-            KeyRange::From(_) => {}
-        }
-    }
-
-    fn add_span(&mut self, mut start: &'a [u8], mut end: End<'a>) {
-        if end <= (start, false) {
-            return;
-        }
-        if let Some((before, before_end)) = self.0.range(..=start).next_back()
-            && *before_end >= (start, false)
-        {
-            start = before;
-            end = end.max(*before_end);
-        }
-        // Merges spans that start within this one.
-        while let Some((&next, &next_end)) = self.0.range(start..).next()
-            && (next, false) <= end
-        {
-            self.0.remove(next);
-            end = end.max(next_end);
-        }
-        self.0.insert(start, end);
-    }
-
-    fn add_all(&mut self, mut other: Spans<'a>) {
-        if self.0.len() < other.0.len() {
-            core::mem::swap(self, &mut other);
-        }
-        for (start, end) in other.0 {
-            self.add_span(start, end);
-        }
-    }
+fn union<T: Ord>(one: BTreeSet<T>, other: BTreeSet<T>) -> BTreeSet<T> {
+    let (mut larger, smaller) = if one.len() < other.len() { (other, one) } else { (one, other) };
+    larger.extend(smaller);
+    larger
 }
 
 /// Collects the keys that `ops` may write. Fails if two puts, or a put and a deletion, could write the same key. The branches of a nested
@@ -123,17 +78,18 @@ impl<'a> Spans<'a> {
 fn written(ops: &[Op]) -> Result<Written<'_>, Flaw> {
     let mut all = Written::default();
     for op in ops {
-        if let Op::DeleteRange(delete) = op {
-            all.deletes.add(&delete.range);
+        // etcd takes the end of an open range, a single zero byte, for a normal key. No key is before it, so etcd allows any put besides
+        // such a deletion. So do we.
+        if let Op::DeleteRange(delete) = op
+            && !matches!(delete.range, KeyRange::From(_))
+        {
+            all.deletes.add(delete.range.clone());
         }
     }
     for op in ops {
         let Op::Txn(nested) = op else { continue };
-        let success = written(&nested.success)?;
-        let mut failure = written(&nested.failure)?;
-        failure.puts.retain(|key| !success.puts.contains(key));
-        all.add_puts(success.puts)?;
-        all.add_puts(failure.puts)?;
+        let (success, failure) = (written(&nested.success)?, written(&nested.failure)?);
+        all.add_puts(union(success.puts, failure.puts))?;
         all.deletes.add_all(success.deletes);
         all.deletes.add_all(failure.deletes);
     }
