@@ -18,6 +18,8 @@ pub(crate) struct Stalls {
     request_timeout: Nanos,
     stall: Option<Stall>,
     applied: u64,
+    /// Some committed entries are not applied.
+    is_behind: bool,
     /// When an entry was last applied.
     applied_at: Nanos,
     /// Since when a leader has entries that are not applied. Starts again each time that it applies some of them.
@@ -49,14 +51,15 @@ pub(crate) struct Patience {
     pub(crate) renewal: Nanos,
     /// For reads, and for writes whose client has no longer timeout.
     pub(crate) request: Nanos,
-    /// For all writes.
+    /// The bounds for writes whose client has a timeout.
+    shortest: Nanos,
     longest: Nanos,
 }
 
 impl Patience {
-    /// For a write whose client waits for `timeout`.
+    /// For a write whose client waits for `timeout`, which is 0 if it is unknown.
     pub(crate) fn write(self, timeout: Nanos) -> Nanos {
-        timeout.min(self.longest).max(self.request)
+        if timeout == Nanos::ZERO { self.request } else { timeout.min(self.longest).max(self.shortest) }
     }
 }
 
@@ -83,6 +86,7 @@ impl Stalls {
             request_timeout: config.request_timeout,
             stall: None,
             applied: 0,
+            is_behind: false,
             applied_at: Nanos::ZERO,
             open_since: None,
             outrun_since: None,
@@ -112,9 +116,10 @@ impl Stalls {
             self.applied_at = now;
             (self.open_since, self.outrun_since) = (None, None);
         }
+        self.is_behind = committed > applied;
         if last.is_some_and(|last| last > applied) {
             self.open_since.get_or_insert(now);
-            if committed > applied {
+            if self.is_behind {
                 self.outrun_since.get_or_insert(now);
             }
         } else {
@@ -151,11 +156,13 @@ impl Stalls {
     pub(crate) fn patience(&self, bugs: Bugs) -> Patience {
         let (early, request) = (self.election_timeout, self.request_timeout);
         match self.stall {
-            None => Patience { renewal: request, request, longest: CLIENT_TIMEOUT_MAX },
+            None => Patience { renewal: request, request, shortest: request, longest: CLIENT_TIMEOUT_MAX },
             Some(Stall::Disks) if !bugs.has(Bug::StallFailsWrites) => {
-                Patience { renewal: early, request, longest: CLIENT_TIMEOUT_MAX }
+                // If only this disk lacks the entries, a client in a hurry is better off at another member.
+                let shortest = if self.is_behind { early } else { request };
+                Patience { renewal: early, request, shortest, longest: CLIENT_TIMEOUT_MAX }
             }
-            Some(_) => Patience { renewal: early, request: early, longest: early },
+            Some(_) => Patience { renewal: early, request: early, shortest: early, longest: early },
         }
     }
 
@@ -188,9 +195,12 @@ impl Stalls {
         match (self.stall, self.open_since) {
             (Some(Stall::Links), _) => true,
             (Some(Stall::Disks), Some(open)) => {
-                // An election needs two fsyncs within an election timeout.
-                let quick = open + Nanos(self.election_timeout.0 / 2);
-                let others_are_quick = self.outrun_since.is_some_and(|since| since <= quick);
+                // An election needs two fsyncs within one to two election timeouts. If it may fail, this disk gets more time.
+                let election = self.election_timeout;
+                let others_are_quick = self.outrun_since.is_some_and(|since| {
+                    since <= open + Nanos(election.0 / 2)
+                        || (since <= open + election && since + election <= now)
+                });
                 // Or they have waited for this disk for long, or may reach a member that this one does not.
                 let since = if reaches_all { self.outrun_since } else { Some(open) };
                 others_are_quick || since.is_some_and(|since| since + self.request_timeout <= now)

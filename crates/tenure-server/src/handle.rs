@@ -44,6 +44,8 @@ use only;
 
 /// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a client that wants an early error from a member whose disk hangs, to try another one.
+pub(crate) const IN_A_HURRY: Duration = Duration::from_nanos(1);
 
 tokio::task_local! {
     /// How long the client of the current call waits.
@@ -52,7 +54,11 @@ tokio::task_local! {
 
 /// Runs a part of a call whose client waits for `timeout`. Its writes may wait for as long.
 pub(crate) fn within<T>(timeout: Duration, work: impl FnOnce() -> T) -> T {
-    if timeout > SHORT_TIMEOUT { CLIENT_TIMEOUT.sync_scope(timeout, work) } else { work() }
+    if timeout > SHORT_TIMEOUT || timeout == IN_A_HURRY {
+        CLIENT_TIMEOUT.sync_scope(timeout, work)
+    } else {
+        work()
+    }
 }
 
 /// Gives the timeout of the current call to work that runs in a task of its own.

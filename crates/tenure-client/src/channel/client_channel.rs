@@ -65,15 +65,13 @@ impl ClientChannel {
         ClientChannel { channel, token: None, timeout_seconds: None }
     }
 
-    /// Tells the server that the client waits for this long, if the server might give up earlier. It adds over a second, so that the
-    /// client's own timer ends the request.
+    /// Tells the server that the client waits for this long, unless it is 0. It adds over a second, so that the client's own timer ends
+    /// the request.
     pub(super) fn waiting_for(mut self, timeout: Duration) -> ClientChannel {
-        /// The request timeout of a server is longer.
-        const SHORT: Duration = Duration::from_secs(5);
         /// The header has at most eight digits.
         const SECONDS_MAX: u64 = 99_999_999;
         self.timeout_seconds =
-            (timeout > SHORT).then(|| timeout.as_secs().saturating_add(2).min(SECONDS_MAX));
+            (!timeout.is_zero()).then(|| timeout.as_secs().saturating_add(2).min(SECONDS_MAX));
         self
     }
 }

@@ -116,14 +116,14 @@ async fn a_read_leaves_a_member_that_does_not_apply_what_is_committed() {
 }
 
 #[tokio::test]
-async fn a_write_tells_the_server_a_long_timeout() {
+async fn a_write_tells_the_server_its_timeout() {
     let [member] = members();
-    for (seconds, is_told) in [(5, false), (3600, true)] {
+    for seconds in [5, 3600] {
         let client = client_with(&[&member], Duration::from_secs(seconds));
         within(client.put(Put::new("k", "v"))).await.expect("written");
         let told = member.script().put_timeout.clone();
         let told = told.map(|told| told.trim_end_matches('S').parse::<u64>().expect("seconds"));
-        assert_eq!(told.is_some_and(|told| told + 60 > seconds), is_told, "{told:?}");
+        assert!(told.is_some_and(|told| told + 60 > seconds), "{told:?}");
     }
 }
 

@@ -30,9 +30,9 @@ impl Deadline {
         }
     }
 
-    /// The whole time of a call that has not been polled yet. 0 if it has no deadline.
-    pub(crate) fn timeout(&self) -> Duration {
-        if let Deadline::In(timeout) = self { *timeout } else { Duration::ZERO }
+    /// The whole time of a call that has not been polled yet.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        if let Deadline::In(timeout) = self { Some(*timeout) } else { None }
     }
 
     /// Ready with the error when the deadline has passed.

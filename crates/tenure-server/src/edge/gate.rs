@@ -86,6 +86,11 @@ where
             Ok(deadline) => (deadline, None),
             Err(status) => (Deadline::Never, Some(status)),
         };
+        // Earlier Rust clients send no timeout, and leave a member only after an error.
+        let is_rust =
+            || headers.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"tenure-client/"));
+        let timeout =
+            deadline.timeout().or_else(|| is_rust().then_some(handle::IN_A_HURRY)).unwrap_or_default();
         let state = if malformed.is_some() {
             State::Refused(malformed)
         } else if is_refused {
@@ -103,7 +108,7 @@ where
         } else {
             State::Passed(serve(request))
         };
-        Passing { state, timeout: deadline.timeout(), deadline, wording }
+        Passing { state, timeout, deadline, wording }
     }
 }
 

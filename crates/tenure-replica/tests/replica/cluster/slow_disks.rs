@@ -102,6 +102,40 @@ fn a_busy_leader_whose_disk_hangs_is_replaced_after_an_election_timeout() {
 }
 
 #[test]
+fn a_leader_whose_disk_hangs_soon_hands_over_to_a_slow_member() {
+    let (mut cluster, ids) = started(3);
+    slow_down(&mut cluster, &ids, ms(600));
+    slow_down(&mut cluster, &ids[..1], Nanos::from_secs(600));
+    for _ in 0..200 {
+        cluster.ask(ids[0], write(put("k", 0)));
+        cluster.run(ms(10));
+    }
+    assert!(!cluster.nodes[&ids[0]].replica.is_active_leader());
+    cluster.until("another leader", |cluster| {
+        ids[1..].iter().any(|id| cluster.nodes[id].replica.is_active_leader())
+    });
+}
+
+#[test]
+fn a_client_in_a_hurry_is_sent_away_only_if_other_disks_are_faster() {
+    for (slow, fails_after) in [(2..3, ELECTION), (0..3, ms(7000))] {
+        let (mut cluster, ids) = started(3);
+        slow_down(&mut cluster, &ids[slow], Nanos::from_secs(600));
+        let hasty = cluster.ask(ids[2], |ticket| Input::Within {
+            timeout: Nanos(1),
+            write: Box::new(write(put("k", 0))(ticket)),
+        });
+        let begun = cluster.now;
+        assert_eq!(cluster.answer(ids[2], hasty).map(|_| ()), Err(Failure::TimedOut));
+        assert!(
+            (begun + fails_after..begun + fails_after + ms(5)).contains(&cluster.now),
+            "{}",
+            cluster.now - begun
+        );
+    }
+}
+
+#[test]
 fn a_leader_whose_disk_hangs_is_replaced_if_only_others_reach_a_member() {
     let (mut cluster, ids) = started(3);
     cluster.cut.extend([(ids[0], ids[2]), (ids[2], ids[0])]);
