@@ -163,7 +163,7 @@ impl Metrics {
             ),
             connections_flooding: new.counter(
                 "tenure_connections_flooding_total",
-                "Connections closed because of a flood of frames without data.",
+                "Connections closed because of a flood of frames without data, or with errors.",
             ),
             requests_held_bytes: new.gauge(
                 "tenure_requests_held_bytes",

@@ -172,12 +172,12 @@ fn finds_a_read_that_an_earlier_answer_confirms() {
 
 #[test]
 fn finds_a_read_of_a_leader_that_is_deposed() {
-    finds(Bug::ReadUnconfirmed, 29, &["K1", "K5", "L15"]);
+    finds(Bug::ReadUnconfirmed, 14, &["K1", "K5", "L15"]);
 }
 
 #[test]
 fn finds_a_renewal_that_a_deposed_leader_answers() {
-    finds(Bug::RenewalByDeposed, 5, &["L1", "L4", "L15"]);
+    finds(Bug::RenewalByDeposed, 10, &["L1", "L4", "L15"]);
 }
 
 #[test]
@@ -249,8 +249,8 @@ fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
 
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 55, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 21, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L5"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L24"]);
 }
 
 #[test]

@@ -44,8 +44,8 @@ pub fn of(error: &anyhow::Error) -> Option<&'static str> {
     };
     Some(match message.strip_prefix("etcdserver: ").unwrap_or(message) {
         "mvcc: database space exceeded" => {
-            "if the quota is used up: delete keys, `tenure compact`, then `tenure alarm disarm`. If a disk is full: free \
-             space on it, and the alarm ends. `tenure status` shows which member has the alarm"
+            "if the quota or the memory of a member is used up: delete keys, then `tenure compact`. If a disk is full: free \
+             space on it. `tenure status` shows the alarm. If it stays although there is room, run `tenure alarm disarm`"
         }
         "no leader" => {
             "start the members that are down (`tenure status`). Without a leader, only `tenure get --serializable` and \

@@ -269,7 +269,7 @@ proptest! {
         let batches = if matches!(command, Command::LeaseStep(_)) { batches } else { Vec::new() };
         let ends_leases = matches!(command, Command::Write(Write::Revoke { .. }) | Command::LeaseStep(_));
         let jumps = matches!(command, Command::Jump { .. });
-        let is_dated = ends_leases || jumps || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT | BOUNDED_FORMAT);
+        let is_dated = ends_leases || jumps || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
         let unix_ms = if is_dated { unix_ms } else { 0 };
         let format = format_of_command(&command, user.as_ref());
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches };

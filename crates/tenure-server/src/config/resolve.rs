@@ -95,6 +95,9 @@ pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec
         0 => QUOTA_DEFAULT_BYTES,
         bytes => u64::try_from(bytes).unwrap_or(0),
     };
+    if (1..1 << 20).contains(&settings.int("memory-limit-bytes")) {
+        settings.refuse("memory-limit-bytes", "it is in bytes, so 512 MiB is 536870912");
+    }
     let max_request_bytes = settings.int("max-request-bytes");
     if max_request_bytes > REQUEST_WARN_BYTES {
         settings.warn(format!(

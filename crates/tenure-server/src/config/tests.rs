@@ -221,6 +221,7 @@ fn invalid_flags_are_refused_by_name() {
             &["--heartbeat-interval=300"],
             "--election-timeout \"1000\" is invalid: it must be at least five times",
         ),
+        (&["--memory-limit-bytes=512"], "it is in bytes"),
         (&["--snapshot-count=-1"], "must be 1 or more"),
         (&["--snapshot-count=99999999999999999999"], "must be a whole number"),
         (&["--max-concurrent-streams=0"], "must be from 1"),
