@@ -76,7 +76,7 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 
 #[test]
 fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
-    finds(Bug::ForecastNotCapped, 1, &["L1"]);
+    finds(Bug::ForecastNotCapped, 36, &["L1"]);
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn finds_a_held_resource_that_counts_as_free() {
 
 #[test]
 fn finds_a_renewal_that_forgets_the_grace_period() {
-    finds(Bug::RenewalWithoutGrace, 10, &["L20"]);
+    finds(Bug::RenewalWithoutGrace, 3, &["L20"]);
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
     finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 21, &["L24"]);
 }
 
 #[test]
