@@ -199,12 +199,12 @@ fn finds_a_member_that_applies_something_else() {
 
 #[test]
 fn finds_members_that_differ_and_go_on() {
-    finds(Bug::DivergenceUnseen, 26, &["S5"]);
+    finds(Bug::DivergenceUnseen, 6, &["S5"]);
 }
 
 #[test]
 fn finds_a_member_that_forgets_who_the_members_are() {
-    finds(Bug::CommitForgotten, 48, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
+    finds(Bug::CommitForgotten, 248, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn the_log_says_whether_a_member_still_belongs_to_its_cluster() {
 fn the_log_says_that_a_peer_belongs_to_another_cluster() {
     let etcds = Etcds::new();
     let members = [etcds.start(0, &[]), etcds.start(1, &["--initial-cluster-token=other"])];
-    for member in members {
+    for member in &members {
         member.stderr.wait_for(r#""error":"cluster ID mismatch""#);
         assert_eq!(member.stderr.find(ESTABLISHED), None);
     }
