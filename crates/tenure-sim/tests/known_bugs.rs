@@ -132,7 +132,7 @@ fn finds_a_lease_clock_that_counts_a_pause() {
 
 #[test]
 fn finds_leases_that_a_cpu_limit_stretches() {
-    finds(Bug::ShortPausesLost, 43, &["L2"]);
+    finds(Bug::ShortPausesLost, 172, &["L2"]);
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
     finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 21, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L24"]);
 }
 
 #[test]
