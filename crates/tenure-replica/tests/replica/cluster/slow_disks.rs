@@ -209,7 +209,7 @@ fn life_under_a_cpu_limit(count: u64, runs_ms: u64, pause_ms: u64, fsync_ms: u64
         let is_paused = at % (runs_ms + pause_ms) >= runs_ms;
         cluster.nodes.get_mut(&leader).expect("it runs").paused = is_paused;
         if !is_paused {
-            if at % (runs_ms + pause_ms) % 10 == 0 {
+            if (at % (runs_ms + pause_ms)).is_multiple_of(10) {
                 renewals.push((cluster.ask(leader, renewal), cluster.now));
             }
             renewals.retain(|(ticket, sent)| {
