@@ -110,7 +110,7 @@ class Store:
         yield "nested transaction, 18,000 scans", post("/v3/kv/txn", nested(newest, 30, 30, 20))
         get = {"request_range": {"key": ALL["key"]}}
         yield "nested transaction, 18,000 gets", post("/v3/kv/txn", nested(get, 30, 30, 20))
-        puts = [{"request_put": {"key": text(f"p{n}")}} for n in range(14_400)]
+        puts: list[object] = [{"request_put": {"key": text(f"p{n}")}} for n in range(14_400)]
         for count in (24, 24, 25):
             puts = [{"request_txn": {"success": puts[at : at + count]}} for at in range(0, len(puts), count)]
         for level in range(24):
