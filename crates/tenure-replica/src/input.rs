@@ -22,9 +22,9 @@ pub enum Input {
         user: Arc<str>,
         request: Box<Input>,
     },
-    /// A write whose client waits for this long. Other writes fail after the request timeout. [`Input::Of`] goes around this.
+    /// A write whose client's timeout is known. [`Input::Of`] goes around this.
     Within {
-        timeout: Nanos,
+        timeout: ClientTimeout,
         write: Box<Input>,
     },
     /// Propose a change. The response is sent when it is applied.
@@ -114,6 +114,18 @@ pub enum Input {
         ticket: Ticket,
         to: MemberId,
     },
+}
+
+/// How long the client of a write waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientTimeout {
+    /// The write fails after the request timeout.
+    #[default]
+    Unknown,
+    /// The same, but the client needs an early error to try another member if only this member's disk is slow.
+    InAHurry,
+    /// The write may wait for this long, if that is longer than the request timeout.
+    After(Nanos),
 }
 
 impl Input {

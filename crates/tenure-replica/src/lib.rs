@@ -450,7 +450,7 @@ impl Replica {
     fn propose_own(&mut self, now: Nanos, write: Option<Write>) {
         if let Some(write) = write {
             self.proposals
-                .add(None, None, write, now, Nanos::ZERO)
+                .add(None, None, write, now, input::ClientTimeout::Unknown)
                 .expect("the replica's own writes are always taken");
         }
     }

@@ -15,6 +15,7 @@ use crate::consensus::USER_UNCOMMITTED_MAX;
 use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Proposal};
 use crate::ids::{ProposalId, Ticket};
+use crate::input::ClientTimeout;
 use crate::message::Why;
 use crate::room;
 use crate::stalls::Patience;
@@ -32,8 +33,7 @@ pub(crate) struct Pending {
     /// `None` if the replica itself proposed it.
     pub(crate) ticket: Option<Ticket>,
     pub(crate) since: Nanos,
-    /// How long its client waits. 0 if that is unknown.
-    pub(crate) timeout: Nanos,
+    pub(crate) timeout: ClientTimeout,
     is_renewal: bool,
     /// A physical compaction. Its response is sent once the old versions are deleted, also in the checkpoint.
     pub(crate) physical: bool,
@@ -128,7 +128,7 @@ impl Proposals {
         user: Option<Arc<str>>,
         write: Write,
         now: Nanos,
-        timeout: Nanos,
+        timeout: ClientTimeout,
     ) -> Result<(), Failure> {
         let bytes = weight(&write) + user.as_deref().map_or(0, str::len);
         // Its entry might not fit into a message to the other members.

@@ -5,6 +5,7 @@ use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::Nanos;
 
 use crate::config::Config;
+use crate::input::ClientTimeout;
 
 /// A link that carries this many bytes a second is slow, not stalled.
 const LINK_BYTES_PER_SECOND: u64 = 256 << 10;
@@ -47,19 +48,23 @@ pub(crate) enum Stall {
 /// How long requests may wait at present.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// For renewals. It is the shortest: their clients must try another member before the leases expire.
+    /// For renewals. It is the hurried: their clients must try another member before the leases expire.
     pub(crate) renewal: Nanos,
     /// For reads, and for writes whose client has no longer timeout.
     pub(crate) request: Nanos,
-    /// The bounds for writes whose client has a timeout.
-    shortest: Nanos,
+    /// For writes whose client is in a hurry.
+    hurried: Nanos,
+    /// The limit for writes whose client has a timeout.
     longest: Nanos,
 }
 
 impl Patience {
-    /// For a write whose client waits for `timeout`, which is 0 if it is unknown.
-    pub(crate) fn write(self, timeout: Nanos) -> Nanos {
-        if timeout == Nanos::ZERO { self.request } else { timeout.min(self.longest).max(self.shortest) }
+    pub(crate) fn write(self, timeout: ClientTimeout) -> Nanos {
+        match timeout {
+            ClientTimeout::Unknown => self.request,
+            ClientTimeout::InAHurry => self.hurried,
+            ClientTimeout::After(timeout) => timeout.min(self.longest).max(self.request),
+        }
     }
 }
 
@@ -156,13 +161,13 @@ impl Stalls {
     pub(crate) fn patience(&self, bugs: Bugs) -> Patience {
         let (early, request) = (self.election_timeout, self.request_timeout);
         match self.stall {
-            None => Patience { renewal: request, request, shortest: request, longest: CLIENT_TIMEOUT_MAX },
+            None => Patience { renewal: request, request, hurried: request, longest: CLIENT_TIMEOUT_MAX },
             Some(Stall::Disks) if !bugs.has(Bug::StallFailsWrites) => {
                 // If only this disk lacks the entries, a client in a hurry is better off at another member.
-                let shortest = if self.is_behind { early } else { request };
-                Patience { renewal: early, request, shortest, longest: CLIENT_TIMEOUT_MAX }
+                let hurried = if self.is_behind { early } else { request };
+                Patience { renewal: early, request, hurried, longest: CLIENT_TIMEOUT_MAX }
             }
-            Some(_) => Patience { renewal: early, request: early, shortest: early, longest: early },
+            Some(_) => Patience { renewal: early, request: early, hurried: early, longest: early },
         }
     }
 
@@ -195,11 +200,12 @@ impl Stalls {
         match (self.stall, self.open_since) {
             (Some(Stall::Links), _) => true,
             (Some(Stall::Disks), Some(open)) => {
-                // An election needs two fsyncs within one to two election timeouts. If it may fail, this disk gets more time.
+                // An election needs two fsyncs within two election timeouts. A commit takes up to two as well, because it may have to wait
+                // for one that is running. If the election may fail, this disk gets more time.
                 let election = self.election_timeout;
                 let others_are_quick = self.outrun_since.is_some_and(|since| {
                     since <= open + Nanos(election.0 / 2)
-                        || (since <= open + election && since + election <= now)
+                        || (since <= open + Nanos(election.0 * 2) && since + election <= now)
                 });
                 // Or they have waited for this disk for long, or may reach a member that this one does not.
                 let since = if reaches_all { self.outrun_since } else { Some(open) };

@@ -20,6 +20,7 @@ mod pacer;
 mod permission;
 mod reflection;
 pub(crate) mod renewers;
+mod rust_client;
 pub(crate) mod tenure;
 
 use std::future::Future;

@@ -5,7 +5,6 @@ mod renew;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use tenure_mailbox::Sender;
 use tenure_replica::effect::{
@@ -14,7 +13,7 @@ use tenure_replica::effect::{
 };
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{
-    AuthRead, Consistency, Input, LeaseCursor, LeaseQuery, QueueQuery, Rank, Read, WatchInput,
+    AuthRead, ClientTimeout, Consistency, Input, LeaseCursor, LeaseQuery, QueueQuery, Rank, Read, WatchInput,
 };
 use tenure_state::HashKv;
 use tenure_state::applied::{AuthSettings, DeleteReply, Granted, PutReply, Reply, Role, TxnReply, User};
@@ -42,28 +41,23 @@ macro_rules! only {
 }
 use only;
 
-/// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of a client that wants an early error from a member whose disk hangs, to try another one.
-pub(crate) const IN_A_HURRY: Duration = Duration::from_nanos(1);
-
 tokio::task_local! {
     /// How long the client of the current call waits.
-    static CLIENT_TIMEOUT: Duration;
+    static CLIENT_TIMEOUT: ClientTimeout;
 }
 
-/// Runs a part of a call whose client waits for `timeout`. Its writes may wait for as long.
-pub(crate) fn within<T>(timeout: Duration, work: impl FnOnce() -> T) -> T {
-    if timeout > SHORT_TIMEOUT || timeout == IN_A_HURRY {
-        CLIENT_TIMEOUT.sync_scope(timeout, work)
-    } else {
-        work()
-    }
+/// Runs a part of a call. Its writes wait as long as its client.
+pub(crate) fn within<T>(timeout: ClientTimeout, work: impl FnOnce() -> T) -> T {
+    if timeout == ClientTimeout::Unknown { work() } else { CLIENT_TIMEOUT.sync_scope(timeout, work) }
 }
 
 /// Gives the timeout of the current call to work that runs in a task of its own.
 pub(crate) fn within_call<F: Future>(work: F) -> impl Future<Output = F::Output> {
-    CLIENT_TIMEOUT.scope(CLIENT_TIMEOUT.try_with(Duration::clone).unwrap_or_default(), work)
+    CLIENT_TIMEOUT.scope(client_timeout(), work)
+}
+
+fn client_timeout() -> ClientTimeout {
+    CLIENT_TIMEOUT.try_with(|timeout| *timeout).unwrap_or_default()
 }
 
 /// Sends requests to the replica, each with a response of its own type. Cheap to clone.
@@ -138,8 +132,8 @@ impl Handle {
         let ticket = self.ticket();
         let response = |answer| if let Answer::Applied(reply) = answer { response(reply) } else { None };
         let mut input = Input::Write { ticket, write };
-        if let Ok(timeout @ 1..) = CLIENT_TIMEOUT.try_with(Duration::as_nanos) {
-            let timeout = u64::try_from(timeout).map_or(Nanos::MAX, Nanos);
+        let timeout = client_timeout();
+        if timeout != ClientTimeout::Unknown {
             input = Input::Within { timeout, write: Box::new(input) };
         }
         let (header, (revision, response)) = self.ask(ticket, input, response).await?;

@@ -8,7 +8,7 @@ use tenure_state::ids::{MemberId, Nanos};
 
 use crate::effect::{Answer, Effect, Failure, Halt};
 use crate::ids::{ProposalId, Ticket};
-use crate::input::{Consistency, Read, Snapshot};
+use crate::input::{ClientTimeout, Consistency, Read, Snapshot};
 use crate::log_loss::{self, LogLoss};
 use crate::membership::others;
 use crate::message::{Message, Raft, RaftKind, Why};
@@ -27,7 +27,7 @@ impl Replica {
     fn receive_from(&mut self, now: Nanos, user: Option<Arc<str>>, input: Input) {
         let (timeout, input) = match input {
             Input::Within { timeout, write } => (timeout, *write),
-            input => (Nanos::ZERO, input),
+            input => (ClientTimeout::Unknown, input),
         };
         match input {
             Input::Of { .. } | Input::Within { .. } => unreachable!("a request has one user and one timeout"),

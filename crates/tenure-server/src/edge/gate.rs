@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
+use tenure_replica::input::ClientTimeout;
+use tenure_state::ids::Nanos;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -17,11 +19,13 @@ use tonic::{Code, Status};
 use super::deadline::Deadline;
 use super::errors::{self, Invalid};
 use super::leader::{Leaderless, WhileLed};
-use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission};
+use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission, rust_client};
 use crate::handle;
 
 /// The API version of the client. It has no effect, but must be valid text.
 const CLIENT_API_VERSION: &str = "client-api-version";
+/// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// With the value `true`, the call is refused if there has been no leader for an election timeout, and a stream ends after three.
 const REQUIRE_LEADER: &str = "hasleader";
 
@@ -86,11 +90,7 @@ where
             Ok(deadline) => (deadline, None),
             Err(status) => (Deadline::Never, Some(status)),
         };
-        // Earlier Rust clients send no timeout, and leave a member only after an error.
-        let is_rust =
-            || headers.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"tenure-client/"));
-        let timeout =
-            deadline.timeout().or_else(|| is_rust().then_some(handle::IN_A_HURRY)).unwrap_or_default();
+        let timeout = client_timeout(deadline.timeout(), headers);
         let state = if malformed.is_some() {
             State::Refused(malformed)
         } else if is_refused {
@@ -112,12 +112,23 @@ where
     }
 }
 
+fn client_timeout(sent: Option<Duration>, headers: &http::HeaderMap) -> ClientTimeout {
+    match sent {
+        Some(timeout) if timeout > SHORT_TIMEOUT => {
+            ClientTimeout::After(u64::try_from(timeout.as_nanos()).map_or(Nanos::MAX, Nanos))
+        }
+        // Earlier Rust clients send no timeout, and leave a member only after an error.
+        None if rust_client::is_early(headers) => ClientTimeout::InAHurry,
+        Some(_) | None => ClientTimeout::Unknown,
+    }
+}
+
 /// A request that has passed the checks or was refused.
 pub(super) struct Passing<F> {
     state: State<F>,
     /// When it has passed, the call is dropped with its unfinished work. A write that was proposed may still be applied.
     deadline: Deadline,
-    timeout: Duration,
+    timeout: ClientTimeout,
     wording: Wording,
 }
 

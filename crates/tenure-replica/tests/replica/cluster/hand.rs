@@ -125,6 +125,8 @@ pub struct Cluster {
     pub latency: Nanos,
     /// Changes the default settings of members when they start.
     settings: fn(&mut Config),
+    /// The work in one turn, for members that start from now on.
+    pub slice_max: Option<usize>,
     pub next_ticket: u64,
 }
 
@@ -153,6 +155,7 @@ impl Cluster {
             cut: BTreeSet::new(),
             latency: LATENCY,
             settings,
+            slice_max: None,
             next_ticket: 0,
         };
         for member in &members {
@@ -167,7 +170,11 @@ impl Cluster {
         let mut config = config(id, life);
         (self.settings)(&mut config);
         let entry_format = config.entry_format;
-        let replica = Replica::new(config, disk.start(), self.now);
+        let mut start = disk.start();
+        if let Some(slice_max) = self.slice_max {
+            start.state.set_slice_max(slice_max);
+        }
+        let replica = Replica::new(config, start, self.now);
         let node = Node {
             replica,
             disk,

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use tenure_replica::effect::Failure;
 use tenure_replica::input::{Input, Pace};
 use tenure_replica::message::Message;
+use tenure_state::command::{DeleteRange, Write};
 use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::key::KeyRange;
 
-use super::hand::{Cluster, ms};
+use super::hand::{Cluster, ELECTION, ms, put};
 
 const LEASES: i64 = 900;
 
@@ -72,4 +75,30 @@ fn a_leader_that_ignores_the_wait_of_followers_still_gets_few_messages() {
 fn waiting_renewals_are_no_stall_with_a_short_election_timeout() {
     let cluster = Cluster::with(3, |config| (config.election_timeout, config.heartbeat) = (ms(150), ms(15)));
     assert!(round(cluster, |_| {}).waited_max <= ms(37));
+}
+
+#[test]
+fn a_member_without_a_leader_fails_renewals_even_in_a_long_entry() {
+    let mut cluster = Cluster::of(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    cluster.grant(leader, 7, Nanos::from_secs(60));
+    // The follower deletes two keys in each turn, and so needs 1.25 s.
+    cluster.slice_max = Some(2);
+    cluster.kill(follower);
+    cluster.restart(follower);
+    for key in 0..5000 {
+        cluster.ask(leader, |ticket| Input::Write { ticket, write: put(&format!("k{key}"), 0) });
+    }
+    cluster.run(ms(500));
+    let write = Write::DeleteRange(DeleteRange { range: KeyRange::prefix("k".into()), prev: false });
+    cluster.ask(leader, |ticket| Input::Write { ticket, write });
+    cluster.until("the entry begins", |cluster| cluster.nodes[&follower].replica.is_behind());
+
+    cluster.isolate(follower);
+    let (ids, begun) = (vec![LeaseId(7)], cluster.now);
+    let renewal = |ticket| Input::Renew { ticket, ids, pace: Pace::Blocked, only_exceptions: false };
+    let ticket = cluster.ask(follower, renewal);
+    assert_eq!(cluster.answer(follower, ticket).map(|_| ()), Err(Failure::NoLeader));
+    assert!(cluster.now <= begun + ELECTION + ms(5), "{}", cluster.now - begun);
+    assert!(cluster.nodes[&follower].replica.is_behind());
 }

@@ -2,7 +2,7 @@
 
 use tenure_replica::effect::{Answer, Failure};
 use tenure_replica::ids::Ticket;
-use tenure_replica::input::{Input, Pace, Read};
+use tenure_replica::input::{ClientTimeout, Input, Pace, Read};
 use tenure_state::command::{MemberChange, Renewal, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos};
 
@@ -103,17 +103,25 @@ fn a_busy_leader_whose_disk_hangs_is_replaced_after_an_election_timeout() {
 
 #[test]
 fn a_leader_whose_disk_hangs_soon_hands_over_to_a_slow_member() {
-    let (mut cluster, ids) = started(3);
-    slow_down(&mut cluster, &ids, ms(600));
-    slow_down(&mut cluster, &ids[..1], Nanos::from_secs(600));
-    for _ in 0..200 {
-        cluster.ask(ids[0], write(put("k", 0)));
-        cluster.run(ms(10));
+    for are_busy in [false, true] {
+        let (mut cluster, ids) = started(3);
+        slow_down(&mut cluster, &ids, ms(600));
+        if are_busy {
+            // The next entries wait for two fsyncs of the followers.
+            for node in cluster.nodes.values_mut().filter(|node| !node.replica.is_active_leader()) {
+                node.disk.syncing = Some((cluster.now + ms(590), node.disk.appends.len()));
+            }
+        }
+        slow_down(&mut cluster, &ids[..1], Nanos::from_secs(600));
+        for _ in 0..if are_busy { 250 } else { 200 } {
+            cluster.ask(ids[0], write(put("k", 0)));
+            cluster.run(ms(10));
+        }
+        assert!(!cluster.nodes[&ids[0]].replica.is_active_leader(), "busy: {are_busy}");
+        cluster.until("another leader", |cluster| {
+            ids[1..].iter().any(|id| cluster.nodes[id].replica.is_active_leader())
+        });
     }
-    assert!(!cluster.nodes[&ids[0]].replica.is_active_leader());
-    cluster.until("another leader", |cluster| {
-        ids[1..].iter().any(|id| cluster.nodes[id].replica.is_active_leader())
-    });
 }
 
 #[test]
@@ -122,7 +130,7 @@ fn a_client_in_a_hurry_is_sent_away_only_if_other_disks_are_faster() {
         let (mut cluster, ids) = started(3);
         slow_down(&mut cluster, &ids[slow], Nanos::from_secs(600));
         let hasty = cluster.ask(ids[2], |ticket| Input::Within {
-            timeout: Nanos(1),
+            timeout: ClientTimeout::InAHurry,
             write: Box::new(write(put("k", 0))(ticket)),
         });
         let begun = cluster.now;
@@ -150,7 +158,7 @@ fn a_write_waits_for_the_timeout_of_its_client_and_a_renewal_does_not() {
         let id = ids[via];
         slow_down(&mut cluster, &ids, Nanos::from_secs(10));
         let mut within = |seconds, request| {
-            let timeout = Nanos::from_secs(seconds);
+            let timeout = ClientTimeout::After(Nanos::from_secs(seconds));
             cluster.ask(id, |ticket| Input::Within { timeout, write: Box::new(write(request)(ticket)) })
         };
         let (patient, less_patient) = (within(30, put("k", 0)), within(9, put("k", 0)));

@@ -14,7 +14,7 @@ use tenure_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tenure_proto::etcdserverpb::watch_client::WatchClient;
 use tenure_replica::Input;
 use tenure_replica::effect::{Answer, Failure, RangePage, Status as MemberStatus, TimeToLive, TxnPage};
-use tenure_replica::input::{Consistency, Read};
+use tenure_replica::input::{ClientTimeout, Consistency, Read};
 use tenure_state::applied::{PutReply, Reply, TxnReply};
 use tenure_state::command::{Alarm, AlarmAction, LeaseTerms, MemberChange, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
@@ -324,19 +324,20 @@ async fn only_calls_that_require_a_leader_are_refused_without_one() {
     check(kv.put(required()).await, Code::Unavailable, "etcdserver: no leader");
 }
 
-/// Does not use a connection of tonic, which has its own timeouts at both ends.
+/// Does not use a connection of tonic, which has its own timeouts at both ends, and its own user agent.
+async fn put_with(fake: &Fake, headers: &[(&str, &str)]) -> Result<(), Status> {
+    let message = put_of(1).encode_to_vec();
+    let framed = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
+    let request = http::Request::post("/etcdserverpb.KV/Put").header("content-type", "application/grpc");
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let request = request.body(Body::new(Full::new(Bytes::from(framed))));
+    let Ok(response) = services(fake.ctx.clone()).call(request.expect("a request")).await;
+    Status::from_header_map(response.headers()).map_or(Ok(()), Err)
+}
+
 #[tokio::test]
 async fn a_call_ends_with_its_timeout() {
-    let put = async |fake: &Fake, timeout: &str| {
-        let message = put_of(1).encode_to_vec();
-        let framed = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
-        let request = http::Request::post("/etcdserverpb.KV/Put")
-            .header("content-type", "application/grpc")
-            .header("grpc-timeout", timeout)
-            .body(Body::new(Full::new(Bytes::from(framed))));
-        let Ok(response) = services(fake.ctx.clone()).call(request.expect("a request")).await;
-        Status::from_header_map(response.headers()).map_or(Ok(()), Err)
-    };
+    let put = async |fake: &Fake, timeout: &str| put_with(fake, &[("grpc-timeout", timeout)]).await;
     let silent = Fake::new(|_| None);
     for timeout in ["0S", "1n", "20m"] {
         check(put(&silent, timeout).await, Code::DeadlineExceeded, "context deadline exceeded");
@@ -345,10 +346,25 @@ async fn a_call_ends_with_its_timeout() {
     check(put(&silent, "5x").await, Code::Internal, malformed);
     put(&putting(), "5S").await.expect("there is time");
     let patient = Fake::new(|input| match input {
-        Input::Within { timeout, .. } if timeout == Nanos::from_secs(3600) => Some(Err(Failure::TimedOut)),
+        Input::Within { timeout, .. } if timeout == ClientTimeout::After(Nanos::from_secs(3600)) => {
+            Some(Err(Failure::TimedOut))
+        }
         other => panic!("the replica does not learn the timeout: {other:?}"),
     });
     check(put(&patient, "1H").await, Code::Unavailable, "etcdserver: request timed out");
+}
+
+#[tokio::test]
+async fn only_rust_clients_that_send_no_timeout_are_in_a_hurry() {
+    let fake = Fake::new(|input| match input {
+        Input::Within { timeout: ClientTimeout::InAHurry, .. } => Some(Err(Failure::TimedOut)),
+        _ => Some(Err(Failure::NoLeader)),
+    });
+    let rust = ("user-agent", "tenure-client/0.1.0 tonic/0.14.6");
+    check(put_with(&fake, &[rust]).await, Code::Unavailable, "etcdserver: request timed out");
+    for headers in [&[rust, ("grpc-timeout", "5S")][..], &[("user-agent", "grpc-go/1.70.0")], &[]] {
+        check(put_with(&fake, headers).await, Code::Unavailable, "etcdserver: no leader");
+    }
 }
 
 #[tokio::test]

@@ -12,9 +12,8 @@ use tokio::sync::Notify;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use crate::edge::{Context, errors};
+use crate::edge::{Context, errors, rust_client};
 
-const USER_AGENT: &str = "tenure-client/0.1.0 ";
 /// `renew_leases` closes its stream right after the request. Programs with their own stream on the client's channel do not.
 const CLOSE_WAIT: Duration = Duration::from_millis(200);
 
@@ -27,7 +26,7 @@ pub(super) enum OldClient {
 
 impl OldClient {
     pub(super) fn of(metadata: &MetadataMap) -> Option<OldClient> {
-        let is_old = metadata.get("user-agent")?.as_bytes().starts_with(USER_AGENT.as_bytes());
+        let is_old = rust_client::is_early(metadata.as_ref());
         is_old.then(|| if metadata.contains_key("hasleader") { OldClient::Stream } else { OldClient::Once })
     }
 
