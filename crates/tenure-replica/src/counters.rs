@@ -34,6 +34,7 @@ impl Counters {
     }
 
     fn succeeded(&mut self, kind: Kind, reply: &Reply, applied: &Applied, is_leader: bool) {
+        self.put_bytes += applied.put_bytes;
         self.count_store_ops(reply, &applied.events);
         match (kind, reply) {
             (Kind::Grant, Reply::Grant { ttl, .. }) => {
@@ -95,8 +96,6 @@ impl Counters {
 
     /// Counts what an entry did to keys, as etcd does: each operation that ran, and a transaction if it had several.
     fn count_store_ops(&mut self, reply: &Reply, events: &[Event]) {
-        let puts = events.iter().map(|event| &event.record).filter(|record| !record.is_tombstone());
-        self.put_bytes += puts.map(|record| (record.key.len() + record.value.len()) as u64).sum::<u64>();
         match reply {
             Reply::Put(_) => self.puts += 1,
             Reply::DeleteRange(_) => self.deletes += 1,
@@ -104,8 +103,13 @@ impl Counters {
             // etcd deletes each key of a lease by itself, and all of them in one transaction.
             Reply::Revoke { .. } | Reply::RevokeAll { .. } | Reply::LeaseStep(_) => {
                 self.deletes += events.len() as u64;
-                let leases = events.chunk_by(|a, b| a.record.at.main == b.record.at.main);
-                self.txns += leases.filter(|keys| keys.len() > 1).count() as u64;
+                // Searches for the end of each revision, which can have millions of events.
+                let mut rest = events;
+                while let Some(first) = rest.first() {
+                    let count = rest.partition_point(|event| event.record.at.main == first.record.at.main);
+                    self.txns += u64::from(count > 1);
+                    rest = &rest[count..];
+                }
             }
             _ => {}
         }

@@ -131,11 +131,14 @@ impl MergedCheckpoint {
 }
 
 impl Checkpoint {
-    /// The approximate size in memory and on disk.
+    /// The approximate size in memory and on disk. The main loop needs it, so of very many changes, only a sample is weighed.
     pub fn bytes(&self) -> u64 {
-        self.changes.iter().map(weight).sum()
+        let step = 1 + self.changes.len() / WEIGHED_MAX;
+        self.changes.iter().step_by(step).map(weight).sum::<u64>() * step as u64
     }
 }
+
+const WEIGHED_MAX: usize = 50_000;
 
 /// The weight of a row without its keys and values.
 const ROW_BYTES: u64 = 64;

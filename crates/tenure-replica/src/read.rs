@@ -400,7 +400,7 @@ impl Reads {
             Read::TimeToLive { id, keys: true } if state.lease_key_count(id) > PAGE.records => {
                 self.start(ticket, LongRead::List(ListRead::keys(user, id, clock)));
             }
-            Read::TimeToLive { id, keys } if state.is_removing_leases() => {
+            Read::TimeToLive { id, keys } if state.is_changing_leases() => {
                 let list = if keys { ListRead::keys(user, id, clock) } else { ListRead::Lease { id, clock } };
                 self.start(ticket, LongRead::List(list));
             }

@@ -20,8 +20,8 @@ use crate::refusal::Refusal;
 pub enum Progress {
     Done(Applied),
     /// The entry has more work than one turn may do: call [`crate::State::resume`] until it is done. Until then its changes are
-    /// invisible. Only the lease clock and the renewals of a lease step take effect at once, and leases that end are
-    /// [removed a little early](crate::State::is_removing_leases).
+    /// invisible. Only the lease clock and the renewals of a lease step take effect at once, and leases are
+    /// [added and removed a little early](crate::State::is_changing_leases).
     Unfinished,
 }
 
@@ -35,6 +35,8 @@ pub struct Applied {
     pub changes: Vec<Change>,
     /// The leases that ended. Descendants follow their root.
     pub ended: Vec<Arc<EndedLease>>,
+    /// The size of the keys and values that it has put.
+    pub put_bytes: u64,
     /// The [effort](crate::effort) of its last turn.
     pub effort: usize,
 }

@@ -8,16 +8,16 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::applied::{Applied, Change, EndCause, Granted, Progress, PutReply, Reply, StepReply};
+use crate::applied::{Applied, Change, EndCause, Progress, PutReply, Reply, StepReply};
 use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
-use crate::claim::{claim_key, queue_of};
 use crate::command::{
-    AuthChange, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease,
-    Put, PutLease, RESERVED_FORMAT, Renewal, Valid, Write,
+    AuthChange, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, Put, RESERVED_FORMAT, Renewal,
+    Write,
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
+use crate::grant::Granting;
 use crate::ids::{LeaseId, Nanos};
 use crate::permission::Checks;
 use crate::record::Event;
@@ -27,7 +27,7 @@ use crate::write::{Deleting, Draft};
 use crate::{State, Stats};
 
 /// The [effort](crate::effort) of an entry in one turn. This takes a few milliseconds.
-pub(crate) const SLICE_MAX: usize = 4_000;
+pub(crate) const SLICE_MAX: usize = 2_000;
 
 /// Copying, hashing and sorting this many bytes of a role takes one unit of effort.
 const AUTH_BYTES_PER_UNIT: u64 = 64;
@@ -46,8 +46,12 @@ impl Job {
         &self.draft.events
     }
 
-    pub(crate) fn is_removing_leases(&self) -> bool {
-        matches!(&self.work, Work::Trees(ending, _) if ending.is_removing())
+    pub(crate) fn is_changing_leases(&self) -> bool {
+        match &self.work {
+            Work::Grants(_) => true,
+            Work::Trees(ending, _) => ending.is_removing(),
+            Work::Authorize { .. } | Work::Renew { .. } | Work::Delete(_) | Work::Txn(_) => false,
+        }
     }
 }
 
@@ -67,6 +71,7 @@ enum Work {
         user: Option<Arc<str>>,
         at: Nanos,
     },
+    Grants(Granting),
     Delete(Deleting),
     Txn(Box<Executing>),
     Trees(Ending, AfterTrees),
@@ -130,8 +135,8 @@ impl State {
         self.mvcc.publish(draft.revision());
         self.applied = index;
         while self.keep_next(&mut draft) {}
-        let Draft { events, changes, ended, effort, .. } = draft;
-        Progress::Done(Applied { reply, events, changes, ended, effort: effort.spent() })
+        let Draft { events, changes, ended, put_bytes, effort, .. } = draft;
+        Progress::Done(Applied { reply, events, changes, ended, put_bytes, effort: effort.spent() })
     }
 
     fn begin(&mut self, entry: &Entry, draft: &mut Draft) -> Result<Turn, Refusal> {
@@ -193,7 +198,6 @@ impl State {
         at: Nanos,
         draft: &mut Draft,
     ) -> Result<Turn, Refusal> {
-        let name = user.map(|name| &**name);
         let reply = match write {
             Write::Put(put) => self.apply_put(put, draft)?,
             Write::DeleteRange(delete) => {
@@ -206,12 +210,9 @@ impl State {
                 self.mvcc.compact(*revision)?;
                 Reply::Compact { revision: self.mvcc.revision() }
             }
-            Write::Grant(terms) => self.apply_grant(granted_to(name, terms), at, draft)?,
+            Write::Grant(terms) => self.apply_grant(terms, user.map(|name| &**name), at, draft)?,
             Write::GrantAll(leases) => {
-                draft.effort.spend(leases.len());
-                let grant = |lease: &Valid<NewLease>| self.grant_with_keys(lease, name, at, draft);
-                let results = leases.iter().map(grant).collect();
-                Reply::GrantAll { results, revision: draft.revision() }
+                return self.work_on(Work::Grants(Granting::new(leases.clone(), user.cloned(), at)), draft);
             }
             Write::Renew(renewal) => {
                 let (checks, renewal, user) =
@@ -251,6 +252,7 @@ impl State {
             Work::Renew { checks, protected, renewal, user, at } => self
                 .find_protected(user.as_deref(), checks, protected, &mut draft.effort)
                 .then(|| self.apply_renewal(renewal, protected, *at, draft)),
+            Work::Grants(granting) => granting.advance(self, draft),
             Work::Delete(deleting) => deleting.advance(self, draft).map(Reply::DeleteRange),
             Work::Txn(executing) => executing.advance(self, draft)?.map(Reply::Txn),
             Work::Trees(ending, then) => ending
@@ -284,62 +286,6 @@ impl State {
             draft.changes.push(Change::Auth(row));
         }
         Ok(Reply::Auth { revision: self.mvcc.revision() })
-    }
-
-    fn apply_grant(&mut self, terms: LeaseTerms, at: Nanos, draft: &mut Draft) -> Result<Reply, Refusal> {
-        let LeaseTerms { id, ttl, .. } = terms;
-        draft.changes.push(Change::Lease(self.leases.grant(terms, at)?));
-        Ok(Reply::Grant { id, ttl, revision: draft.revision() })
-    }
-
-    /// Grants a lease, its claim and its keys in a revision of their own. Changes nothing if it refuses.
-    fn grant_with_keys(
-        &mut self,
-        lease: &NewLease,
-        user: Option<&str>,
-        at: Nanos,
-        draft: &mut Draft,
-    ) -> Result<Granted, Refusal> {
-        let NewLease { terms, claim, only_if_free, keys } = lease;
-        if terms.details().reserved && !self.auth.is_enabled() {
-            return Err(Refusal::AuthNotEnabled);
-        }
-        let terms = granted_to(user, terms);
-        let LeaseTerms { id, ttl, .. } = terms;
-        if let Some(row) = self.leases.get(id) {
-            let is_same = row.terms == terms;
-            return if is_same { Ok(Granted { id, ttl, existed: true }) } else { Err(Refusal::LeaseDiffers) };
-        }
-        self.leases.depth_below(terms.parent)?;
-        let resource = &terms.details().resource;
-        if *only_if_free && self.is_held(resource, draft) {
-            return Err(Refusal::ResourceHeld);
-        }
-        let claim = (!resource.is_empty()).then(|| (claim_key(resource, id), claim.clone()));
-        // It would keep its old place in the queue.
-        if claim.as_ref().is_some_and(|(key, _)| self.mvcc.latest(key).is_some()) {
-            return Err(Refusal::ClaimExists);
-        }
-        draft.changes.push(Change::Lease(self.leases.grant(terms.clone(), at)?));
-        for (key, value) in claim.into_iter().chain(keys.iter().cloned()) {
-            let put = Put { key, value: Some(value), lease: PutLease::Set(id), prev: false };
-            self.put(&put, draft).expect("a put with a value and a living lease is never refused");
-            if self.bugs.has(Bug::KeysInTwoRevisions) {
-                draft.next_revision();
-            }
-        }
-        if !self.bugs.has(Bug::GrantsShareRevision) {
-            draft.next_revision();
-        }
-        Ok(Granted { id, ttl, existed: false })
-    }
-
-    /// Whether any key queues for a resource, including those that this entry wrote.
-    fn is_held(&self, resource: &[u8], draft: &Draft) -> bool {
-        if self.bugs.has(Bug::HeldCountsAsFree) {
-            return false;
-        }
-        self.mvcc.keys_in(&queue_of(resource), None, draft.revision()).any(|(_, record)| record.is_some())
     }
 
     fn apply_renewal(
@@ -472,13 +418,5 @@ impl State {
             keys.dedup();
         }
         keys
-    }
-}
-
-/// The terms with the user who asked for the lease. The user comes from the entry, so that clients cannot name another one.
-fn granted_to(user: Option<&str>, terms: &LeaseTerms) -> LeaseTerms {
-    match user {
-        Some(user) => terms.clone().with(LeaseDetails { user: user.into(), ..terms.details().clone() }),
-        None => terms.clone(),
     }
 }

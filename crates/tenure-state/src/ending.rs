@@ -28,7 +28,7 @@ pub(crate) struct Ending {
     /// The first key of each lease that still has one.
     first_keys: BinaryHeap<Reverse<Bytes>>,
     leases: Due,
-    /// How many keys were described and have no room in the draft yet.
+    /// How many keys these leases have.
     key_count: usize,
     removed_count: usize,
 }
@@ -54,7 +54,7 @@ impl Ending {
         None
     }
 
-    /// See [`State::is_removing_leases`].
+    /// See [`State::is_changing_leases`].
     pub(crate) fn is_removing(&self) -> bool {
         self.removed_count > 0
     }
@@ -69,8 +69,12 @@ impl Ending {
         let Some((root, deadline, descent)) = &mut self.tree else { return false };
         let Some(id) = descent.next(leases) else {
             self.tree = None;
+            // Each lease is reported as gone, and may be kept.
+            draft.reserve(self.key_count);
+            draft.changes.reserve(self.key_count + 2 * self.leases.len());
             return true;
         };
+        draft.described.reserve(descent.left_in_level());
         let (row, key_count) = (row_of(id), leases.key_count(id));
         self.leases.push((id, row.deadline.min(*deadline)));
         self.first_keys.extend(leases.keys_of(id).next().cloned().map(Reverse));
@@ -81,7 +85,6 @@ impl Ending {
 
     fn delete_next(&mut self, state: &mut State, draft: &mut Draft) -> bool {
         let Some(Reverse(key)) = self.first_keys.pop() else { return false };
-        draft.reserve(mem::take(&mut self.key_count));
         let record = state.mvcc.latest(&key).cloned().expect("a key on a lease lives");
         state.delete(&record, draft);
         if state.bugs.has(Bug::KeysInTwoRevisions) {

@@ -112,7 +112,7 @@ impl Forecast {
             return false;
         }
         if !state.leases.contains(id) {
-            return !self.leases.contains(id) && !state.is_removing_leases();
+            return !self.leases.contains(id) && !state.is_changing_leases();
         }
         self.leases.copy_from(&state.leases, id);
         let may_expire = self.leases.timing(id).is_some_and(|row| Some(row.deadline) <= self.expired_until);

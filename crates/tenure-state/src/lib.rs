@@ -12,6 +12,7 @@ mod ended;
 mod ending;
 mod fingerprint;
 mod forecast;
+mod grant;
 mod invariants;
 mod loader;
 mod mvcc;
@@ -129,7 +130,7 @@ impl State {
         self.leases.set_bugs(bugs);
     }
 
-    /// Sets how much [`effort`] an entry may take in one turn. The default is 4,000. It does not change results, so members may have
+    /// Sets how much [`effort`] an entry may take in one turn. The default is 2,000. It does not change results, so members may have
     /// different values. Tests use small values to reach [`Progress::Unfinished`](applied::Progress::Unfinished) quickly.
     pub fn set_slice_max(&mut self, units: usize) {
         assert!(units > 0, "a slice of nothing never ends");
@@ -212,10 +213,10 @@ impl State {
         self.job.is_some()
     }
 
-    /// Whether an unfinished entry has begun to remove leases. Unlike its other changes, this is visible. So until the entry is done, a
-    /// missing lease may still have keys, and an ended one may have a future revision.
-    pub fn is_removing_leases(&self) -> bool {
-        self.job.as_ref().is_some_and(Job::is_removing_leases)
+    /// Whether an unfinished entry has begun to add or remove leases. Unlike its other changes, this is visible. So until the entry is done,
+    /// a new lease may lack its keys, a missing lease may still have keys, and an ended one may have a future revision.
+    pub fn is_changing_leases(&self) -> bool {
+        self.job.as_ref().is_some_and(Job::is_changing_leases)
     }
 
     /// The events of the unfinished entry so far.

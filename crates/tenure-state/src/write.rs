@@ -32,6 +32,7 @@ pub(crate) struct Draft {
     /// The leases that end. They move to `ended` when the state keeps them.
     pub described: VecDeque<EndedLease>,
     pub ended: Vec<Arc<EndedLease>>,
+    pub put_bytes: u64,
     /// The date of the entry.
     pub unix_ms: u64,
     /// The user to name in the leases that the entry ends.
@@ -49,6 +50,7 @@ impl Draft {
             changes,
             described: VecDeque::new(),
             ended,
+            put_bytes: 0,
             unix_ms,
             revoked_by: None,
         }
@@ -192,6 +194,9 @@ impl State {
         let before = before.filter(|before| !before.is_tombstone());
         let prev = if is_again { self.mvcc.get(key, draft.main.before()).cloned() } else { before.clone() };
         draft.effort.spend(effort::of_record(&record));
+        if !record.is_tombstone() {
+            draft.put_bytes += (record.key.len() + record.value.len()) as u64;
+        }
         draft.changes.push(Change::Record(Arc::clone(&record)));
         draft.events.push(Event { record: Arc::clone(&record), prev });
         (record, before)

@@ -49,7 +49,7 @@ impl LongRead {
                 *looks = looks.saturating_sub(PAGE.records);
                 read.advance(state)
             }
-            LongRead::Ended(_) if state.is_removing_leases() => {
+            LongRead::Ended(_) if state.is_changing_leases() => {
                 *looks = looks.saturating_sub(PAGE.records);
                 None
             }

@@ -24,6 +24,10 @@ impl Descent {
         }
     }
 
+    pub(crate) fn left_in_level(&self) -> usize {
+        self.level.len() - self.position
+    }
+
     pub(crate) fn next(&mut self, table: &LeaseTable) -> Option<LeaseId> {
         if self.position == self.level.len() {
             (self.level, self.position) = (core::mem::take(&mut self.below), 0);

@@ -157,7 +157,7 @@ fn apply_sliced(state: &mut State, entry: &Entry, model: &Model) -> Applied {
                 let now = state.range(&everything(0)).expect("the present can be read");
                 assert!(now.records.iter().eq(model.at(model.revision()).values()), "nothing is seen yet");
                 for id in model.leases.keys() {
-                    assert!(state.lease(*id).is_some() || state.is_removing_leases());
+                    assert!(state.lease(*id).is_some() || state.is_changing_leases());
                     assert_eq!(state.lease_keys(*id), model.lease_keys(*id));
                 }
                 assert_eq!(events_from(state, model.revision() + 1), Ok(Vec::new()));

@@ -111,6 +111,23 @@ fn the_deletion_of_many_other_ranges_does_not_hold_up_the_renewal_of_a_claim() {
 }
 
 #[test]
+fn many_grants_hold_up_no_renewal_and_no_lease_is_reported_without_its_keys() {
+    let mut member = slow();
+    let before = member.replica.state().revision();
+    let grants = member.ask(Write::grant_all((2..100).map(|id| waiting(id, "lock")).collect()));
+    let renewal = send_renewal(&mut member, 1);
+    assert_eq!(remaining(&mut member, renewal), Some(Some(TTL)));
+    assert!(member.answer(grants).is_none(), "it is still being applied");
+    assert!(member.replica.state().lease(LeaseId(2)).is_some());
+
+    let (ticket, read) = (member.ticket(), Read::TimeToLive { id: LeaseId(2), keys: true });
+    member.turn(vec![Input::Read { ticket, read, consistency: Consistency::Serializable }]);
+    member.run(Nanos::from_millis(100));
+    let Some(Ok(Answer::TimeToLive(Some(lease)))) = member.answer(ticket) else { panic!("it lives") };
+    assert_eq!((lease.keys.len(), member.revisions[&ticket].0), (1, before.0 + 98));
+}
+
+#[test]
 fn no_lease_is_reported_as_gone_while_its_keys_are_visible() {
     let mut member = slow();
     let child =
