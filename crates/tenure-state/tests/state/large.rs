@@ -24,7 +24,9 @@ struct Log {
 
 impl Log {
     fn new() -> Log {
-        Log { state: State::new(), turns: 0, records: BTreeMap::new() }
+        let mut state = State::new();
+        state.set_slice_max(4_000);
+        Log { state, turns: 0, records: BTreeMap::new() }
     }
 
     fn apply(&mut self, command: impl Into<Command>) -> Applied {

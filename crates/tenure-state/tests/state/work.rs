@@ -26,6 +26,7 @@ struct Log {
 impl Log {
     fn new(format: u32) -> Log {
         let mut log = Log { state: State::new(), user: None, turns: 0 };
+        log.state.set_slice_max(4_000);
         log.done(Command::UseFormat { format });
         log
     }
