@@ -76,7 +76,7 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 
 #[test]
 fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
-    finds(Bug::ForecastNotCapped, 36, &["L1"]);
+    finds(Bug::ForecastNotCapped, 47, &["L1"]);
 }
 
 #[test]

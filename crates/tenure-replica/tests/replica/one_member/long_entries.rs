@@ -124,7 +124,7 @@ fn many_grants_hold_up_no_renewal_and_no_lease_is_reported_without_its_keys() {
     member.turn(vec![Input::Read { ticket, read, consistency: Consistency::Serializable }]);
     member.run(Nanos::from_millis(100));
     let Some(Ok(Answer::TimeToLive(Some(lease)))) = member.answer(ticket) else { panic!("it lives") };
-    assert_eq!((lease.keys.len(), member.revisions[&ticket].0), (1, before.0 + 98));
+    assert_eq!((lease.keys.finish().len(), member.revisions[&ticket].0), (1, before.0 + 98));
 }
 
 #[test]
