@@ -69,9 +69,10 @@ impl Ending {
         let Some((root, deadline, descent)) = &mut self.tree else { return false };
         let Some(id) = descent.next(leases) else {
             self.tree = None;
-            // Each lease is reported as gone, and may be kept.
-            draft.reserve(self.key_count);
-            draft.changes.reserve(self.key_count + 2 * self.leases.len());
+            if self.roots.len() == 0 {
+                // Each lease is reported as gone, and may be kept.
+                draft.reserve(self.key_count, 2 * self.leases.len());
+            }
             return true;
         };
         draft.described.reserve(descent.left_in_level());

@@ -72,10 +72,11 @@ impl Draft {
         self.sub = 0;
     }
 
-    /// Makes room for more records. Otherwise, one turn would have to copy all earlier ones.
-    pub fn reserve(&mut self, record_count: usize) {
+    /// Makes room for more records and other changes. Otherwise, one turn would have to copy all earlier ones. Growing again also copies
+    /// the room that is still unused.
+    pub fn reserve(&mut self, record_count: usize, other_count: usize) {
         self.events.reserve(record_count);
-        self.changes.reserve(record_count);
+        self.changes.reserve(record_count + other_count);
     }
 }
 
@@ -100,7 +101,7 @@ impl Deleting {
             if planned.is_spent() {
                 self.next = Some(key.clone());
                 let rest = state.mvcc.count(range, Some(key), draft.revision(), usize::MAX);
-                draft.reserve(records.len() + rest.count as usize);
+                draft.reserve(records.len() + rest.count as usize, 0);
                 break;
             }
             planned.spend(effort::of_key(key.len()));
