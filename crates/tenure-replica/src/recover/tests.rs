@@ -115,6 +115,7 @@ fn ended_leases_take_a_limited_number_of_rows() {
     let mut merged = MergedCheckpoint::default();
     merged.add(first);
     let mut state = State::first([member]);
+    state.set_slice_max(usize::MAX);
     let mut apply = |command: Command| {
         let entry = Entry::new(state.applied() + 1, term, command);
         let Progress::Done(applied) = state.apply(&entry) else { panic!("it takes one turn") };
