@@ -44,9 +44,12 @@ impl Log {
     fn apply(&mut self, command: impl Into<Command>) -> Applied {
         self.index += 1;
         let stamp = Some(Stamp { term: TERM, clock: self.clock });
-        match self.state.apply(&Entry { stamp, ..Entry::new(self.index, TERM, command) }) {
-            Progress::Done(applied) => applied,
-            Progress::Unfinished => unreachable!("leases without keys end in one turn"),
+        let mut progress = self.state.apply(&Entry { stamp, ..Entry::new(self.index, TERM, command) });
+        loop {
+            match progress {
+                Progress::Done(applied) => return applied,
+                Progress::Unfinished => progress = self.state.resume(),
+            }
         }
     }
 
