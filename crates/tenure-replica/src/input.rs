@@ -22,7 +22,7 @@ pub enum Input {
         user: Arc<str>,
         request: Box<Input>,
     },
-    /// A write whose client's timeout is known. [`Input::Of`] goes around this.
+    /// A write whose client waits differently from others. [`Input::Of`] goes around this.
     Within {
         timeout: ClientTimeout,
         write: Box<Input>,

@@ -138,6 +138,7 @@ impl Checkpoint {
     }
 }
 
+/// The most changes that [`Checkpoint::bytes`] looks at.
 const WEIGHED_MAX: usize = 50_000;
 
 /// The weight of a row without its keys and values.

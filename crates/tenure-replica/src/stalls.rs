@@ -48,7 +48,7 @@ pub(crate) enum Stall {
 /// How long requests may wait at present.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// For renewals. It is the hurried: their clients must try another member before the leases expire.
+    /// For renewals. It is the shortest: their clients must try another member before the leases expire.
     pub(crate) renewal: Nanos,
     /// For reads, and for writes whose client has no longer timeout.
     pub(crate) request: Nanos,

@@ -147,6 +147,7 @@ fn apply(state: &mut State, entry: &Entry) -> Applied {
 /// Applies an entry in turns of one key. Checks after each turn that nothing is visible yet.
 fn apply_sliced(state: &mut State, entry: &Entry, model: &Model) -> Applied {
     let stats = state.stats();
+    let is_grant = matches!(entry.command, Command::Write(Write::GrantAll(_)));
     let mut progress = state.apply(entry);
     loop {
         match progress {
@@ -157,7 +158,7 @@ fn apply_sliced(state: &mut State, entry: &Entry, model: &Model) -> Applied {
                 let now = state.range(&everything(0)).expect("the present can be read");
                 assert!(now.records.iter().eq(model.at(model.revision()).values()), "nothing is seen yet");
                 for id in model.leases.keys() {
-                    assert!(state.lease(*id).is_some() || state.is_changing_leases());
+                    assert!(state.lease(*id).is_some() || (state.is_changing_leases() && !is_grant));
                     assert_eq!(state.lease_keys(*id), model.lease_keys(*id));
                 }
                 assert_eq!(events_from(state, model.revision() + 1), Ok(Vec::new()));
