@@ -106,6 +106,8 @@ class Store:
         newest = {"request_range": {**ALL, "limit": 1, "sort_order": "DESCEND", "sort_target": "MOD"}}
         yield "read all keys, sorted", post("/v3/kv/range", {**ALL, "sort_order": "DESCEND", "sort_target": "MOD"})
         yield "hash all keys", post("/v3/maintenance/hashkv", {})
+        yield "defragment", post("/v3/maintenance/defragment", {})
+        yield "save a snapshot", post("/v3/maintenance/snapshot", {})
         yield "read-only transaction, 16 scans", post("/v3/kv/txn", {"success": [newest] * 16})
         yield "nested transaction, 18,000 scans", post("/v3/kv/txn", nested(newest, 30, 30, 20))
         get = {"request_range": {"key": ALL["key"]}}

@@ -26,8 +26,8 @@ use crate::txn::Executing;
 use crate::write::{Deleting, Draft};
 use crate::{State, Stats};
 
-/// The [effort](crate::effort) of an entry in one turn. This takes a few milliseconds.
-pub(crate) const SLICE_MAX: usize = 2_000;
+/// The [effort](crate::effort) of an entry in one turn. This takes 1 to 3 ms. A renewal at a follower waits for about five turns.
+pub(crate) const SLICE_MAX: usize = 500;
 
 /// Copying, hashing and sorting this many bytes of a role takes one unit of effort.
 const AUTH_BYTES_PER_UNIT: u64 = 64;

@@ -32,6 +32,10 @@ const FILE: &str = "data.mdb";
 const LOCK_BYTES: u64 = 8192;
 /// The smallest address space that is worth trying.
 const MAP_BYTES_MIN: usize = 1 << 26;
+/// Large writes are synced in pieces of this size. The log is on the same disk, and its fsync waits for the piece that is being synced.
+const PIECE_BYTES: usize = 4 << 20;
+/// What a row adds to a piece besides its data. Small rows are often on different pages.
+const ROW_OVERHEAD_BYTES: usize = 100;
 
 #[derive(Debug, Error)]
 pub enum StoreError {
@@ -133,7 +137,14 @@ impl Store {
     fn try_commit(&self, env: &Env, origin: Origin, merged: &MergedCheckpoint) -> heed::Result<()> {
         let rows = database(env)?;
         let mut txn = env.write_txn()?;
+        let mut unsynced_bytes = 0;
         for (key, value) in merged.rows(origin) {
+            if self.sync && unsynced_bytes >= PIECE_BYTES {
+                // These pages become valid only with the commit.
+                env.force_sync()?;
+                unsynced_bytes = 0;
+            }
+            unsynced_bytes += ROW_OVERHEAD_BYTES + key.len() + value.as_ref().map_or(0, |value| value.len());
             match value {
                 Some(value) => rows.put(&mut txn, &key, &value)?,
                 None => {

@@ -1,13 +1,14 @@
 //! Frees unused disk space: replaces the file by a copy without free pages.
 
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read, Write as _};
+use std::os::fd::OwnedFd;
 use std::sync::TryLockError;
 
 use heed::CompactionOption;
 
 use crate::files::{create_file, is_full, sync_dir, sync_file_in};
-use crate::store::{Store, StoreError};
+use crate::store::{Env, PIECE_BYTES, Store, StoreError};
 
 /// The copy, until it replaces the file.
 pub(super) const COPY: &str = "data.new";
@@ -25,14 +26,10 @@ impl Store {
             Err(TryLockError::Poisoned(_)) => unreachable!("nothing panics while it holds this lock"),
         };
         let env = open.as_ref().expect("open until it is closed");
-        let copied = (|| {
-            let mut file = create_file(&copy)?;
-            env.copy_to_file(&mut file, CompactionOption::Enabled).map_err(|error| match error {
-                heed::Error::Io(error) => error,
-                other => io::Error::other(other.to_string()),
-            })?;
+        let copied = create_file(&copy).and_then(|mut file| {
+            copy_in_pieces(env, &mut file)?;
             sync_file_in(&file, &self.dir)
-        })();
+        });
         if let Err(error) = copied {
             // Frees the space.
             let _ = fs::remove_file(&copy);
@@ -46,5 +43,33 @@ impl Store {
             sync_dir(&self.dir)
         });
         Ok(())
+    }
+}
+
+/// LMDB writes the whole copy in one call. A pipe lets another thread sync it in pieces.
+fn copy_in_pieces(env: &Env, file: &mut File) -> io::Result<()> {
+    let (reader, writer) = io::pipe()?;
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("defragment".to_owned());
+        let copying = thread.spawn_scoped(scope, || {
+            env.copy_to_file(&mut File::from(OwnedFd::from(writer)), CompactionOption::Enabled)
+        })?;
+        // An error closes the pipe, which ends the other thread.
+        let written = write_in_pieces(reader, file);
+        let copied = copying.join().expect("LMDB does not panic");
+        written.and(copied.map_err(|error| io::Error::other(error.to_string())))
+    })
+}
+
+fn write_in_pieces(mut reader: impl Read, file: &mut File) -> io::Result<()> {
+    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    loop {
+        piece.clear();
+        reader.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece)?;
+        file.write_all(&piece)?;
+        if piece.len() < PIECE_BYTES {
+            return Ok(());
+        }
+        file.sync_data()?;
     }
 }

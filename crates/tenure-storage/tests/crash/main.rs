@@ -5,4 +5,5 @@ mod ability;
 mod disk;
 mod every_byte;
 mod every_prefix;
+mod pieces;
 mod storage;

@@ -218,7 +218,9 @@ fn deleting_no_keys_keeps_the_revision() {
 fn a_slow_apply_does_not_count_as_a_disk_stall() {
     let now = Nanos::from_secs(100);
     let impatient = Config { election_timeout: Nanos::from_millis(100), ..config(1) };
-    let mut member = Member::with(Replica::new(impatient, Start::fresh(members()), now), now);
+    let mut start = Start::fresh(members());
+    start.state.set_slice_max(2_000);
+    let mut member = Member::with(Replica::new(impatient, start, now), now);
     for from in (0..25_000).step_by(2500) {
         let puts = (from..from + 2500)
             .map(|n| Input::Write { ticket: Ticket(1_000_000 + n), write: put(&format!("k{n:08}"), 0) });
