@@ -106,15 +106,23 @@ impl Message {
             Message::Log { term, index } => M::Log(pb::Log { term, index }),
             Message::LostLog { term, index } => M::LostLog(pb::LostLog { term, index }),
             Message::Behind { behind } => M::Behind(pb::Behind { behind }),
-            Message::Memory { bytes } => M::Memory(pb::Memory { bytes }),
+            Message::Memory { bytes } => {
+                return pb::Message { message: None, memory: Some(pb::Memory { bytes }) }
+                    .encode_to_vec()
+                    .into();
+            }
         };
-        pb::Message { message: Some(message) }.encode_to_vec().into()
+        pb::Message { message: Some(message), memory: None }.encode_to_vec().into()
     }
 
     /// Entries share the memory of `bytes`.
     pub fn decode(bytes: Bytes) -> Result<Message, MessageError> {
         use pb::message::Message as M;
-        Ok(match pb::Message::decode(bytes)?.message.ok_or(MessageError::UnknownKind)? {
+        let pb::Message { message, memory } = pb::Message::decode(bytes)?;
+        if let Some(pb::Memory { bytes }) = memory {
+            return Ok(Message::Memory { bytes });
+        }
+        Ok(match message.ok_or(MessageError::UnknownKind)? {
             M::Raft(raft) => Message::Raft(check(raft)?),
             M::Forward(forward) => Message::Forward { entries: forward.entries },
             M::NotProposed(not) => {
@@ -140,7 +148,6 @@ impl Message {
             M::Log(log) => Message::Log { term: log.term, index: log.index },
             M::LostLog(log) => Message::LostLog { term: log.term, index: log.index },
             M::Behind(pb::Behind { behind }) => Message::Behind { behind },
-            M::Memory(pb::Memory { bytes }) => Message::Memory { bytes },
         })
     }
 }
@@ -320,10 +327,12 @@ mod tests {
         assert_eq!(Message::decode(Bytes::new()), Err(MessageError::UnknownKind));
         assert!(matches!(Message::decode(Bytes::from_static(&[0xff])), Err(MessageError::Malformed(_))));
         let unknown = pb::Message {
+            memory: None,
             message: Some(pb::message::Message::Raft(pb::Raft { kind: 99, ..Default::default() })),
         };
         assert_eq!(Message::decode(unknown.encode_to_vec().into()), Err(MessageError::UnknownKind));
         let not_ascending = pb::Message {
+            memory: None,
             message: Some(pb::message::Message::Renew(pb::Renew {
                 ids: Bytes::from_static(&[2, 0]),
                 ..Default::default()
