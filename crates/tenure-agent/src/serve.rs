@@ -13,27 +13,19 @@
 //! # Ok(()) }
 //! ```
 
-mod access;
 mod api;
-mod call;
-mod catalog;
-mod changes;
 mod console;
 mod consul;
 mod context;
+mod copies;
 mod dns;
-mod events;
 mod fields;
-mod index;
+mod http;
 mod listen;
-mod live;
 mod local;
 mod metrics;
-mod pages;
 mod problem;
-mod pulse;
 mod routes;
-mod sets;
 mod settings;
 mod state_dir;
 mod tokens;

@@ -19,7 +19,7 @@ use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use tenure_client::LeaseId;
 
 use super::{
-    call::{Builder, Call, Response, invalid_parameter},
+    http::call::{Builder, Call, Response, invalid_parameter},
     problem::{Problem, Result},
 };
 

@@ -14,7 +14,7 @@ use hyper::{
 use rust_embed::Embed;
 
 use super::{
-    call::{Builder, Call, Response, content, empty},
+    http::call::{Builder, Call, Response, content, empty},
     problem::{Problem, Result},
 };
 

@@ -10,13 +10,10 @@ use tokio::{
 };
 
 use super::{
-    catalog::Catalog,
-    changes::Changes,
+    copies::{catalog::Catalog, changes::Changes, pulse::Pulse, sets::Sets},
     local::{Local, host_name},
     metrics::Metrics,
     problem::{Problem, Result},
-    pulse::Pulse,
-    sets::Sets,
     settings::{Settings, StartError},
     state_dir::StateDir,
     tokens::Tokens,

@@ -26,8 +26,8 @@ use tokio_rustls::TlsAcceptor;
 use self::patient::Patient;
 pub(super) use self::tls::Certificate;
 use super::{
-    access::Door,
     context::Context,
+    http::access::Door,
     routes,
     settings::{Listen, Settings, StartError, is_loopback},
 };

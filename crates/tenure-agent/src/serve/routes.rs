@@ -18,11 +18,12 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 
 use super::{
-    access::{Door, Need, authorize, check_site},
-    api,
-    call::{Builder, Call, Query, Response, content, json},
-    console, consul,
+    api, console, consul,
     context::Context,
+    http::{
+        access::{Door, Need, authorize, check_site},
+        call::{Builder, Call, Query, Response, content, json},
+    },
     problem::{Problem, Result},
 };
 

@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use serde_json::json;
 
 use crate::serve::{
-    call::{Builder, Call, Response, content, json},
+    http::call::{Builder, Call, Response, content, json},
     problem::Result,
 };
 

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::secrets::Secrets;
 use crate::serve::{
-    call::{Call, Response, json},
-    changes::Topic,
+    copies::changes::Topic,
+    http::call::{Call, Response, json},
     problem::Result,
 };
 

@@ -10,8 +10,10 @@ use hyper::{
 use crate::{
     reports::{members, status},
     serve::{
-        call::{Builder, Call, Response, json},
-        live::{self, One},
+        http::{
+            call::{Builder, Call, Response, json},
+            live::{self, One},
+        },
         problem::{Problem, Result},
     },
 };

@@ -10,12 +10,14 @@ use crate::{
     config::{Author, ConfigError, ConfigSet, Latest, Version, files::FileFormat, items::Items},
     reports,
     serve::{
-        call::{BODY_BYTES_MAX, Call, Response, json},
-        events::{self, Event},
-        live,
-        pages::Paging,
+        copies::sets::exists,
+        http::{
+            call::{BODY_BYTES_MAX, Call, Response, json},
+            events::{self, Event},
+            live,
+            pages::Paging,
+        },
         problem::{Problem, Result},
-        sets::exists,
     },
     view,
 };

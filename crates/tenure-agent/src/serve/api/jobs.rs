@@ -4,9 +4,11 @@ use crate::{
     cron,
     reports::jobs,
     serve::{
-        call::{Call, Response},
-        live,
-        pages::{Page, Paging},
+        http::{
+            call::{Call, Response},
+            live,
+            pages::{Page, Paging},
+        },
         problem::Result,
     },
 };

@@ -8,9 +8,11 @@ use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, etcdserver
 use super::{expected_revision, secrets::Secrets, with_tag};
 use crate::{
     serve::{
-        call::{BODY_BYTES_MAX, Call, Response, json},
-        live,
-        pages::{Page, Paging},
+        http::{
+            call::{BODY_BYTES_MAX, Call, Response, json},
+            live,
+            pages::{Page, Paging},
+        },
         problem::{Problem, Result},
     },
     view::{self, Text},

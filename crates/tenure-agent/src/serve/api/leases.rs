@@ -9,10 +9,12 @@ use super::{reason, secrets::Secrets};
 use crate::{
     reports::{self, explain},
     serve::{
-        call::{Call, Query, Response, invalid_parameter, json},
         context::Context,
-        live::{self, One},
-        pages::{Page, Paging},
+        http::{
+            call::{Call, Query, Response, invalid_parameter, json},
+            live::{self, One},
+            pages::{Page, Paging},
+        },
         problem::{Problem, Result},
     },
     view,

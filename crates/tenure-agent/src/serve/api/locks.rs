@@ -14,9 +14,11 @@ use crate::{
         locks::{self, Place, Target},
     },
     serve::{
-        call::{Call, Response, invalid_parameter, json},
-        live::{self, One},
-        pages::{Page, Paging},
+        http::{
+            call::{Call, Response, invalid_parameter, json},
+            live::{self, One},
+            pages::{Page, Paging},
+        },
         problem::{Problem, Result},
     },
     view,

@@ -4,8 +4,7 @@ use tenure_client::KeyRange;
 
 use crate::{
     serve::{
-        access::Need,
-        call::Call,
+        http::{access::Need, call::Call},
         problem::{Problem, Result},
     },
     view,

@@ -9,11 +9,13 @@ use super::{expected_lease, with_age};
 use crate::{
     reports,
     serve::{
-        call::{Call, Response, json},
-        catalog::{List, Scope},
-        events::{self, Event},
+        copies::catalog::{List, Scope},
+        http::{
+            call::{Call, Response, json},
+            events::{self, Event},
+            pages::{Page, Paging},
+        },
         local::split_id,
-        pages::{Page, Paging},
         problem::{Problem, Result},
     },
     services::{Instance, check_name},

@@ -12,12 +12,14 @@ use tokio::time::timeout;
 use crate::{
     reports::sessions::describe,
     serve::{
-        access::bearer,
-        call::{Builder, Call, Response, empty, header_text, json},
         context::Context,
         fields::Fields,
-        live,
-        pages::Paging,
+        http::{
+            access::bearer,
+            call::{Builder, Call, Response, empty, header_text, json},
+            live,
+            pages::Paging,
+        },
         problem::{Problem, Result},
     },
     view,

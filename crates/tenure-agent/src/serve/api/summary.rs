@@ -3,8 +3,10 @@
 use crate::{
     reports::summary,
     serve::{
-        call::{Call, Response},
-        live::{self, One},
+        http::{
+            call::{Call, Response},
+            live::{self, One},
+        },
         problem::{Problem, Result},
     },
 };

@@ -10,10 +10,12 @@ use super::{
 };
 use crate::{
     serve::{
-        access::Need,
         api::short,
-        call::{Call, Response, empty, invalid_parameter, json},
         fields::Fields,
+        http::{
+            access::Need,
+            call::{Call, Response, empty, invalid_parameter, json},
+        },
         local::{Own, split_id},
         problem::{Problem, Result},
     },

@@ -13,9 +13,11 @@ use super::{
 };
 use crate::{
     serve::{
-        access::Need,
-        call::{Call, Response, encode, encoded, json},
-        catalog::{List, Scope},
+        copies::catalog::{List, Scope},
+        http::{
+            access::Need,
+            call::{Call, Response, encode, encoded, json},
+        },
         problem::{Problem, Result},
     },
     services::{Instance, check_name},

@@ -13,9 +13,9 @@ use crate::{
         items::{Items, get, leaves, plain},
     },
     serve::{
-        call::{Builder, Call, Response, content, json},
+        copies::sets::exists,
+        http::call::{Builder, Call, Response, content, json},
         problem::{Problem, Result},
-        sets::exists,
     },
 };
 

@@ -6,10 +6,9 @@ use hyper::header::HeaderValue;
 use tokio::{sync::watch, time::timeout};
 
 use crate::serve::{
-    call::{Builder, Call, Response, invalid_parameter},
-    catalog::OUTDATED_AFTER,
     context::Context,
-    index,
+    copies::{catalog::OUTDATED_AFTER, index},
+    http::call::{Builder, Call, Response, invalid_parameter},
     problem::Result,
 };
 

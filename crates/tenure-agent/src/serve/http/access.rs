@@ -8,14 +8,14 @@ use hyper::{
     header::{AUTHORIZATION, HOST, ORIGIN},
 };
 
-use super::{
+use crate::serve::{
     problem::{Problem, Result},
     tokens::{Role, Tokens},
 };
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Need {
+pub(in crate::serve) enum Need {
     Nothing,
     /// The route checks the token of a web session itself. Proxies forward the headers of other websites to it.
     SessionToken,
@@ -31,23 +31,23 @@ pub(super) enum Need {
 
 /// The address at which a request has arrived.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Door {
+pub(in crate::serve) struct Door {
     /// Only this machine can connect.
-    pub(super) is_local: bool,
+    pub(in crate::serve) is_local: bool,
     /// Callers need no token.
-    pub(super) is_open: bool,
+    pub(in crate::serve) is_open: bool,
     /// A website could point its own name to this address. With TLS or a Unix socket, that does not help it.
-    pub(super) checks_host: bool,
+    pub(in crate::serve) checks_host: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Caller {
-    pub(super) role: Option<Role>,
+pub(in crate::serve) struct Caller {
+    pub(in crate::serve) role: Option<Role>,
     is_local: bool,
 }
 
 impl Caller {
-    pub(super) fn may(self, need: Need) -> bool {
+    pub(in crate::serve) fn may(self, need: Need) -> bool {
         match (need, self.role) {
             (Need::Nothing | Need::SessionToken, _) | (_, Some(Role::Admin)) => true,
             (Need::ServiceLists, _) => self.is_local || self.may(Need::Find),
@@ -70,7 +70,12 @@ impl Need {
     }
 }
 
-pub(super) fn authorize(headers: &HeaderMap, need: Need, door: Door, tokens: &Tokens) -> Result<Caller> {
+pub(in crate::serve) fn authorize(
+    headers: &HeaderMap,
+    need: Need,
+    door: Door,
+    tokens: &Tokens,
+) -> Result<Caller> {
     let token = token(headers, need);
     let known = token.and_then(|token| tokens.role(token));
     let caller = Caller { role: known.or(door.is_open.then_some(Role::Admin)), is_local: door.is_local };
@@ -96,13 +101,18 @@ fn token(headers: &HeaderMap, need: Need) -> Option<&[u8]> {
     own.map(|value| value.as_bytes()).find(|token| !token.is_empty()).or_else(|| bearer().map(str::as_bytes))
 }
 
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(in crate::serve) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 /// Refuses requests that a page of another website has caused. `hosts` are the names of this machine.
-pub(super) fn check_site(headers: &HeaderMap, need: Need, door: Door, hosts: &[String]) -> Result<()> {
+pub(in crate::serve) fn check_site(
+    headers: &HeaderMap,
+    need: Need,
+    door: Door,
+    hosts: &[String],
+) -> Result<()> {
     if need == Need::SessionToken {
         return Ok(());
     }

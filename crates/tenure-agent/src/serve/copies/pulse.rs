@@ -5,30 +5,30 @@ use std::{sync::Arc, time::Duration};
 use tenure_client::Client;
 use tokio::{sync::watch, time::sleep};
 
-use super::problem::{Problem, Result};
+use crate::serve::problem::{Problem, Result};
 
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
-pub(super) struct Pulse {
+pub(in crate::serve) struct Pulse {
     client: Client,
     /// `None` until the first attempt has ended.
     leader: watch::Sender<Option<Result<String>>>,
 }
 
 impl Pulse {
-    pub(super) fn new(client: Client) -> Pulse {
+    pub(in crate::serve) fn new(client: Client) -> Pulse {
         Pulse { client, leader: watch::Sender::new(None) }
     }
 
     /// The `host:port` of the leader.
-    pub(super) async fn leader(&self) -> Result<String> {
+    pub(in crate::serve) async fn leader(&self) -> Result<String> {
         let mut leader = self.leader.subscribe();
         let known = leader.wait_for(Option::is_some).await.expect("`self` has the sender");
         known.clone().expect("it was waited for")
     }
 
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(in crate::serve) async fn run(self: Arc<Self>) {
         loop {
             let leader = self.ask().await;
             let pause = if leader.is_ok() { PAUSE } else { PAUSE_AFTER_ERROR };

@@ -10,17 +10,17 @@ use std::{
 static LATEST: AtomicU64 = AtomicU64::new(0);
 
 /// It follows the clock, so that indexes also grow across restarts. Clients start again if an index goes back.
-pub(super) fn next() -> u64 {
+pub(in crate::serve) fn next() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
     LATEST.fetch_max(now, Ordering::Relaxed);
     LATEST.fetch_add(1, Ordering::Relaxed) + 1
 }
 
-pub(super) fn latest() -> u64 {
+pub(in crate::serve) fn latest() -> u64 {
     LATEST.load(Ordering::Relaxed)
 }
 
 /// Whether a client with the index `seen` knows the data with the index `current`. An index from the future is that of another agent.
-pub(super) fn covers(seen: u64, current: u64) -> bool {
+pub(in crate::serve) fn covers(seen: u64, current: u64) -> bool {
     (current..=latest()).contains(&seen)
 }

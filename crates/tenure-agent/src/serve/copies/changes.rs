@@ -13,7 +13,8 @@ use bytes::Bytes;
 use tenure_client::{Client, Notice, Watch, leases::WatchRequest};
 use tokio::{task::JoinHandle, time::timeout};
 
-use super::{index, problem::Result};
+use super::index;
+use crate::serve::problem::Result;
 
 /// Above this limit, the oldest watch ends.
 const TOPICS_MAX: usize = 256;
@@ -22,13 +23,13 @@ const TOPICS_MAX: usize = 256;
 const WATCH_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Topic {
+pub(in crate::serve) enum Topic {
     /// The states of all leases. A renewal in time is no change.
     Leases,
     Prefix(Bytes),
 }
 
-pub(super) struct Changes {
+pub(in crate::serve) struct Changes {
     client: Client,
     watches: Mutex<HashMap<Topic, Watching>>,
 }
@@ -39,12 +40,12 @@ struct Watching {
 }
 
 impl Changes {
-    pub(super) fn new(client: Client) -> Changes {
+    pub(in crate::serve) fn new(client: Client) -> Changes {
         Changes { client, watches: Mutex::default() }
     }
 
     /// What is read after this call is current for as long as later calls return the same version.
-    pub(super) async fn version(&self, topic: Topic) -> Result<u64> {
+    pub(in crate::serve) async fn version(&self, topic: Topic) -> Result<u64> {
         if let Some(watching) = self.lock().get(&topic).filter(|watching| !watching.task.is_finished()) {
             return Ok(watching.version);
         }

@@ -11,11 +11,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     call::{Builder, Call, Response, json},
-    context::Context,
     events::{self, Event},
     pages::Page,
-    problem::Result,
 };
+use crate::serve::{context::Context, problem::Result};
 
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 
@@ -24,7 +23,7 @@ const PAUSE_PER_READ: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// A response, or an event with the same content.
-pub(super) trait Document: Send + 'static {
+pub(in crate::serve) trait Document: Send + 'static {
     fn response(&self) -> Response;
     fn event(&self) -> Event;
 }
@@ -40,7 +39,7 @@ impl<T: Serialize + Send + 'static> Document for Page<T> {
 }
 
 /// A document that is no list.
-pub(super) struct One<T>(pub(super) T);
+pub(in crate::serve) struct One<T>(pub(in crate::serve) T);
 
 impl<T: Serialize + Send + 'static> Document for One<T> {
     fn response(&self) -> Response {
@@ -52,7 +51,7 @@ impl<T: Serialize + Send + 'static> Document for One<T> {
     }
 }
 
-pub(super) async fn respond<D, F>(
+pub(in crate::serve) async fn respond<D, F>(
     call: &Call,
     read: impl Fn(Arc<Context>) -> F + Send + Sync + 'static,
 ) -> Result<Response>

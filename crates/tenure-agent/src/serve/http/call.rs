@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
-use super::{
-    access::Caller,
+use super::access::Caller;
+use crate::serve::{
     context::Context,
     fields::Fields,
     problem::{Problem, Result},
@@ -23,28 +23,28 @@ use super::{
 };
 
 /// The limit for bodies, unless a route has a lower one. A value of 1.5 MiB fits into it as base64.
-pub(super) const BODY_BYTES_MAX: usize = 3 << 20;
+pub(in crate::serve) const BODY_BYTES_MAX: usize = 3 << 20;
 
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-pub(super) type Body = UnsyncBoxBody<Bytes, Problem>;
-pub(super) type Response = hyper::Response<Body>;
+pub(in crate::serve) type Body = UnsyncBoxBody<Bytes, Problem>;
+pub(in crate::serve) type Response = hyper::Response<Body>;
 
-pub(super) struct Call {
-    pub(super) agent: Arc<Context>,
-    pub(super) caller: Caller,
-    pub(super) headers: HeaderMap,
+pub(in crate::serve) struct Call {
+    pub(in crate::serve) agent: Arc<Context>,
+    pub(in crate::serve) caller: Caller,
+    pub(in crate::serve) headers: HeaderMap,
     /// The variable parts of the route, decoded.
-    pub(super) path: Vec<String>,
-    pub(super) query: Query,
-    pub(super) body: Incoming,
+    pub(in crate::serve) path: Vec<String>,
+    pub(in crate::serve) query: Query,
+    pub(in crate::serve) body: Incoming,
     /// Counts the body, and what is parsed from it, until the handler returns.
-    pub(super) memory: Vec<OwnedSemaphorePermit>,
+    pub(in crate::serve) memory: Vec<OwnedSemaphorePermit>,
 }
 
 impl Call {
     /// The body must be a JSON object, whatever its `Content-Type` says: `curl -d` sends that of a form.
-    pub(super) async fn object(&mut self, bytes_max: usize) -> Result<Map<String, Value>> {
+    pub(in crate::serve) async fn object(&mut self, bytes_max: usize) -> Result<Map<String, Value>> {
         let text = tenure_text::decode(&self.json_bytes(bytes_max).await?)
             .map_err(|why| Problem::invalid(format!("the body is not text: {why}")))?;
         if text.trim().is_empty() {
@@ -54,12 +54,12 @@ impl Call {
             .map_err(|error| Problem::invalid(format!("the body is not a JSON object: {error}")))
     }
 
-    pub(super) async fn fields(&mut self) -> Result<Fields> {
+    pub(in crate::serve) async fn fields(&mut self) -> Result<Fields> {
         self.object(BODY_BYTES_MAX).await.map(Fields::new)
     }
 
     /// Reads a body, and waits until there is memory to parse it as JSON.
-    pub(super) async fn json_bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
+    pub(in crate::serve) async fn json_bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
         let bytes = self.bytes(bytes_max).await?;
         // The caller reports a body that is not text.
         let needed = tenure_text::decode(&bytes).map_or(0, |text| parsed_bytes(&text));
@@ -67,7 +67,7 @@ impl Call {
         Ok(bytes)
     }
 
-    pub(super) async fn bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
+    pub(in crate::serve) async fn bytes(&mut self, bytes_max: usize) -> Result<Vec<u8>> {
         let too_large = || {
             let text = format!("the body is larger than the limit of {} KiB", bytes_max / 1024);
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
@@ -99,10 +99,10 @@ impl Call {
 
 /// The parameters of a URL, decoded. Each value is there as bytes, and as text in which invalid UTF-8 is replaced.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Query(Vec<(String, Vec<u8>, String)>);
+pub(in crate::serve) struct Query(Vec<(String, Vec<u8>, String)>);
 
 impl Query {
-    pub(super) fn parse(text: &str) -> Query {
+    pub(in crate::serve) fn parse(text: &str) -> Query {
         let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).collect::<Vec<u8>>();
         let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -114,30 +114,30 @@ impl Query {
     }
 
     /// All values of a parameter that are not empty.
-    pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+    pub(in crate::serve) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.0.iter().filter(move |(key, _, text)| key == name && !text.is_empty()).map(|(.., text)| &**text)
     }
 
     /// Empty if it is missing.
-    pub(super) fn bytes(&self, name: &str) -> Bytes {
+    pub(in crate::serve) fn bytes(&self, name: &str) -> Bytes {
         let found = self.0.iter().find(|(key, bytes, _)| key == name && !bytes.is_empty());
         found.map(|(_, bytes, _)| bytes.clone().into()).unwrap_or_default()
     }
 
-    pub(super) fn text(&self, name: &str) -> Option<&str> {
+    pub(in crate::serve) fn text(&self, name: &str) -> Option<&str> {
         self.all(name).next()
     }
 
-    pub(super) fn required(&self, name: &str) -> Result<&str> {
+    pub(in crate::serve) fn required(&self, name: &str) -> Result<&str> {
         self.text(name).ok_or_else(|| invalid_parameter(name, "is missing"))
     }
 
-    pub(super) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>> {
+    pub(in crate::serve) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>> {
         self.text(name).map(str::parse).transpose().map_err(|why| invalid_parameter(name, why))
     }
 
     /// A parameter without a value is on.
-    pub(super) fn switch(&self, name: &str) -> Result<bool> {
+    pub(in crate::serve) fn switch(&self, name: &str) -> Result<bool> {
         match self.text(name) {
             Some(text) => {
                 tenure_text::switch(text).ok_or_else(|| invalid_parameter(name, "use true or false"))
@@ -147,34 +147,34 @@ impl Query {
     }
 }
 
-pub(super) fn invalid_parameter(name: &str, why: impl Display) -> Problem {
+pub(in crate::serve) fn invalid_parameter(name: &str, why: impl Display) -> Problem {
     Problem::invalid(format!("parameter {name}: {why}"))
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Bytes {
+pub(in crate::serve) fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("all keys are texts").into()
 }
 
-pub(super) fn json(value: &impl Serialize) -> Response {
+pub(in crate::serve) fn json(value: &impl Serialize) -> Response {
     encoded(encode(value))
 }
 
 /// For JSON that was encoded earlier.
-pub(super) fn encoded(json: Bytes) -> Response {
+pub(in crate::serve) fn encoded(json: Bytes) -> Response {
     content("application/json", json)
 }
 
-pub(super) fn content(kind: &'static str, bytes: impl Into<Bytes>) -> Response {
+pub(in crate::serve) fn content(kind: &'static str, bytes: impl Into<Bytes>) -> Response {
     let body = Full::new(bytes.into()).map_err(|never: Infallible| match never {});
     Response::new(body.boxed_unsync()).with(CONTENT_TYPE, HeaderValue::from_static(kind))
 }
 
-pub(super) fn empty() -> Response {
+pub(in crate::serve) fn empty() -> Response {
     Response::default()
 }
 
 /// Completes a response in an expression.
-pub(super) trait Builder {
+pub(in crate::serve) trait Builder {
     fn with(self, name: impl IntoHeaderName, value: impl Into<HeaderValue>) -> Self;
     fn with_status(self, status: StatusCode) -> Self;
 }
@@ -192,7 +192,7 @@ impl<B> Builder for hyper::Response<B> {
 }
 
 /// Any text as the value of a header. Bytes other than visible ASCII are percent-encoded, and so are `%` and `+`.
-pub(super) fn header_text(text: &str) -> HeaderValue {
+pub(in crate::serve) fn header_text(text: &str) -> HeaderValue {
     const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+');
     let encoded = utf8_percent_encode(text, ENCODED).to_string();
     HeaderValue::try_from(encoded).expect("it is visible ASCII")

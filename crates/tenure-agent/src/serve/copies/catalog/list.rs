@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::{
-    serve::index,
+    serve::copies::index,
     services::{Change, Instance},
 };
 

@@ -9,11 +9,11 @@ use std::{
 use tenure_client::Client;
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
-use super::{
-    index,
-    problem::{Problem, Result},
+use super::index;
+use crate::{
+    config::{ConfigError, ConfigSet, Latest, Reader},
+    serve::problem::{Problem, Result},
 };
-use crate::config::{ConfigError, ConfigSet, Latest, Reader};
 
 /// Each set has two watches, and can have 512 KiB. Above this limit, the set that was not asked for the longest is dropped.
 const SETS_MAX: usize = 1000;
@@ -21,31 +21,31 @@ const SETS_MAX: usize = 1000;
 /// How long a response waits until the copy shows the change that the request has made.
 const ECHO_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(super) struct Sets {
+pub(in crate::serve) struct Sets {
     client: Client,
     /// Each with the index at which it was last asked for.
     followed: Mutex<HashMap<String, (Arc<Followed>, u64)>>,
     /// The index of the last change of any set.
-    pub(super) any: watch::Sender<u64>,
+    pub(in crate::serve) any: watch::Sender<u64>,
 }
 
-pub(super) struct Followed {
-    pub(super) latest: watch::Receiver<Latest>,
+pub(in crate::serve) struct Followed {
+    pub(in crate::serve) latest: watch::Receiver<Latest>,
     /// It changes after the items in `latest`, so read it first.
-    pub(super) index: watch::Receiver<u64>,
+    pub(in crate::serve) index: watch::Receiver<u64>,
     _task: JoinSet<()>,
 }
 
 impl Sets {
-    pub(super) fn new(client: Client) -> Sets {
+    pub(in crate::serve) fn new(client: Client) -> Sets {
         Sets { client, followed: Mutex::default(), any: watch::Sender::new(index::next()) }
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(in crate::serve) fn count(&self) -> usize {
         self.lock().len()
     }
 
-    pub(super) async fn follow(&self, name: &str) -> Result<Arc<Followed>> {
+    pub(in crate::serve) async fn follow(&self, name: &str) -> Result<Arc<Followed>> {
         if let Some(followed) = self.find(name) {
             return Ok(followed);
         }
@@ -62,7 +62,7 @@ impl Sets {
     }
 
     /// Waits a moment until the copy shows the set as it is now, so that a caller finds its own change in its next read.
-    pub(super) async fn echo(&self, set: &ConfigSet) {
+    pub(in crate::serve) async fn echo(&self, set: &ConfigSet) {
         let Some(followed) = self.find(set.name()) else { return };
         let echo = async {
             let now = match set.read().await {
@@ -114,6 +114,6 @@ impl Followed {
     }
 }
 
-pub(super) fn exists(copy: &Latest) -> bool {
+pub(in crate::serve) fn exists(copy: &Latest) -> bool {
     copy.mod_revision != 0
 }

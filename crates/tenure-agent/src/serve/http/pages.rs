@@ -5,29 +5,27 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use hyper::header::HeaderValue;
 use serde::Serialize;
 
-use super::{
-    call::{Builder, Query, Response, invalid_parameter, json},
-    problem::Result,
-};
+use super::call::{Builder, Query, Response, invalid_parameter, json};
+use crate::serve::problem::Result;
 
 const ROWS_DEFAULT: usize = 100;
 const ROWS_MAX: usize = 1000;
 
 /// What a request asks for.
 #[derive(Debug, Clone)]
-pub(super) struct Paging {
-    pub(super) limit: usize,
+pub(in crate::serve) struct Paging {
+    pub(in crate::serve) limit: usize,
     /// What the previous page gave to [`Page::new`]. Empty for the first page.
-    pub(super) start: Vec<u8>,
+    pub(in crate::serve) start: Vec<u8>,
 }
 
-pub(super) struct Page<T> {
-    pub(super) rows: Vec<T>,
+pub(in crate::serve) struct Page<T> {
+    pub(in crate::serve) rows: Vec<T>,
     next_page: Option<String>,
 }
 
 impl Paging {
-    pub(super) fn of(query: &Query) -> Result<Paging> {
+    pub(in crate::serve) fn of(query: &Query) -> Result<Paging> {
         let limit = query.parsed("limit")?.unwrap_or(ROWS_DEFAULT);
         if !(1..=ROWS_MAX).contains(&limit) {
             return Err(invalid_parameter("limit", format!("must be from 1 to {ROWS_MAX}")));
@@ -39,7 +37,11 @@ impl Paging {
     }
 
     /// A page of rows that are sorted by their keys.
-    pub(super) fn cut<T>(&self, rows: impl IntoIterator<Item = T>, key: impl Fn(&T) -> Vec<u8>) -> Page<T> {
+    pub(in crate::serve) fn cut<T>(
+        &self,
+        rows: impl IntoIterator<Item = T>,
+        key: impl Fn(&T) -> Vec<u8>,
+    ) -> Page<T> {
         let mut rest = rows.into_iter().skip_while(|row| key(row) < self.start);
         let rows = rest.by_ref().take(self.limit).collect();
         Page::new(rows, &rest.next().as_ref().map(key).unwrap_or_default())
@@ -48,16 +50,16 @@ impl Paging {
 
 impl<T> Page<T> {
     /// `next` is where the next page starts, or empty.
-    pub(super) fn new(rows: Vec<T>, next: &[u8]) -> Page<T> {
+    pub(in crate::serve) fn new(rows: Vec<T>, next: &[u8]) -> Page<T> {
         Page { rows, next_page: (!next.is_empty()).then(|| BASE64_URL_SAFE_NO_PAD.encode(next)) }
     }
 
     /// The same page in another form.
-    pub(super) fn with_rows<U>(&self, rows: Vec<U>) -> Page<U> {
+    pub(in crate::serve) fn with_rows<U>(&self, rows: Vec<U>) -> Page<U> {
         Page { rows, next_page: self.next_page.clone() }
     }
 
-    pub(super) fn respond(&self) -> Response
+    pub(in crate::serve) fn respond(&self) -> Response
     where
         T: Serialize,
     {

@@ -16,12 +16,14 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub(super) use self::list::{List, Scope};
-use super::problem::{Problem, Result};
-use crate::services::{Change, Instance, Services, check_name};
+pub(in crate::serve) use self::list::{List, Scope};
+use crate::{
+    serve::problem::{Problem, Result},
+    services::{Change, Instance, Services, check_name},
+};
 
 /// The cluster confirms a copy more often than this while it is available.
-pub(super) const OUTDATED_AFTER: Duration = Duration::from_secs(10);
+pub(in crate::serve) const OUTDATED_AFTER: Duration = Duration::from_secs(10);
 
 const AGE_EVERY: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -34,7 +36,7 @@ const SINGLES_MAX: usize = 1000;
 /// How long a response waits until the copy shows the change that the request has made.
 const ECHO_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(super) struct Catalog {
+pub(in crate::serve) struct Catalog {
     services: Services,
     list: Mutex<List>,
     all: watch::Sender<Feed>,
@@ -48,14 +50,14 @@ type Feed = Option<Result<Instant>>;
 type Single = (watch::Receiver<Feed>, JoinSet<()>);
 
 /// Reports the index of a part of the list.
-pub(super) struct Subscription {
-    pub(super) index: watch::Receiver<u64>,
+pub(in crate::serve) struct Subscription {
+    pub(in crate::serve) index: watch::Receiver<u64>,
     catalog: Arc<Catalog>,
     scope: Scope,
 }
 
 impl Catalog {
-    pub(super) fn new(services: Services) -> Catalog {
+    pub(in crate::serve) fn new(services: Services) -> Catalog {
         Catalog {
             services,
             list: Mutex::new(List::new()),
@@ -64,12 +66,12 @@ impl Catalog {
         }
     }
 
-    pub(super) fn list(&self) -> MutexGuard<'_, List> {
+    pub(in crate::serve) fn list(&self) -> MutexGuard<'_, List> {
         self.list.lock().expect("nothing panics while it is locked")
     }
 
     /// Returns the age of the copy of a service, or of all. It waits if the first copy is being read.
-    pub(super) async fn age(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
+    pub(in crate::serve) async fn age(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
         let known = self.all.borrow().clone();
         let all = match known {
             Some(known) => known,
@@ -82,12 +84,12 @@ impl Catalog {
         Ok(confirmed_at?.elapsed())
     }
 
-    pub(super) fn subscribe(self: &Arc<Self>, scope: Scope) -> Subscription {
+    pub(in crate::serve) fn subscribe(self: &Arc<Self>, scope: Scope) -> Subscription {
         Subscription { index: self.list().subscribe(&scope), catalog: Arc::clone(self), scope }
     }
 
     /// Waits a moment until the copy shows an instance as expected, so that a caller finds its own change in its next query.
-    pub(super) async fn echo(
+    pub(in crate::serve) async fn echo(
         self: &Arc<Self>,
         service: &str,
         id: &str,
@@ -104,7 +106,7 @@ impl Catalog {
         let _ = timeout(ECHO_WAIT_MAX, echo).await;
     }
 
-    pub(super) async fn follow_all(self: Arc<Self>) {
+    pub(in crate::serve) async fn follow_all(self: Arc<Self>) {
         loop {
             let problem = self.follow(None, &self.all).await;
             let pause = if problem.is_forbidden() { RETRY_PAUSE_FORBIDDEN } else { RETRY_PAUSE };

@@ -13,26 +13,24 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{
-    call::{Builder, Call, Response, encode},
-    problem::Result,
-};
+use super::call::{Builder, Call, Response, encode};
+use crate::serve::problem::Result;
 
 const KIND: &str = "text/event-stream";
 
 /// A comment is sent after this much silence, because proxies close idle connections.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-pub(super) fn is_wanted(call: &Call) -> bool {
+pub(in crate::serve) fn is_wanted(call: &Call) -> bool {
     call.headers.get_all(ACCEPT).iter().any(|value| value.to_str().is_ok_and(|value| value.contains(KIND)))
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Event(Bytes);
+pub(in crate::serve) struct Event(Bytes);
 
 impl Event {
     /// Browsers give events without a name to `onmessage`.
-    pub(super) fn new(data: &impl Serialize) -> Event {
+    pub(in crate::serve) fn new(data: &impl Serialize) -> Event {
         Event([b"data: ", &*encode(data), b"\n\n"].concat().into())
     }
 
@@ -42,7 +40,7 @@ impl Event {
 }
 
 /// The stream is read only as fast as the client reads. After an error, it sends the event `error` and ends.
-pub(super) fn respond(
+pub(in crate::serve) fn respond(
     call: &Call,
     events: impl Stream<Item = Result<Event>> + Send + 'static,
 ) -> Result<Response> {
