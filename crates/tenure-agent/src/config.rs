@@ -7,6 +7,13 @@
 //! | `/config-overrides/<set>/.new/<item>` | empty, with the same lease: the override also creates the item |
 //! | `/config-history/<set>/<n>` | the last 100 versions, each with its author and note |
 //!
+//! To publish with an etcd client, write the set and its next version in one transaction. Check in it that the set still has the revision
+//! that you read. A write to the set alone takes effect too, but is missing from the history. A version looks like this:
+//!
+//! `{"author": "ann", "note": "", "published_at_unix_ms": 1766510369481, "items": {"workers": 9}}`
+//!
+//! To see all changes, watch the set, the prefix of its overrides, and the keys of the sets that it extends.
+//!
 //! ```no_run
 //! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
 //! use tenure_agent::config::ConfigSet;

@@ -3,6 +3,19 @@
 //! An instance is the key `/services/<name>/<id>`, attached to its own lease. Instances in maintenance also have the key
 //! `/maintenance/<name>/<id>`, without a lease.
 //!
+//! The value of an instance is a [`Record`] as JSON, in which only `address` is required. Its `health` reflects only the checks, so it
+//! still says `healthy` if the instance is late or in maintenance. The value of the other key is the reason for the maintenance.
+//!
+//! Values in the following formats count as healthy instances too. Other JSON objects, malformed objects and binary data are critical.
+//!
+//! | value | address |
+//! |---|---|
+//! | `10.0.0.9:5432` | the value |
+//! | other text, such as `up`, if the ID has the form `HOST:PORT` | the ID |
+//! | one word, such as `db.internal`, with any other ID | the value |
+//! | several words or nothing, with any other ID | none |
+//! | `{"Addr":"10.0.0.9:5432"}`, as the package `naming` of etcd's Go client writes it | `Addr` |
+//!
 //! ```no_run
 //! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Reads a page of the ended leases, newest first.
+//!
+//! It reads a summary of each ended lease, and then only the leases that may match. A key prefix narrows this search only up to its last
+//! `/`, and a holder prefix does not narrow it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;

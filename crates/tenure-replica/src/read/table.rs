@@ -2,6 +2,8 @@
 //!
 //! Leases have no history, so each is shown as it is when the read comes to it. But places in queues are counted at one revision for the
 //! whole page. So a page never shows two holders of a resource.
+//!
+//! Counting these places reads the whole queue of each claimed resource. Leases that are hidden from the user are read too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -88,6 +88,15 @@ pub struct ConfigGet {
 ///
 /// With --for, the item keeps its published value and has this one until the time is over. An item that is not published exists only for
 /// this time. `tenure lease ls` shows when it is over, and `config rm --override` ends it early.
+///
+/// The server logs each expiry at the level info, with the lease, the author and the note. If you remove the published item, its override
+/// no longer applies.
+///
+/// Names can contain spaces and any Unicode letters. log.level names the same item whether it is stored with a dot or nested. If log has a
+/// value that is not an object, it is an item of its own, and setting one of the two keeps the other. To remove an object with its items,
+/// use `config rm`, or replace it with another object.
+///
+/// The set that `extends` names must exist. Lists and objects are given as JSON.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -114,6 +123,8 @@ pub struct ConfigSet {
 /// Remove an item, an override or a whole set
 ///
 /// The history is kept, so `config rollback` can bring all items back.
+///
+/// A set cannot be removed while another set extends it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -135,6 +146,9 @@ pub struct ConfigRm {
 /// Show who has published which version of a set
 ///
 /// The last 100 versions are kept, also if the history of the keys is compacted.
+///
+/// After --forget, a rollback keeps the current value of that item. --expired lists an item as long as its lease is among the last 100,000
+/// that ended.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -187,6 +201,25 @@ pub struct ConfigRollback {
 ///
 /// It replaces all items of the set, but `extends` stays if the file does not contain it. If the meaning of a line is unclear,
 /// the file is refused and the set does not change.
+///
+/// Files can be in UTF-8, UTF-16 or UTF-32, with Unix or Windows line endings. Convert other encodings first, for example with `iconv -f
+/// latin1 -t utf-8`. If a name occurs twice, the last value wins in env, docker and properties. The other formats refuse it, even if one
+/// is nested and the other is dotted.
+///
+/// YAML: Anchors, aliases and `<<` are resolved. yes, no, on and off are strings. Names are stored as written, so 3.10 and 3.1 differ. The
+/// tags !!str, !!int, !!float, !!bool, !!null, !!timestamp, !!seq and !!map work, and so does !!binary for UTF-8 text. Other tags are
+/// refused.
+///
+/// env: A line is NAME=value, optionally after `export` or `declare -x`. Comment lines begin with # or a semicolon. $NAME is not expanded.
+/// An unquoted value ends before a space that is followed by #. Single quotes keep the exact text, even over several lines. Double quotes
+/// work as in a shell, except that \n, \r and \t are control characters. $'...' works as in Bash. Outside single quotes, a backslash at
+/// the end of a line continues the value.
+///
+/// Three kinds of backslashes in env files are ambiguous, and refused: \n, \r or \t in double quotes after a drive or leading dots, the
+/// same beside an unknown escape, and a backslash at the end of a line before another variable, a comment or an empty line. After
+/// `export`, an unquoted value cannot contain quotes, backslashes or semicolons.
+///
+/// docker: Everything after the = is the value, including quotes, backslashes and #.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -217,6 +250,8 @@ pub struct ConfigImport {
 ///
 /// The format env is for shells and systemd. `docker run --env-file` takes quotes as part of the value, so it needs the format docker.
 /// In both, log.level becomes LOG_LEVEL. To edit a set and import it again, use --own.
+///
+/// In env, docker and properties, lists are written as JSON, and null as an empty value. Exported properties contain only ASCII.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -242,6 +277,19 @@ pub struct ConfigExport {
 /// the format of the file, the last one stays.
 ///
 /// While the cluster is unreachable, nothing changes. If the set changes while the command runs, the command runs once more.
+///
+/// At the start, this command exits if the cluster is unreachable or the set does not exist. After that, it reports each problem and
+/// continues. If the set is deleted or damaged, the file keeps the last version.
+///
+/// Only the owner can read a new file. An existing file keeps its owner and mode. The file is replaced atomically. If that is impossible,
+/// for example because it is mounted into a container, it is written in place, and a reader can see parts of two versions.
+///
+/// The file is checked every second, except while the command runs. A failed write is retried every second. If the command itself edits or
+/// moves the file in two runs in a row, the file is written only for new versions.
+///
+/// A failed command is retried after 1s, and then with delays of up to 10s. Until it succeeds, an empty marker such as
+/// /etc/.shop.env.reload exists, so that it is also retried after a restart. If the file is a mount point or its directory is read-only,
+/// the command runs at each start instead.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -57,6 +57,8 @@ pub enum Lease {
 /// token of the lease is printed too.
 ///
 /// etcd and older versions of Tenure support only --id, and the TTL is rounded up to whole seconds for them.
+///
+/// A child with a TTL needs its own renewals. Each gives it at most the remaining time of its parent.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -102,6 +104,9 @@ pub struct Grant {
 ///
 /// Leases that end soon come first. With --watch, or if there are more than 10,000, leases are sorted by ID. With --on, they are in the
 /// order of the queue. With --ended, the last one to end comes first. If a lease has no holder, the address that renews it is shown.
+///
+/// A lease is pending if it does not hold the resource that it was granted for. A lease that joins a queue later, such as that of `lock
+/// run`, stays active while it waits.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -159,6 +164,9 @@ pub struct LeaseTree {
 ///
 /// The last 100,000 ended leases are kept. Only the member that a client was connected to knows whether it still was, so the command asks
 /// all members.
+///
+/// With -o json, each event, the `cause` of an ended lease and the `outlook` of a live one have a `kind` and parameters, so programs need
+/// not parse the sentences.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

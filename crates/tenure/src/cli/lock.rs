@@ -41,6 +41,12 @@ pub enum Lock {
 /// If authentication is enabled, the user needs this permission: tenure role grant-permission ROLE readwrite NAME --prefix
 ///
 /// The exit code is that of the command, 75 if the lock was lost, or 124 if --wait timed out.
+///
+/// Without --wait, the command waits without a limit, but fails if the cluster is unavailable at the start. It keeps waiting through later
+/// outages and while the store is full. If its lease or key is lost while it waits, it queues again.
+///
+/// The first request with --permits stores the number in the key NAME, where it stays. `tenure put NAME 5` changes it. If the number
+/// decreases, holders keep their permits. But `lock who` shows the surplus holders as waiters, and they cannot re-enter the lock.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -97,6 +103,8 @@ pub struct LockLs {}
 /// Show who holds a lock and who waits for it
 ///
 /// The holders come first. Waiters have their place in the queue after the name of the lock.
+///
+/// This shows all holders of a shared lock or a semaphore. `lease ls` shows only the first one as holding it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -113,6 +121,9 @@ pub struct LockWho {
 /// from its oldest holder, unless you use --token or --all.
 ///
 /// The exit code is 3 if the lock is free, and 4 if the holder has changed meanwhile. A new holder keeps the lock.
+///
+/// Waiters keep their places. The reason is kept for one minute, and storing it needs write permission for NAME --prefix. Without this
+/// permission, the command warns and breaks the lock without a reason.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

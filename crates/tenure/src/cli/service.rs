@@ -37,6 +37,14 @@ pub enum Service {
 ///
 /// Without COMMAND, this registers a service that runs elsewhere, until it is interrupted. The exit code is 75 if someone deregisters or
 /// replaces it.
+///
+/// If the store is full, a failing or stopping instance cannot be marked as critical. It leaves the list until there is space.
+///
+/// If two processes have the same ID, the replaced one keeps running and is still checked. It returns to the list while its successor
+/// fails or is gone, with "stand_in":true in its JSON. Without a port, the default ID is the host name.
+///
+/// The first check runs at once. The URL of a check ends at the first comma that is followed by an option. For gRPC with TLS, write
+/// `grpc=https://HOST:PORT/SERVICE`. The TLS options of checks apply to all checks, and --cacert applies only to the cluster.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -199,6 +207,9 @@ pub struct ServiceMaintenance {
 /// Remove an instance from the list
 ///
 /// Its process keeps running, and does not register it again.
+///
+/// If two processes have the same ID, this applies to both. With etcd, it reaches only the listed process, and only if its lease has no
+/// other keys. With etcd, revoking the lease also deregisters the instance.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
