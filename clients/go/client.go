@@ -4,6 +4,11 @@
 // a [Session] and a [Lock] end at this deadline at the latest, and [context.Cause] returns a [LostError].
 //
 // All types are safe for concurrent use. Locks and elections use the same keys as etcd's package concurrency.
+//
+// With a password, etcd's client logs in again for each new stream. Waiting for a lock opens a stream, and so does holding one for more
+// than 10 ms. Client certificates avoid this cost.
+//
+// On systems other than Linux, the clock for deadlines may stop while the machine is suspended.
 package tenure
 
 import (
@@ -53,7 +58,7 @@ func WithRequestTimeout(timeout time.Duration) Option {
 }
 
 // New uses an existing client of etcd. It does not wait for a connection. It does not use wrappers around the client's KV, Watcher or
-// Lease, and refuses a KV from etcd's package namespace.
+// Lease, and refuses a KV from etcd's package namespace. Put the prefix into names and keys instead.
 func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 	if etcd == nil || len(etcd.Endpoints()) == 0 {
 		return nil, invalid("pass a client from clientv3.New")

@@ -22,6 +22,38 @@
 //! }
 //! # }
 //! ```
+//!
+//! # Repairs and clocks
+//!
+//! | problem | result |
+//! |---|---|
+//! | the cluster is unreachable, has no quorum, or is full | no run starts, and the runner retries every second |
+//! | the job's key is deleted or damaged | the runner writes it again within 5 s; only later times run |
+//! | the cluster is restored from a backup | the runner joins again; with [`Missed::Run`], a restarted runner can repeat a lost run |
+//! | a runner is behind the last run, or over a minute past the next time | it warns, and uses the cluster's clock |
+//! | a runner has recorded a time in the future | the others warn, and run all times that have no run yet |
+//!
+//! With etcd, the runner that is furthest ahead keeps the job until it exits. After that, a runner that is more than 7 days behind can
+//! repeat times whose keys have expired.
+//!
+//! # From a script
+//!
+//! The machine that creates the key of a run gets that run. So a script can take part with `etcdctl`:
+//!
+//! ```sh
+//! etcdctl get --prefix /cron/nightly/
+//! time=$(date -d 'TZ="Europe/Berlin" 03:00' +%s)
+//! lease=$(etcdctl lease grant 604800 | awk '{print $2}')
+//! etcdctl txn <<END
+//! create("/cron/nightly/$time") = "0"
+//!
+//! put --lease=$lease /cron/nightly/$time '{"scheduled": $time, "host": "node-3", "session": "", "started_at_unix_ms": $(date +%s)000}'
+//!
+//!
+//! END
+//! ```
+//!
+//! If this prints `SUCCESS`, run the job. It is listed as `running` until you add `ended_at_unix_ms` and `exit_code` to the value.
 
 mod clock;
 mod entry;

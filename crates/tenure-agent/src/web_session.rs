@@ -1,6 +1,11 @@
 //! Web sessions: what a website knows about a visitor between requests. Each session is a lease with two keys: its data, and an entry in the
 //! index by user. So both end together. The lease has the idle timeout as its TTL, and an absolute lifetime.
 //!
+//! | key | content |
+//! |---|---|
+//! | `/sessions/ID` | `{"user":"alice","idle_ms":1800000,"data":{"cart":["tea"]}}`; the store for `tower-sessions` may add `tower` |
+//! | `/sessions-by-user/USER/ID` | empty; in `USER`, `/` is encoded as `%2F`, and `%` as `%25` |
+//!
 //! ```no_run
 //! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_agent::web_session::WebSessionError> {
 //! use tenure_agent::web_session::{Content, Token, WebSessions};
@@ -138,7 +143,8 @@ impl WebSessions {
     }
 
     /// Changes a session. If it has changed since it was read, `change` is called again with the new content, so concurrent requests lose
-    /// nothing. Returns `None` if it has ended. With a shorter idle timeout, the session gets a new lease.
+    /// nothing. Returns `None` if it has ended. With a shorter idle timeout, the session gets a new lease, and so a new time of
+    /// creation.
     pub async fn change(
         &self,
         session: WebSession,

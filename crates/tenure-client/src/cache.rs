@@ -99,6 +99,8 @@ impl CacheOptions {
     ///
     /// While the cluster is unreachable, the cache answers for this time. With `Duration::MAX`, it always answers, and [`Answer::age`] says how
     /// old the answer may be.
+    ///
+    /// The cache confirms its age with a linearizable read, three times within this time and at least every 5 s.
     pub fn max_stale(mut self, max_stale: Duration) -> CacheOptions {
         self.max_stale = max_stale;
         self

@@ -10,7 +10,18 @@
 //! `tenure` and the supervisor both know the command's deadline. Each kills the command if the other one is killed, or cannot run in time.
 //!
 //! Only Linux lets the supervisor adopt orphans. Other systems find them by their process group. So there, the command shares the group of
-//! the supervisor, unless it needs the terminal.
+//! the supervisor, unless it needs the terminal. The supervisor reads the whole process table to find them.
+//!
+//! Details that docs/guides/commands.md leaves out:
+//!
+//! - A command never starts under a lock that is lost or at risk.
+//! - A signal for `tenure` alone goes to the command, but not to its children. If the command has created its own process group, `tenure`
+//!   forwards group signals to it. SIGSTOP, SIGTTIN, SIGTTOU, SIGPIPE and SIGCHLD are not passed on.
+//! - Signals that are ignored when `tenure` starts are also ignored in the command, except SIGPIPE.
+//! - Without `/bin/sh`, there are no witnesses. Then signals that do not come from the terminal may arrive twice.
+//! - If a command pauses only itself, `tenure` keeps renewing. Blocked output delays neither renewals nor the stopping of a command.
+//! - `tenure` leaves alone the processes that it has inherited, such as the logger of a start script. But if the supervisor is killed,
+//!   `tenure` cannot tell the command's processes from other orphans. So it kills all orphans that started after the supervisor.
 
 pub mod args;
 pub mod init;

@@ -192,6 +192,11 @@ pub struct DevFlags {
 }
 
 /// Write a key
+///
+/// If the key is detached from its lease, the command says so on standard error, or with -o json in `detached_from`.
+///
+/// Like `txn`, the command refuses to read the rest of a partly read file, such as the input of a `while read` loop. It cannot detect
+/// this for pipes.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

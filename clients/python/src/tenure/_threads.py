@@ -59,6 +59,18 @@ class Lock(LockBase, _Waits):
 
     Each further block acquires it again. A nested block of the same thread re-enters it.
     During the block of an asyncio task, a block of another task of that thread raises `RuntimeError`.
+
+    - The first block, in any thread, uses the acquisition of `lock()`, or raises `LockLost` if that is already lost.
+    - A later block acquires the lock with the same timeout and a new token. After a loss, this works only if the
+      session is still alive, or if the lock comes from `Client.lock`.
+    - A block waits for the running block of another thread. An `asyncio.run()` inside a block counts as nested.
+    - A further block on a result of `reenter()` re-enters the original lock, or raises `LockLost` if it was released.
+    - `release()` acts at once, from any thread. A running block does not raise, but its guarded writes fail.
+    - An exception from a block that has lost its lock becomes the `__context__` of `LockLost`.
+
+    Each `with` statement ends its own block, even if its generator ends in another thread or task. If you pass an
+    `ExitStack` with a lock to another thread or task, do not close it inside another block of that lock object.
+    It would end that block instead.
     """
 
     def txn(
@@ -178,7 +190,10 @@ class Watch(_Closing):
 
 
 class Cache(CacheBase, _Closing):
-    """A copy of the keys with a prefix. If it is too old, a read asks the cluster first, or raises `Unavailable`."""
+    """A copy of the keys with a prefix. If it is too old, a read asks the cluster first, or raises `Unavailable`.
+
+    Each cache has a stream of its own, which costs two threads.
+    """
 
     def get(self, key: Text) -> KeyValue | None:
         return self._fresh().get(self._mirror.inside(key))
@@ -201,7 +216,18 @@ class Cache(CacheBase, _Closing):
 
 
 class Client(ClientBase, _Closing):
-    """A connection to a cluster. Keys and values are bytes, or strings that are stored as UTF-8. Times are in seconds."""
+    """A connection to a cluster. Keys and values are bytes, or strings that are stored as UTF-8. Times are in seconds.
+
+    `timeout` limits how long a call tries to reach the cluster. A lock call without a timeout of its own keeps waiting
+    unless its session is lost. A timeout, a cancellation or Ctrl-C removes a waiter from the queue.
+
+    `close()` and a normal exit of the process revoke all sessions, and wait at most 2 s for that. A `__del__` method
+    may call `release` and `close`. Other calls raise `RuntimeError` if the garbage collector runs it in the client's
+    own thread.
+
+    A forked child never uses, renews or revokes the sessions of its parent. They appear as lost, and calls raise
+    `Forked`. The child cannot open a client either, because grpcio may hang there.
+    """
 
     def get(self, key: Text, *, revision: int = 0) -> KeyValue | None:
         return next(iter(self.txn(then=[kv.Get(key, revision=revision)]).reads[0]), None)

@@ -1,4 +1,4 @@
-//! The metrics of an agent. docs/guides/agent.md describes them.
+//! The metrics of an agent. docs/reference/agent.md names those that operators should watch.
 
 use prometheus::{Gauge, IntCounter, IntCounterVec, Opts, Registry, TextEncoder, core::Collector};
 

@@ -19,7 +19,16 @@ info:
     | Admin | only the admin token |
 
     Lists under `/api/v1/` are paginated. With `Accept: text/event-stream`, the agent sends the page or configuration set as an event, and
-    sends it again after each change.
+    sends it again after each change. Changes to services and to the items of a set are sent immediately. For other lists, the agent
+    polls the cluster up to five times a second.
+
+    `Authorization: Bearer` can also carry the agent's token, except on the routes for web sessions. The agent ignores tokens in URLs,
+    never logs tokens, and sets no cookies. It refuses requests whose `Origin` is not its own. Only `/api/v1/session/check` ignores
+    `Origin` and `Host`, because proxies forward them.
+
+    The agent keeps copies of all services, and of the configuration sets that callers have asked for. Changes that it accepts during an
+    outage appear in its copy only after the cluster has them. If the agent's user cannot read all services, the agent watches only those
+    that callers ask for, and refuses to list all names.
 servers:
   - url: http://127.0.0.1:8500
 security: [{token: []}, {consulToken: []}, {}]
@@ -28,6 +37,7 @@ paths:
   /health:
     get:
       summary: Check that the agent has read the service list and that the cluster is available
+      description: If the agent's user may not read the service list, only the cluster is checked.
       x-needs: Nothing
       responses: {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/Error"}}
   /livez:
@@ -75,12 +85,18 @@ paths:
   /v1/agent/service/register:
     put:
       summary: Register or update an instance
+      description: >-
+        The agent saves the registration in its state directory before it responds. A registration cannot replace an instance that a
+        file declares.
       x-needs: App
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}}
       responses: &consulDone {"200": {description: Done}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/agent/service/deregister/{id}:
     put:
       summary: Deregister this agent's instance with this ID or, if it has none, the only such instance in the cluster
+      description: >-
+        An ambiguous ID is refused. `SERVICE/ID@NODE` is never ambiguous. The agent remembers the last 1,000 IDs that it has removed
+        itself, and does not look for them in the cluster.
       x-needs: App
       parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE` or `SERVICE/ID@NODE`"}]
       responses: *consulDone
@@ -137,7 +153,7 @@ paths:
       x-needs: Nothing
       parameters: &blocking
         - &index {name: index, in: query, schema: {type: integer, minimum: 0},
-          description: The `X-Consul-Index` of an earlier response. The request blocks until there is newer data.}
+          description: The `X-Consul-Index` of an earlier response of this agent. The request blocks until its own data changes.}
         - &wait {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms,
           description: "How long a request with `index` can block. The maximum is 10 minutes."}
         - &consistent {name: consistent, in: query, schema: {type: boolean},
@@ -336,6 +352,7 @@ paths:
   /api/v1/session:
     get:
       summary: Read the session identified by the request's session token
+      description: If the session has ended, this route and the others for one session return 401.
       x-needs: Sessions
       security: &withSession [{token: [], session: []}, {token: [], cookie: []}, {session: []}, {cookie: []}]
       parameters: [{name: touch, in: query, schema: {type: boolean}, description: Also restart its idle timeout.}]
@@ -363,6 +380,9 @@ paths:
   /api/v1/session/check:
     get:
       summary: Check and touch a session, for nginx's `auth_request` and Traefik's `forwardAuth`
+      description: >-
+        The agent caches the sessions that it has checked. After its first check, it watches all sessions for changes. The status is 503
+        if its copy is too old and the cluster has not answered within 3 s. If the cache is full, other sessions are evicted.
       x-needs: SessionToken
       security: [{session: []}, {cookie: []}]
       responses:
@@ -598,7 +618,7 @@ components:
       description: A list in Consul's format
       headers:
         X-Consul-Index: {schema: {type: integer}}
-        X-Consul-KnownLeader: {schema: {type: boolean}, description: False if the copy is out of date.}
+        X-Consul-KnownLeader: {schema: {type: boolean}, description: False if the copy is at least 10 s old.}
         X-Consul-LastContact: {schema: {type: integer}, description: The age of an out-of-date copy in milliseconds. Otherwise 0.}
       content: {application/json: {schema: {type: array, items: {type: object}}}}
     ConsulError:
@@ -640,7 +660,12 @@ components:
         Checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/Check"}}
     Check:
       type: object
-      description: A check must have exactly one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three also require `Interval`.
+      description: >-
+        A check must have exactly one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three also require `Interval`. They accept `Timeout`
+        (10 s by default), `SuccessBeforePassing` and `FailuresBeforeCritical` (1 by default). A check is critical until it has passed,
+        unless its `Status` is `passing`. Only reports to a `TTL` check can give the status `warning`. The output is stored only when the
+        status changes. With `DeregisterCriticalServiceAfter`, the instance is deregistered at the first check after it has been critical
+        for this long.
       additionalProperties: false
       properties:
         CheckID: {type: string, description: "The default is `service:ID`, or `service:ID:N` if there are several checks."}

@@ -33,6 +33,14 @@ const IDLE_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// Stores sessions of `tower-sessions` as [`WebSessions`]. The value of the cookie is the [`Token`].
 ///
 /// Use `with_always_save(true)` in the middleware, so that each request extends its session. This does not write unchanged sessions.
+///
+/// - Concurrent requests keep each other's changes. If both change the same entry, the last change wins. To detect changes, the store adds
+///   the entry `tenure.revision` to each record that it loads. This entry is not saved.
+/// - Each save sets the expiry, even if it is earlier than before. It does not restart the lifetime. A date in the past ends the session.
+/// - An expiry counts as an idle timeout if the time left is a whole number of seconds, or the same as at the last save. The session then
+///   ends with its lease. That can be late by up to 50 ms plus the duration of the save, or by more if the whole cluster was down.
+/// - Any other expiry is stored as a date, and compared with the clock of the application.
+/// - If the session ends during a request that changes it, the response has the status 500, and the session stays ended.
 #[derive(Debug, Clone)]
 #[must_use = "it stores nothing until it is passed to the middleware"]
 pub struct TowerStore {

@@ -19,6 +19,15 @@ use crate::duration;
 ///
 /// SIGHUP reloads --services and --tls-cert. When the agent stops, its instances stay in the list until their leases expire. A restart
 /// that takes less than two thirds of --ttl does not affect them.
+///
+/// A file for --services contains one registration, or Consul's field `service` or `services`. Its extension must match its format. In a
+/// directory, the agent skips hidden files and other extensions, but refuses .hcl files. A check can also be a string, as for `service
+/// register --check`. If a file is invalid at a reload, the agent logs the error and leaves all services unchanged.
+///
+/// If an instance from a file is removed because its checks fail, it is registered again when they pass. If you deregister it, it is
+/// registered again at the next reload.
+///
+/// A Unix socket for --listen gets mode 0660.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -11,6 +11,18 @@ use crate::global::Other;
 ///
 /// Each cluster can be Tenure or etcd. The command only reads, and never prints values. Stop all writes first, and log in as root if
 /// authentication is enabled. --command-timeout applies to each request.
+///
+/// It compares the current revision; the value, revisions, version and lease of each key; the ID and granted TTL of each lease; the roles
+/// of each user; the permissions of each role except root; and whether authentication is enabled. It does not compare passwords, old
+/// versions of keys, remaining TTLs, or lease fields that only Tenure has. It reads the keys at one revision, and fails if this revision
+/// is compacted.
+///
+/// If the comparison is incomplete, a line that starts with "not compared:" says why. Either data has changed meanwhile, or a permission
+/// is missing. Only root can compare users, roles, and leases without keys. With --prefix, read permission for the prefix is enough, and
+/// a change causes only a warning.
+///
+/// With -o json or -o yaml, `result` is `equal`, `different` or `incomplete`. With --all, this whole document is held in memory. With
+/// -o name, the command prints all keys that differ.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -40,6 +40,18 @@ pub enum Missed {
 ///
 /// The command gets the environment variables TENURE_JOB and TENURE_SCHEDULED (Unix time). SIGTERM and SIGINT are passed to a running
 /// command. When it has ended, this program ends too.
+///
+/// SIGQUIT works in the same way. During a run, other signals such as SIGHUP end this program only if they kill the command. If the
+/// command cannot be started, the run ends with code 126 or 127. A run continues during an outage, and its end is recorded later.
+///
+/// A schedule with seven fields starts with the seconds and ends with the year. A schedule without a future time is refused. "0 0 */2 * 1"
+/// runs on odd days and also on Mondays, unlike in a crontab. For Mondays that are odd days, write "0 0 */2 * +1".
+///
+/// For daylight saving time, a schedule is an interval if its second, minute or hour contains `*`, or a step without an end such as 0/5.
+/// All other schedules have fixed times.
+///
+/// Times before a change of the schedule do not count as missed. While schedules differ, all machines warn, and `cron ls` shows the
+/// difference. If all machines with the new schedule exit, the others continue with their own.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -69,6 +81,9 @@ pub struct CronRun {
 /// List all jobs, or the runs of a job in the last 7 days
 ///
 /// RUNNERS counts the programs that take part in a job. MISSED counts its scheduled times without a run.
+///
+/// A program that has crashed counts for up to 10 s. MISSED covers the last 7 days, or the time since the last run if that is longer. It
+/// checks at most 10,080 times of the current schedule.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -113,12 +113,16 @@ public final class Cluster implements AutoCloseable {
             this.endpoints = Stream.of(endpoints).map(URI::create).toList();
         }
 
-        /** Build the context with {@code GrpcSslContexts.forClient()}. */
+        /** Build the context with {@code GrpcSslContexts.forClient()}. It needs a key manager only for a client certificate. */
         public Builder tls(SslContext context) {
             tls = Objects.requireNonNull(context, "context");
             return this;
         }
 
+        /**
+         * Logging in fails with REFUSED while authentication is disabled. A lock needs readwrite permission on the prefix NAME/. The
+         * reason for a break also needs read permission on the prefix NAME.
+         */
         public Builder login(String user, String password) {
             login = AuthenticateRequest.newBuilder().setName(user).setPassword(password).build();
             return this;

@@ -1,4 +1,5 @@
 // A lease of tenure.v1 that renews itself, with the deadline of docs/reference/clients.md.
+// Each renewal opens a stream, so this does not scale to thousands of leases.
 package example;
 
 import example.Loss.Cause;
