@@ -1,4 +1,7 @@
 //! Finds the members for a first start in DNS, as etcd does with `--discovery-srv`. Later starts take them from the data directory.
+//!
+//! Until a member has started, its name is `TARGET:PORT`, where etcd shows a number. `snapshot restore` and the client commands do not
+//! read SRV records.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

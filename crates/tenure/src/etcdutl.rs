@@ -38,7 +38,16 @@ use crate::{
 Examples:
   etcdutl snapshot status backup.db -w json
   etcdutl snapshot restore backup.db --data-dir /var/lib/etcd
-  etcdutl snapshot restore backup.db --data-dir /var/lib/etcd --keep-revision   # for a planned move"
+  etcdutl snapshot restore backup.db --data-dir /var/lib/etcd --keep-revision   # for a planned move
+
+Other differences from etcd's etcdutl:
+  - restore writes Tenure's files into member/. Scripts can move or delete the folder as a whole.
+  - status checks all rows, and the SHA-256 if there is one, unless you add --skip-hash-check.
+    It prints warnings, except with -w json.
+  - The revision in the status is that of the store, not of the last row. totalKey counts only
+    existing keys.
+  - Failures exit with 1, 2 or 65, instead of 1, 4 or 128.
+  - defrag, hashkv, migrate, completion and -w protobuf are refused with exit code 2."
 )]
 pub struct Etcdutl {
     #[command(subcommand)]

@@ -2,6 +2,8 @@
 //!
 //! Only peaks matter for the quota, so growth is the rise of the highest size so far. A store that shrinks with each compaction and then
 //! returns to the same size does not grow. The rise must continue for several periods, so a single import is no growth either.
+//!
+//! So the first estimate after a start takes 30 seconds, or three longer periods if writes are rare. The estimates of members can differ.
 
 use std::collections::VecDeque;
 use std::time::Duration;

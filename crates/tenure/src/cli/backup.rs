@@ -6,6 +6,9 @@ use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use tenure_storage::backup::HashCheck;
 
 /// Verify the data directory of a stopped server
+///
+/// The command only reads, so the file system can be read-only. If an entry of the log cannot be applied, it prints the index, term,
+/// kind, file and offset of the entry, and the cause. With -o json, bad_entry has the index, term and kind.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -25,7 +28,19 @@ Examples:
   tenure export /var/lib/tenure --out all.jsonl
 
 From a damaged directory, it exports what is readable, with exit code 65.
-tenure import creates a new data directory from the file.")]
+tenure import creates a new data directory from the file.
+
+The command only reads, so the file system can be read-only. Each line has a kind:
+  cluster  revision; optional: auth_enabled, auth_revision, damaged
+  key      key, value, create_revision, mod_revision, version; optional: lease
+  lease    id, ttl_ms, remaining_ms; optional: parent, holder, user, resource,
+           resource_base64 (if not UTF-8), grace_ms, grace_remaining_ms, late_ms, lifetime_ms,
+           age_ms, forget, reserved
+  user     name, has_password, roles
+  role     name, permissions; each permission has key, access, and optionally range_end
+  end      no fields
+Keys and values are in base64. Lease IDs are strings of 16 hex digits. Times are in milliseconds,
+as of the member's last log entry.")]
 pub struct Export {
     /// The --data-dir of the server
     #[arg(value_hint = ValueHint::DirPath)]
@@ -45,6 +60,9 @@ pub struct Export {
 ///
 /// Like tenure snapshot restore, it creates a member of a new cluster, whose revision jumps to the Unix time in microseconds. Run it for
 /// each member with the same export and the same flags, except for --name, --initial-advertise-peer-urls and --data-dir.
+///
+/// It also reads jq's indented output, CRLF, UTF-16 and UTF-32, and refuses unknown fields. With -o json, need_password lists the users
+/// who need a password. Logins with certificates work at once.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -55,7 +73,16 @@ Examples:
       --initial-advertise-peer-urls http://10.0.0.1:2380 \\
       --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
 
-If the export is invalid or cut off, nothing is written, and the exit code is 65.")]
+If the export is invalid or cut off, nothing is written, and the exit code is 65.
+
+An export of a damaged directory needs --allow-incomplete only if it is also cut off.
+Missing lines have these effects (gaps with -o json):
+  a lease          Its keys and descendants are left out. To keep a key, remove its lease field.
+  a role           Its users lose it.
+  the user root    If authentication is enabled, root is added without a password.
+  auth_enabled     Authentication is enabled if there are users or roles.
+                   tenure auth recover --disable turns it off.
+  start or end     The other lines are imported.")]
 pub struct Import {
     /// The export, or - for standard input
     pub file: PathBuf,
@@ -85,6 +112,9 @@ pub enum Snapshot {
 ///
 /// The backup is consistent: it shows a single point in time. The file appears under its name only after its SHA-256 was verified and
 /// it was fsynced.
+///
+/// Until then, it is named FILE.part. Its mode is 0600. If a member fails, the backup restarts at the next endpoint. Without a quorum,
+/// the exit code is 69. etcdctl snapshot save writes the same format.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -101,6 +131,9 @@ pub struct Save {
 /// Verify a backup or a snapshot of etcd, and summarize its contents
 ///
 /// If the backup is damaged or incomplete, the exit code is 65.
+///
+/// For a snapshot of etcd, it also prints how much of the quota the data will use (size_in_use with -o json), and the warnings of a
+/// restore. The hash is that of etcdutl snapshot status, but in decimal. --skip-hash-check has no effect on Tenure's own backups.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -124,6 +157,10 @@ pub struct SnapshotStatus {
 ///
 /// For a planned move, stop all writes, take the backup, stop the old cluster, and restore with --keep-revision. Then start the new
 /// cluster at once.
+///
+/// The directory can be a mount point. It stays empty if the command fails. kill -9 leaves DIR.restoring or DIR/.restoring, which the
+/// next attempt deletes. Members and alarms are not restored. The revision plus --bump-revision must be below 2^53. The command warns if
+/// the data will use more than 90 % of the quota.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -134,7 +171,21 @@ Examples:
   tenure snapshot restore backup --name n1 --data-dir /var/lib/tenure \\
       --initial-cluster-token restored-1 \\
       --initial-advertise-peer-urls http://10.0.0.1:2380 \\
-      --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380")]
+      --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
+
+In a snapshot of etcd, each of these causes a warning (warnings with -o json):
+  a key whose lease is missing       It is kept without a lease, and never expires, as in etcd.
+  a user whose role is missing       The user loses the role.
+  a permission that allows nothing   It is dropped.
+  a name that is not UTF-8           The user or role is dropped.
+  authentication without root        Users keep the role root, and the last one cannot be deleted.
+                                     Add the user root: auth recover and import need it.
+  contradictory versions of a key    The current one is kept. Earlier history counts as compacted.
+  impossible numbers of a key        It gets the nearest possible version and create revision.
+  an alarm                           It is dropped. For CORRUPT, use another member's snapshot.
+  a storage version above 3.7        Only known kinds of data are restored.
+Versions and numbers are repaired only if the SHA-256 is correct. Otherwise, start etcd on the
+file, and take a snapshot. The file of a running etcd is refused.")]
 pub struct Restore {
     /// The backup, or a snapshot of etcd 3.4 to 3.7
     pub file: PathBuf,
@@ -161,7 +212,19 @@ Examples:
   tenure snapshot convert --to etcd backup etcd.db -o json
 
 Then restore the file with etcd's own etcdutl, or with etcdctl for etcd 3.4:
-  etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd")]
+  etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd
+
+With -o json, losses counts the leases that change in etcd, by kind:
+  parent         They no longer end with their parent.
+  no_ttl         They get an ancestor's TTL, and expire unless they are renewed directly.
+  rounded_ttl    Their TTL is rounded up to seconds.
+  long_renewal   They have more time left than their TTL, but expire after the TTL.
+  grace          Their keys are deleted without a grace period.
+  lifetime       They can be renewed forever.
+  reserved       Other users can renew and revoke them.
+  holder         The names of their holder and user are dropped.
+  resource       The name is dropped. Their keys still hold locks and places in queues.
+  ended          The records of ended leases are dropped.")]
 pub struct Convert {
     /// The format to write
     #[arg(long = "to", value_enum)]

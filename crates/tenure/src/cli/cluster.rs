@@ -38,6 +38,11 @@ fn peer_url(text: &str) -> Result<String, String> {
 /// is reported and the exit code is 1.
 ///
 /// Warns if 70 % of the quota or more are used, with the time left and the remedy. This does not change the exit code.
+///
+/// With -o json, the member's quota_warning has used_percent, history_bytes, seconds_left, message and remedy. Unknown values are null.
+///
+/// INDEX is the last committed log entry that a member knows, and APPLIED is the last one that it has applied. SIZE includes free space
+/// in the file. IN USE counts against the quota. An alarm that blocks writes is shown in all rows.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -84,6 +89,8 @@ pub struct MemberList {
 ///
 /// To extend a cluster of one voter, add a learner. With a second voter that has not started, the cluster can neither write nor remove
 /// that voter again. Therefore this requires --yes.
+///
+/// Until the new member has started, the cluster knows only its ID, and not its name.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -106,6 +113,8 @@ pub struct MemberAdd {
 /// Remove a member permanently
 ///
 /// The member stops serving and can never rejoin with the same ID. The only voter cannot be removed.
+///
+/// Use the endpoint of another member, because the removed one may exit before it responds. A leader first transfers the leadership.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -145,6 +154,8 @@ pub struct MemberPromote {
 /// Transfer the leadership to another member
 ///
 /// Works with any endpoint of the cluster. Leases keep their remaining TTL.
+///
+/// It fails with "unhealthy cluster" if the new leader is unreachable, or is still receiving a snapshot.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -195,6 +206,8 @@ pub struct EndpointStatus {
 ///
 /// An endpoint is healthy if it answers a linearizable read within the command timeout and reports neither an alarm of its own nor one
 /// that blocks the cluster's writes. The exit code is 0 if all are healthy, 69 if none answers, and 1 otherwise.
+///
+/// Learners count as unhealthy. Unlike this command, etcdctl reports all members as unhealthy while any alarm is active.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -209,6 +222,8 @@ pub struct EndpointHealth {
 ///
 /// Members at the same revision have the same hash. Without --rev, each endpoint hashes up to its latest revision. If some are a few
 /// writes behind, the hashes differ: then set --rev. If two hashes differ at the same revision, the exit code is 1.
+///
+/// Compare hashes only between members of the same version.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -226,6 +241,8 @@ pub struct EndpointHashKv {
 ///
 /// This frees disk space. It does not affect the quota, which does not count free space inside the file. The exit code is 0 if all
 /// endpoints succeed, 69 if none answers, and 1 otherwise.
+///
+/// A member refuses this while it sends a snapshot.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

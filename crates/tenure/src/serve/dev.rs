@@ -64,6 +64,22 @@ Examples:
   tenure dev --demo --members 3                the same with a cluster
   tenure dev --data-dir ./dev.tenure           keeps the data for the next start
   TENURE_LOG_LEVEL=debug tenure dev
+
+To explore the demo:
+  tenure service ls                            instances that fail their check, are late, or are in maintenance
+  tenure lock ls                               two locks and an election, with their queues
+  tenure lease ls --ended                      the leases of indexer@node-3, which crashes while it holds a lock
+  tenure cron ls                               a job that runs every ten seconds, and sometimes fails
+  tenure config get shop-production            configuration with history and an override
+  tenure session ls alice                      web sessions
+  tenure watch -p shop/                        plain keys, and carts with short leases
+A sample client restarts if you revoke its lease or break its lock. The demo skips a part whose name is in use.
+With --data-dir, its configuration sets, its job, a maintenance record and some keys under shop/ remain.
+
+With --members, the data directory has the data (n1/), configuration (n1.yaml) and log (n1.log) of each member.
+To use it again, you need the same number of members and the same peer ports. Members get all server flags except
+--log-outputs. A member that exits is not restarted. Ctrl-C and SIGTERM stop all members. After SIGKILL, members
+that you restarted keep running, and temporary data remains.
 ";
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
