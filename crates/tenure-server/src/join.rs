@@ -96,7 +96,7 @@ pub(crate) fn other_cluster<'a>(
             "{root} belongs to a cluster of only this member (cluster {cluster:016x}), but --initial-cluster also \
              lists others ({names}). The flag is ignored, because the directory is not empty. If this member should \
              belong to them, its directory was lost, and a start without --initial-cluster created a new cluster: \
-             stop the member, move the directory away, and replace the member (docs/operations/cluster.md). If it should run \
+             stop the member, move the directory away, and replace the member (docs/operations/members.md). If it should run \
              alone, remove --initial-cluster"
         )
     } else {

@@ -10,6 +10,9 @@
 //! DIR/incoming/     a snapshot from another member, until it replaces the checkpoint; emptied by each start
 //! DIR/ballast       reserved space, deleted when the disk is full
 //! ```
+//!
+//! `checkpoint/` has `data.mdb` and LMDB's `lock.mdb`, and `new/` while a checkpoint is unfinished. `retention` has one line for each 6
+//! minutes of retention, and about 10 lines for an hour or less.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -49,7 +52,7 @@ pub enum DirError {
         "{dir} is a data directory of etcd, which Tenure does not use or change. To convert it into a new directory, run \
          `tenure snapshot restore {dir}/{ETCD_DATABASE} --skip-hash-check --keep-revision --data-dir NEW`. That file is \
          complete only after a clean stop of etcd: after a crash, start etcd once and stop it. Restore all members from \
-         the file of the member that stopped last (docs/operations/backup-and-damage.md#etcds-data-directory)",
+         the file of the member that stopped last (docs/reference/etcd.md#etcds-data-directory)",
         dir = path.display()
     )]
     Etcd { path: PathBuf },

@@ -74,7 +74,7 @@ pub fn of(error: &anyhow::Error) -> Option<&'static str> {
             "learners refuse most requests; set --endpoints to a voter (`tenure member list`)"
         }
         "corrupt cluster" => {
-            "the data of members differs. Compare it with `tenure endpoint hashkv --cluster`, and see docs/operations/cluster.md"
+            "the data of members differs. Compare it with `tenure endpoint hashkv --cluster`, and see docs/operations/damage.md"
         }
         "user name is empty" => {
             "the cluster requires a login: set --user, or TENURE_USER and TENURE_PASSWORD"
