@@ -1,7 +1,49 @@
 #!/usr/bin/env bash
-# Compares the performance of Tenure and etcd, and writes the results as Markdown tables. docs/reference/benchmarks.md explains
+# Compares the performance of Tenure and etcd, and writes the results as Markdown tables. docs/reference/benchmarks.md shows
 # them. Each workload runs on two new servers on this machine. They use free loopback ports, and keep their data in one
 # temporary directory, so on the same disk.
+#
+# Tenure is built with the profile `release`. The program in a release is built with `dist`, and uses less CPU time.
+#
+# Workloads (`tenure bench WORKLOAD --help` has more):
+# - clients: 1,000 clients, spread over all members. Each starts at a random time, and renews its lease every third of the TTL.
+# - put, get, range, txn, grant, revoke, lock: 64 requests in flight over 4 connections, and 10,000 keys with values of 256 bytes.
+# - put --rate, get --rate: requests at even intervals, spread over all members. The gets read 1,000 keys.
+# - keepalive: 64 or 1,024 renewals in flight over 16 streams. With "64 clients", each has its own connection, stream and lease.
+# - hold: leases with a key each, renewed every third of their TTL for three TTLs or more, then left to expire.
+# - expire: leases that expire together or one by one (--apart), while another client puts keys.
+# - watch: many watchers of a prefix, with a constant rate of events.
+#
+# Method:
+# - CPU time is the server's user and system time, divided by completed operations. It depends less on other load than throughput does. It
+#   is summed over all threads in nanoseconds, because a light load uses only a few clock ticks per second.
+# - Everyday load runs on both servers at the same time, for 10 or 20 s after a warm-up. Its CPU time includes all background work. The
+#   latency of periodic renewals includes a deliberate delay, so that they share an fsync.
+# - Other workloads measure both servers in turn, for five rounds after a warm-up. The order alternates, because the server that is
+#   measured first needs a little more CPU time. Deferred work counts if it is done within 150 ms after a round. In the output of `tenure
+#   bench`, the line "with idle time" includes all work until the end of the run. hold and expire measure one server after the other.
+# - Disk writes are write_bytes minus cancelled_write_bytes from /proc/PID/io, averaged over all members and extrapolated to a day. They
+#   exclude the file system's journal. The figure is too high if the kernel caches a file in large folios, because the kernel counts the
+#   whole folio when one block changes.
+# - Memory is resident memory, as the mean of 10 s in hold. Memory per lease is the difference between 100,000 keys with and without
+#   leases. It needs a new server, because an old one first reuses freed memory.
+# - Delay is the time from the end of the TTL, counted from the last renewal's response, until a watcher sees the deletion. "Early" means
+#   less than a TTL after this renewal was sent.
+# - Restart runs from the start of the process after `kill -9` to the first linearizable read.
+# - Percentiles have a relative error of at most 1/128.
+# - Throughput is limited by the whole machine, because the load generator competes with the servers for CPU time.
+# - With TLS, both servers run with --cert-file and --key-file, and the load generator with --cacert.
+#
+# More benchmarks:
+# - `tenure bench leases`: tenure.v1 with 1,000,000 leases, with children, and with a TTL of 100 ms
+# - `tenure bench put --total 1000000 --keys 1000000 --keep`: fills a server, so that you can time a large range or a backup
+# - scripts/gateway.sh: puts and gets as JSON
+# - scripts/agent.sh: the agent against Consul, and checks of web sessions
+# - scripts/delays.sh: how long the most expensive requests delay the renewals of another client
+# - scripts/failover.sh: elections after the leader is killed or paused
+# - scripts/catch-up.sh: a follower that is a gigabyte behind
+# - `cargo bench -p tenure-state`: apply, renewal and expiry without a server
+# - `cargo run --release -p tenure-agent --example readers -- http://127.0.0.1:2379`: how fast a configuration reaches 1,000 readers
 set -euo pipefail
 
 usage() {

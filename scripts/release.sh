@@ -9,6 +9,16 @@ usage() {
 
 		Builds the archive, the Debian package, the Python wheel and SHA256SUMS.
 
+		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, python3-venv and Python 3.11 or later. The first run
+		downloads the tools that build the wheel. The program is built for this machine's architecture, and may not run with
+		an older glibc. It uses the Cargo profile dist, which compiles more slowly than release, but needs less CPU time.
+		scripts/archive.sh builds only the archive, and needs GNU tar, but neither dpkg nor Python.
+
+		The archive and the package contain the proto files, and the licences of the linked crates in THIRD-PARTY-LICENSES.
+		The package installs them in /usr/share/tenure/proto and /usr/share/doc/tenure, and adds manual pages and completions
+		for bash, zsh and fish. The wheel contains only the Python library. To verify the files, run: sha256sum --check
+		--ignore-missing SHA256SUMS
+
 		  --out   directory for these files (default: target/packages in the repository)
 
 		environment:

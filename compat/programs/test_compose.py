@@ -1,4 +1,8 @@
-"""deploy/Containerfile and deploy/compose.yaml. image.py runs them without a container engine."""
+"""deploy/Containerfile and deploy/compose.yaml. image.py runs them without a container engine.
+
+The tests do not cover the base images, the build stage, arm64, or the features of an engine: published ports, volumes and restarts.
+`scripts/programs.sh compose` runs them, and needs root.
+"""
 
 import json
 import re

@@ -1,4 +1,7 @@
-"""Builds a release, and installs it as docs/operations/install.md says, in a Debian system that runs systemd."""
+"""Builds a release, and installs it as docs/operations/install.md says, in a Debian system that runs systemd.
+
+`scripts/programs.sh package` runs these tests, and needs root, debootstrap and systemd-container.
+"""
 
 import json
 import os

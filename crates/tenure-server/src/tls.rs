@@ -2,7 +2,8 @@
 //! certificates hold for gRPC, health and metrics alike.
 //!
 //! Certificates expire, so tools replace their files while the server runs. New connections use the new files. Open ones keep what they
-//! have.
+//! have. The content of the files is compared when a connection is opened, at most once per second. While a certificate and its key are
+//! replaced one after the other, the server may log that they do not belong together.
 
 mod certificate;
 mod ends;

@@ -2,6 +2,13 @@
 //!
 //! A list comes from the operator and can only exclude. So, as on etcd, its signature, dates and scope are not checked. Each such check
 //! would either let in a listed certificate, or lock out the others.
+//!
+//! - A file can have several lists, as PEM or DER. The list of an old CA can stay during a migration to a new one.
+//! - A serial number of 7 bytes or more is revoked regardless of which CA lists it. A shorter one is revoked only for CAs with the same
+//!   name as the list's issuer, whereas etcd always refuses it. If a new CA has the name of the old one, it must not reuse serial
+//!   numbers.
+//! - Revoking an intermediate CA also blocks the certificates below it, unless they are in the trusted CA file: remove them there. Unlike
+//!   etcd, Tenure also detects a revoked intermediate CA that is only in that file.
 
 use std::collections::{HashMap, HashSet};
 

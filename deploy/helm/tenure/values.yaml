@@ -1,4 +1,18 @@
 # All settings of the chart, with their defaults. docs/operations/kubernetes.md explains how to use them.
+#
+# The chart rejects unknown settings. All pods have a read-only root file system, and meet the Pod Security level `restricted`. The chart
+# has no Ingress, NetworkPolicy or PodMonitor, and does not resize volumes. Members serve probes and metrics on port 2381, without TLS. A
+# disruption budget limits node drains to one member at a time.
+#
+# Members with empty volumes can form a cluster only once. After the installation, a hook waits until all are healthy. Helm then creates
+# the ConfigMap NAME-formed, which sets `--initial-cluster-state existing`, and which `helm uninstall` keeps. The chart never replaces a
+# member by itself, because it cannot tell a lost volume from a wrongly mounted one.
+#
+# - `helm template`: first render with `--no-hooks`. When all members are ready, render with `--show-only templates/formed.yaml` instead.
+# - Argo CD uses `helm template`, so it repeats the hooks at each sync, and skips the check of upgrades.
+# - OpenShift: set the three IDs in podSecurityContext to null.
+# - Service meshes: a sidecar can keep the chart's Jobs from finishing, which blocks the installation and backups.
+# - cert-manager: its secrets have the right keys. The names and usages of each certificate are below.
 
 image:
   # Required. Build deploy/Containerfile, and push the image to your registry. Write its name without a tag.
@@ -10,6 +24,8 @@ image:
   pullSecrets: []
 
 # Replaces the name of the release in the names of all objects. Do not change it after the installation.
+# If empty, NAME is the release name, with -tenure appended unless it contains tenure. The alias of a parent chart replaces tenure in this
+# rule. Clients connect to NAME.NAMESPACE.svc, which routes to the members that are ready.
 fullnameOverride: ""
 
 # 1, 3, 5 or 7. To change it after the installation, follow "Change the number of members" in the docs.
@@ -41,6 +57,8 @@ maintenance: false
 
 tls:
   # A secret with tls.crt, tls.key and ca.crt. If it is set, members use TLS for clients and for each other.
+  # The certificate needs the usages `server auth` and `client auth`, and these names: NAME.NAMESPACE.svc,
+  # *.NAME-members.NAMESPACE.svc.cluster.local and memberName. Without TLS, every pod that can reach port 2380 can act as a member.
   # To set or unset it after the installation, follow "Add TLS later" in the docs.
   secret: ""
   # Only certificates with this host name can act as members.
@@ -50,11 +68,13 @@ tls:
 
 # The login for backups, for the check after the installation, and for `kubectl exec`. Its user needs the role root.
 login:
-  # A secret with tls.crt and tls.key. The common name is the user.
+  # A secret with tls.crt and tls.key. The common name is the user. It needs the usage `client auth`.
   certificateSecret: ""
   # A secret with username and password.
   passwordSecret: ""
 
+# The job also runs after the installation, and after each upgrade that changes it. It verifies the new file before it deletes old ones.
+# The files have names such as tenure_20261226T061700Z.backup.
 backup:
   enabled: false
   # In cron format and UTC.
@@ -71,11 +91,13 @@ backup:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 2Gi}
 
+# The agent's node name is NAME-agent, and it keeps its registrations on a volume. Its API is unavailable while it restarts. Restart it
+# after you change one of its secrets. The console shows what the agent's user may read.
 agent:
   enabled: false
   # Required. A secret with the tokens admin, read, app and sessions.
   tokenSecret: ""
-  # A secret with tls.crt and tls.key, for HTTPS.
+  # A secret with tls.crt and tls.key, for HTTPS. It needs the usage `server auth`, and the host names at which callers reach the agent.
   tlsSecret: ""
   # Required without tlsSecret. Anyone on the network can then read the tokens.
   allowPlainHttp: false
@@ -83,7 +105,7 @@ agent:
   login:
     certificateSecret: ""
     passwordSecret: ""
-  # The networks to which health checks may connect, such as that of your pods.
+  # The networks to which health checks may connect, such as that of your pods. Anyone with the app token can probe them.
   checkNetworks: []
   # Also listens on IPv6, which is required if pods have no IPv4 address. Members do this by themselves.
   ipv6: false

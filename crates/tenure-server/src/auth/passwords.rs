@@ -1,6 +1,8 @@
 //! Hashes passwords. This takes long on purpose, so it has a thread of its own and a limited queue: logins must not delay renewals.
 //!
 //! The thread has the normal priority. With a lower one, logins time out on a busy machine, and their clients lose their leases.
+//!
+//! If `password` is empty, `UserAdd` and `UserChangePassword` accept a bcrypt hash in `hashedPassword`. etcd ignores it in `UserAdd`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,16 @@
 //! Under the name `etcd`, translates the values that only etcd accepts into the nearest ones of Tenure. All other values stay as they are,
 //! and `settings` checks them.
+//!
+//! | value | meaning |
+//! |---|---|
+//! | `0x40`, `0100`, `1_000` | hexadecimal, octal and decimal numbers |
+//! | an empty value or 0 where etcd then uses its default, as in `--log-level=` | the default |
+//! | a value beyond Tenure's range, or a negative duration | the nearest value in the range |
+//! | `--bcrypt-cost` outside of 4 to 31, an unknown `--metrics`, an empty `--auth-token` | the default |
+//! | `--grpc-keepalive-timeout=0` | no pings |
+//! | a duration as the retention in the mode `revision` | one revision per nanosecond |
+//! | `unix:` in `--listen-peer-urls`, and switches that etcd ignores, such as `-v` | no effect |
+//! | unknown keys and duplicate settings in a file | Unknown keys have no effect, and the last duplicate counts. |
 
 // Go's flags have the integers of YAML 1.1: `0x40`, `0100` and `1_000`.
 use tenure_text::yaml::integer;

@@ -9,6 +9,26 @@ use super::{Keys, lease::resource};
 use crate::global::{Secret, switch};
 
 /// Add, delete and change users
+///
+/// A password can have up to 72 bytes. Logins with an empty password always fail. The cluster stores only hashes of passwords and tokens.
+/// Backups contain no tokens, and the log contains neither. While authentication is enabled, the user root and the role root cannot be
+/// deleted.
+///
+/// A login returns a token, which is valid on all members and survives restarts. It expires --auth-token-ttl after its last renewal.
+/// Using it renews it, at most once per third of this time. It becomes invalid when its user gets a new password or is deleted. A user
+/// can have 10,000 tokens. Each further login invalidates the token that would expire first.
+///
+/// Members sign JSON Web Tokens instead if they are started with `--auth-token=jwt,sign-method=EdDSA,priv-key=jwt.pem,ttl=10m`. To create
+/// this key, run `openssl genpkey -algorithm ed25519 -out jwt.pem`. All members need the same key, and read it only when they start.
+/// Anyone who has the key can act as any user.
+///
+/// `sign-method` is `EdDSA`, or ES, RS, PS or HS followed by 256, 384 or 512. `priv-key` is a PEM file, or for HS a file with the secret.
+/// With only `pub-key`, a member accepts tokens, but nobody can log in with a password. `ttl` is 5 minutes by default, and use does not
+/// extend it.
+///
+/// Any change to a user or role invalidates all JSON Web Tokens. Members check their expiry with the machine's clock, so keep the clocks
+/// synchronized. Other programs can issue them with the claims `username`, `revision` (`AuthRevision` in `tenure auth status`), and
+/// optionally `exp` and `nbf`. Tenure and etcd accept each other's tokens if they have the same key, users and roles.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -199,6 +219,15 @@ pub struct RoleList {}
 ///
 /// Creates the role if it does not exist, and prints the permissions. It never removes a permission, so you can repeat it. Each option with a
 /// value can be repeated too.
+///
+/// --list config allows reading all sets, including their secrets. `lock ls` needs only a login, and shows the locks whose keys the user
+/// may read. For a lock or an election, etcd's clients need only the prefix NAME/.
+///
+/// If a set later extends other sets, run the command again. Check its output, because anyone who may change a set can make it extend any
+/// other. `config rm` checks that no other set extends a set only if the user may read all sets.
+///
+/// Several users can share a lock, service, set or job. But `service deregister` does not find standby processes of other users, so one
+/// of them can take the place of the instance.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -9,6 +9,29 @@ use crate::duration;
 /// Create a CA, and certificates for members and clients
 ///
 /// These commands only write files, and need no cluster. NAME.pem is a certificate, and NAME.key is its private key.
+///
+/// New keys use P-256. Only --renew replaces a file, and the old certificate stays valid until it expires.
+///
+/// To sign with your own CA, save it as ca.pem and ca.key, and skip `cert init`. A CA is refused if it forbids the names or usages of the
+/// new certificate, or if its own name repeats an attribute, as in DC=example,DC=com.
+///
+/// Certificates from other tools work too. A server's certificate must list all its host names and IP addresses as subject alternative
+/// names. If the server also uses it to connect to other members, its extended key usage must have both `serverAuth` and `clientAuth`, or
+/// be absent. Allowed names of members apply in both directions, and also to --peer-client-cert-file.
+///
+/// Accepted keys are RSA with 2048 to 8192 bits, P-256, P-384, P-521 and Ed25519. RSA with 8192 bits makes handshakes slow: members must
+/// finish one within --election-timeout, and commands within --dial-timeout.
+///
+/// Accepted signatures are Ed25519, and RSA, RSA-PSS and ECDSA with SHA-256, SHA-384 or SHA-512. The salt of RSA-PSS must be as long as
+/// the hash.
+///
+/// Certificates must have version 3, and may be marked as a CA. Those of clients and root CAs may have version 1. A trusted CA file can
+/// contain root CAs, intermediate CAs, and the certificates of individual servers or clients.
+///
+/// Key files must be PKCS#8, PKCS#1 or SEC 1 without a password. Keys from Java's keytool work. PEM files may be indented, and may have
+/// comments, CRLF, UTF-16 or UTF-32. Certificates and their key can share a file.
+///
+/// A server does not start if a file is missing or invalid. If its own certificate has expired, it logs an error and uses it.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:

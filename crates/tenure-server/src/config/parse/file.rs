@@ -1,4 +1,12 @@
 //! Reads the settings in a configuration file. It has etcd's format, and values mean what they mean to etcd's YAML library.
+//!
+//! - Keys are the names of flags, in any case, and the sections `client-transport-security`, `peer-transport-security` and
+//!   `socket-options`.
+//! - Values are YAML 1.1: `4_000_000`, `4.0e+06` and `0x40` are numbers, and `y` and `off` are booleans.
+//! - Anchors, aliases and `<<` work. `<<` overrides the settings above it, so write it first. An unknown key that holds an anchor causes
+//!   only a warning.
+//! - Only the first document is used, and unknown tags have no effect. Both cause a warning.
+//! - UTF-8, UTF-16, UTF-32, byte order marks, Windows line endings and no-break spaces are supported.
 
 use std::collections::BTreeMap;
 
