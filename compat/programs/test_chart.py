@@ -1,4 +1,9 @@
-"""The Helm chart, and the commands of docs/operations/kubernetes.md. kubelet.py runs the pods, without a container engine."""
+"""The Helm chart, and the commands of docs/operations/kubernetes.md. kubelet.py runs the pods, without a container engine.
+
+The tests use no image, scheduler, storage driver, cluster DNS or kube-proxy. So they do not cover pod placement, resource limits, updates
+of mounted secrets, or `kubectl port-forward`. They do not run cert-manager, OpenShift, a service mesh or Argo CD, or wait for the backup
+schedule. `scripts/programs.sh chart` runs them, and needs root.
+"""
 
 import json
 import re
@@ -20,6 +25,7 @@ from waiting import wait_for
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "helm" / "tenure"
 PAGE = ROOT / "docs" / "operations" / "kubernetes.md"
+RECOVERY = PAGE.with_name("kubernetes-recovery.md")
 MEMBERS = ["tenure-0", "tenure-1", "tenure-2"]
 # With files of the normal size, each member would first write 256 MiB of zeros.
 SMALL_FILES = ["--wal-segment-bytes=8388608", "--ballast-bytes=0"]
@@ -172,7 +178,7 @@ def test_the_two_steps_of_helm_template_render_each_object_once():
 
 
 def test_the_examples_for_monitoring_match_the_objects():
-    monitor, (rule,) = map(yaml.safe_load, blocks("On Kubernetes", PAGE.with_name("monitoring.md")))
+    monitor, (rule,) = map(yaml.safe_load, blocks("On Kubernetes", PAGE.with_name("prometheus.md")))
     objects = rendered(full_values())
     pods = [found["spec"]["template"] for (kind, _), found in objects.items() if kind in ("StatefulSet", "Job")]
     (pod,) = (pod for pod in pods if monitor["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items())
@@ -364,7 +370,7 @@ def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane,
     wait_for("the budget to protect the other members", lambda: not may_evict(plane, "tenure-0"))
     assert may_evict(plane, "tenure-2")
 
-    plane.sh(*blocks("Replace a member"))
+    plane.sh(*blocks("Replace a member", RECOVERY))
     replaced = voters(plane)
     assert [name for name in MEMBERS if replaced[name] != original[name]] == ["tenure-2"] and len(replaced) == 3
     wait_for("the budget to allow an eviction", lambda: may_evict(plane, "tenure-0"))
@@ -399,7 +405,7 @@ def test_backups_are_pruned_and_restore_a_cluster_that_lost_two_volumes(plane, k
         path.write_text("old")
 
     tenure(plane, "put shop/before x")
-    plane.sh(*blocks("Backups"))
+    plane.sh(*blocks("Backups", RECOVERY))
     tenure(plane, "put shop/after x")
     *kept, newest = sorted(volume.glob("tenure_*"))
     assert kept == [*old[3:], first] and foreign.exists() and not list(volume.glob("*.new*"))
@@ -419,7 +425,7 @@ def test_backups_are_pruned_and_restore_a_cluster_that_lost_two_volumes(plane, k
     assert sorted(volume.glob("tenure_*")) == [*kept, newest]
     assert len(kubelet.pod("tenure-0").runs) == 1
 
-    plane.sh("".join(blocks("Restore a backup")))
+    plane.sh("".join(blocks("Restore a backup", RECOVERY)))
     assert sorted(voters(plane)) == MEMBERS
     assert keys(plane, "shop/") == {"shop/before"}
     wait_for("the agent to use the new cluster", lambda: curl(plane, kubelet, "/health"))
@@ -431,13 +437,13 @@ def test_a_restore_adds_tls(plane, kubelet):
     plane.sh(blocks("Install")[2])
     tenure(plane, "put shop/before x")
     plane.sh("kubectl wait job -l app.kubernetes.io/component=backup --for condition=complete --timeout 10m")
-    plane.sh(*blocks("Backups"))
+    plane.sh(*blocks("Backups", RECOVERY))
 
     write_values(plane, agent={})
     with pytest.raises(subprocess.CalledProcessError) as failure:
         plane.sh(blocks("Upgrade and restart")[0])
     assert "#add-tls-later" in failure.value.stderr
-    plane.sh("".join(blocks("Restore a backup")))
+    plane.sh("".join(blocks("Restore a backup", RECOVERY)))
     assert plane.sh("kubectl exec tenure-0 -- tenure -o json member list").count("https://") == 2 * len(MEMBERS)
     assert keys(plane, "shop/") == {"shop/before"}
 
@@ -501,7 +507,7 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
     plane.sh("kubectl create secret generic root --from-literal username=root --from-literal password=secret")
     install = "helm install tenure deploy/helm/tenure -f values.yaml --wait"
     plane.sh(f"{install} --set maintenance=true")
-    _, restore, start = blocks("Restore a backup")
+    _, restore, start = blocks("Restore a backup", RECOVERY)
     plane.sh(restore.replace(" ".join(MEMBERS), "tenure-0") + start)
     assert keys(plane, "greeting") == {"greeting"}
 

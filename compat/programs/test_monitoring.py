@@ -1,4 +1,8 @@
-"""The alerts and the dashboard of deploy/monitoring, with a real Prometheus that scrapes three members and an agent."""
+"""The alerts and the dashboard of deploy/monitoring, with a real Prometheus that scrapes three members and an agent.
+
+The alerts for elections, stalls, dropped log lines, overdue leases, late expiry, slow disks and store growth are tested only with the
+samples in alerts_test.yaml. The tests do not run Grafana, the Prometheus Operator, kube-state-metrics or the rule for backups.
+"""
 
 import json
 import math
@@ -21,6 +25,7 @@ REPOSITORY = Path(__file__).parents[2]
 MONITORING = REPOSITORY / "deploy/monitoring"
 PAGE = "docs/operations/monitoring.md"
 TEXT = (REPOSITORY / PAGE).read_text()
+SETUP = (REPOSITORY / "docs/operations/prometheus.md").read_text()
 RULES = {rule["alert"]: rule for group in yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"] for rule in group["rules"]}
 DASHBOARD = json.loads((MONITORING / "dashboard.json").read_text())
 QUOTA_BYTES = 1_000_000
@@ -47,7 +52,7 @@ class Monitored:
             *("--tls-cert=certs/web-1.pem", "--tls-key=certs/web-1.key", "--require-tokens", "--read-token-file=read-token"),
         )
 
-        config = yaml.safe_load(re.search(r"```yaml\n(.*?)```", TEXT, re.DOTALL)[1])
+        config = yaml.safe_load(re.search(r"```yaml\n(.*?)```", SETUP, re.DOTALL)[1])
         config["global"] = {"evaluation_interval": "1s"}
         for job, targets in zip(config["scrape_configs"], ([member.address for member in self.cluster.members], [self.agent])):
             job.update(scrape_interval="2s", static_configs=[{"targets": targets}])

@@ -123,8 +123,8 @@ fn every_family_is_documented() {
     let types = types(&scraped);
     let own = types.iter().filter(|(name, _)| name.starts_with("tenure_"));
     let own = rows(own.map(|(name, kind)| (*name, format!("{kind} | {}", help[name]))));
-    let etcd = types.keys().filter(|name| !name.starts_with("tenure_"));
-    let etcd = rows(etcd.map(|name| (*name, help[name].to_string())));
+    let etcd: Vec<&str> = types.keys().copied().filter(|name| !name.starts_with("tenure_")).collect();
+    assert!(etcd.iter().all(|name| help.contains_key(name)), "the page refers to the help texts");
     let left_out = ETCD_FAMILIES.lines().filter(|line| !line.starts_with('#'));
     let left_out = rows(left_out.filter_map(|line| {
         let (family, why) = line.split_once(" - ")?;
@@ -133,7 +133,7 @@ fn every_family_is_documented() {
     let mut expected = page.clone();
     for (name, table) in [
         ("own", format!("| metric | type | meaning |\n|---|---|---|\n{own}")),
-        ("etcd", format!("| metric | meaning |\n|---|---|\n{etcd}")),
+        ("etcd", format!("```\n{}\n```\n", etcd.join("\n"))),
         ("missing", format!("| metric | reason |\n|---|---|\n{left_out}")),
     ] {
         let (begin, end) = (format!("<!-- begin: {name} -->\n"), format!("<!-- end: {name} -->"));

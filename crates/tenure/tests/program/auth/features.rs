@@ -14,7 +14,7 @@ fn allow(server: &Server, line: &str) -> BTreeSet<String> {
 #[test]
 fn the_table_in_the_guide_lists_what_each_option_grants() {
     let server = start(&[]);
-    let guide = include_str!("../../../../../docs/operations/users.md");
+    let guide = include_str!("../../../../../docs/reference/permissions.md");
     let table = guide.lines().skip_while(|line| !line.starts_with("| feature | option |")).skip(2);
     let rows: Vec<_> = table.take_while(|line| !line.is_empty()).map(|row| row.replace('`', "")).collect();
     assert_eq!(rows.len(), 9);

@@ -18,7 +18,7 @@ pub const ALLOWED: &str = "--service=web --service=db --config=shop --config=com
 /// The prefix of keys that belong to no feature.
 pub const PLAIN_KEYS: &str = "k";
 
-/// The commands that need the role `root` according to docs/operations/users.md.
+/// The commands that need the role `root` according to docs/reference/permissions.md.
 const ROOT_COMMANDS: [&str; 13] = [
     "alarm disarm",
     "auth",
