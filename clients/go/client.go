@@ -119,7 +119,8 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	return c, nil
 }
 
-// Etcd returns the client of etcd, for all other calls.
+// Etcd returns the client of etcd, for all other calls. It sends them to all members in turn, even to one that hangs. The calls of this
+// package, including [Client.Get], switch to a member that responds.
 func (c *Client) Etcd() *clientv3.Client { return c.etcd }
 
 // Get is like Get of etcd's client, but asks other members too if one does not answer.

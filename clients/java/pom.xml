@@ -8,7 +8,7 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- Generated code must not be newer than the libraries that jetcd brings. -->
+    <!-- Generated code must not be newer than the libraries that jetcd brings. If you upgrade jetcd, match these versions to it. -->
     <grpc.version>1.70.0</grpc.version>
     <protobuf.version>3.25.5</protobuf.version>
   </properties>
