@@ -106,12 +106,22 @@ fn rows<'a>(metrics: impl Iterator<Item = (&'a str, String)>) -> String {
     rows.iter().map(|(names, meaning)| format!("| {names} | {meaning} |\n")).collect()
 }
 
-/// The tables of docs/reference/metrics.md are generated from the help texts of the metrics. `TENURE_WRITE_DOCS=1` updates them.
+/// Compares a file with the text that was generated for it. With `TENURE_WRITE_DOCS=1`, updates the file instead.
+fn assert_up_to_date(path: &str, expected: &str) {
+    if std::env::var_os("TENURE_WRITE_DOCS").is_some() {
+        std::fs::write(path, expected).expect("the file can be written");
+    } else {
+        let found = std::fs::read_to_string(path).expect("the file is there");
+        assert!(found == expected, "{path} is out of date: run the tests with TENURE_WRITE_DOCS=1");
+    }
+}
+
+/// The tables of docs/reference/metrics.md are generated from the help texts of the metrics. For etcd's metrics, the page has the names,
+/// and links to their help texts in `etcd_help.golden`.
 #[test]
 #[cfg_attr(feature = "portable", ignore = "only Linux has the metrics of the network")]
 fn every_family_is_documented() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
-    let page = std::fs::read_to_string(path).expect("the page is there");
     let metrics = Metrics::new(MemberId(1), 1, true);
     metrics.healthcheck.with_label_values(&["livez", "serializable_read"]).set(1.0);
     metrics.healthchecks.with_label_values(&["livez", "serializable_read", "success"]).inc();
@@ -124,13 +134,14 @@ fn every_family_is_documented() {
     let own = types.iter().filter(|(name, _)| name.starts_with("tenure_"));
     let own = rows(own.map(|(name, kind)| (*name, format!("{kind} | {}", help[name]))));
     let etcd: Vec<&str> = types.keys().copied().filter(|name| !name.starts_with("tenure_")).collect();
-    assert!(etcd.iter().all(|name| help.contains_key(name)), "the page refers to the help texts");
+    let etcd_help = rows(etcd.iter().map(|name| (*name, help[name].to_string())));
+    assert_up_to_date(concat!(env!("CARGO_MANIFEST_DIR"), "/src/metrics/etcd_help.golden"), &etcd_help);
     let left_out = ETCD_FAMILIES.lines().filter(|line| !line.starts_with('#'));
     let left_out = rows(left_out.filter_map(|line| {
         let (family, why) = line.split_once(" - ")?;
         Some((family.split_once(' ')?.0, why.to_string()))
     }));
-    let mut expected = page.clone();
+    let mut expected = std::fs::read_to_string(path).expect("the page is there");
     for (name, table) in [
         ("own", format!("| metric | type | meaning |\n|---|---|---|\n{own}")),
         ("etcd", format!("```\n{}\n```\n", etcd.join("\n"))),
@@ -141,14 +152,7 @@ fn every_family_is_documented() {
         let to = expected.find(&end).expect("the page marks where its tables end");
         expected.replace_range(from..to, &table);
     }
-    if std::env::var_os("TENURE_WRITE_DOCS").is_some() {
-        std::fs::write(path, &expected).expect("the page can be written");
-    } else {
-        assert!(
-            page == expected,
-            "docs/reference/metrics.md is out of date: run the tests with TENURE_WRITE_DOCS=1"
-        );
-    }
+    assert_up_to_date(path, &expected);
 }
 
 #[test]
