@@ -10,6 +10,8 @@ pub mod jobs;
 pub mod leases;
 pub mod locks;
 pub mod members;
+#[cfg(feature = "serve")]
+pub(crate) mod paged;
 pub mod services;
 pub mod sessions;
 pub mod status;

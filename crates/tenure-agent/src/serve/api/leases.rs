@@ -7,9 +7,8 @@ use tenure_client::{
 
 use super::{reason, secrets::Secrets};
 use crate::{
-    reports::{self, explain},
+    reports::{self, explain, paged},
     serve::{
-        context::Context,
         http::{
             call::{Call, Query, Response, invalid_parameter, json},
             live::{self, One},
@@ -33,14 +32,16 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
         key_prefix: query.bytes("key_prefix"),
         parent: query.parsed::<LeaseId>("parent")?.map_or(0, |parent| parent.0),
         ended,
+        limit: paging.limit as u32,
+        page: paging.start.into(),
         ..ListRequest::default()
     };
     secrets.check(&request.key_prefix)?;
     secrets.check_lock(&request.resource)?;
     live::respond(&call, move |agent| {
-        let (request, paging) = (request.clone(), paging.clone());
+        let request = request.clone();
         async move {
-            let mut page = page(&agent, request, paging).await?;
+            let mut page = Page::from(paged::leases(&agent.client, request).await?);
             page.rows.iter_mut().for_each(|lease| secrets.hide_keys(lease));
             Ok(page)
         }
@@ -57,30 +58,6 @@ fn state(query: &Query) -> Result<(State, bool)> {
         Some(Some(state @ (State::Expired | State::Revoked))) => Ok((state, true)),
         Some(Some(_)) if ended => Err(invalid_parameter("state", "ended leases are expired or revoked")),
         Some(Some(state)) => Ok((state, false)),
-    }
-}
-
-async fn page(agent: &Context, request: ListRequest, paging: Paging) -> Result<Page<view::Lease>> {
-    // etcd's API has only the list of all live leases, and single ones.
-    let works_on_etcd = request == ListRequest { ids: request.ids.clone(), ..ListRequest::default() };
-    let paged =
-        ListRequest { limit: paging.limit as u32, page: paging.start.clone().into(), ..request.clone() };
-    match agent.client.first_leases(paged).await {
-        Err(error) if error.needs_upgrade() && works_on_etcd => {
-            let mut ids: Vec<_> = request.ids.into_iter().map(LeaseId).collect();
-            if ids.is_empty() {
-                ids = agent.client.leases().await?;
-            }
-            ids.sort_by_key(|id| id.0.to_be_bytes());
-            let page = paging.cut(ids, |id| id.0.to_be_bytes().into());
-            let leases = reports::leases::in_seconds(&agent.client, &page.rows).await?;
-            Ok(page.with_rows(leases.into_iter().map(|lease| view::Lease::of_seconds(lease, true)).collect()))
-        }
-        found => {
-            let found = found?;
-            let leases = found.leases.into_iter().map(|lease| view::Lease::of(lease, request.ended));
-            Ok(Page::new(leases.collect(), &found.next_page))
-        }
     }
 }
 

@@ -6,7 +6,10 @@ use hyper::header::HeaderValue;
 use serde::Serialize;
 
 use super::call::{Builder, Query, Response, invalid_parameter, json};
-use crate::serve::problem::Result;
+use crate::{
+    reports::paged::{self, Rows},
+    serve::problem::Result,
+};
 
 const ROWS_DEFAULT: usize = 100;
 const ROWS_MAX: usize = 1000;
@@ -42,9 +45,13 @@ impl Paging {
         rows: impl IntoIterator<Item = T>,
         key: impl Fn(&T) -> Vec<u8>,
     ) -> Page<T> {
-        let mut rest = rows.into_iter().skip_while(|row| key(row) < self.start);
-        let rows = rest.by_ref().take(self.limit).collect();
-        Page::new(rows, &rest.next().as_ref().map(key).unwrap_or_default())
+        paged::cut(rows, &self.start, self.limit, key).into()
+    }
+}
+
+impl<T> From<Rows<T>> for Page<T> {
+    fn from((rows, next): Rows<T>) -> Page<T> {
+        Page::new(rows, &next)
     }
 }
 

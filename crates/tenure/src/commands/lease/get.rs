@@ -1,11 +1,11 @@
 //! `lease get`.
 
 use anyhow::Result;
-use tenure_agent::reports::explain::Unknown;
-use tenure_client::{
-    Client, LeaseId,
-    leases::{Lease, ListRequest},
+use tenure_agent::reports::{
+    explain::Unknown,
+    leases::{self, Live},
 };
+use tenure_client::{Client, ClientError, LeaseId, leases::Lease};
 use tenure_text::show::{left, rough};
 
 use super::{not_found, rows};
@@ -17,36 +17,38 @@ use crate::{
 };
 
 pub async fn get(client: &Client, args: &cli::LeaseGet, out: &mut Out) -> Result<()> {
-    let request = ListRequest { ids: vec![args.id.0], keys: args.keys, ..ListRequest::default() };
-    let page = match client.list_leases(request).await {
-        Err(error) if error.needs_upgrade() => return get_seconds(client, args, out).await,
-        page => page?,
-    };
-    let Some(lease) = page.leases.into_iter().next() else {
+    let live = leases::live(client, args.id, args.keys).await;
+    if live.as_ref().map_or_else(ClientError::is_lease_not_found, Option::is_none) {
         missing(args, out)?;
-        return not_found(&[args.id]);
-    };
+    }
+    let Some(live) = live? else { return not_found(&[args.id]) };
+    let keys = live.view.keys.iter().flatten().map(|key| shown(&key.0));
     match out.format() {
         Format::Table => {
-            let left = match lease.ttl_ms {
-                0 => format!("ends with lease {}", LeaseId(lease.parent)),
-                _ => format!("{} left of {}", left(lease.remaining_ms), rows::ttl(&lease)),
-            };
-            out.line(&format!("lease {}, {left}", args.id))?;
-            for (name, value) in fields(&lease) {
+            out.line(&format!("lease {}, {}", args.id, time_left(&live)))?;
+            for (name, value) in live.row.iter().flat_map(fields) {
                 out.line(&format!("  {name:<9} {value}"))?;
             }
             if args.keys {
-                keys(&lease.keys, out)?;
+                out.table(&["KEY"], &keys.map(|key| vec![key]).collect::<Vec<_>>())?;
             }
         }
-        Format::Name => names(&lease.keys, out)?,
-        Format::Json | Format::Yaml => {
-            let header = page.header;
-            out.document(&view::Lease::of(lease, args.keys).with_header(header))?;
+        Format::Name => {
+            for key in keys {
+                out.line(&key)?;
+            }
         }
+        Format::Json | Format::Yaml => out.document(&live.view.with_header(live.header))?,
     }
     Ok(())
+}
+
+fn time_left(live: &Live) -> String {
+    match &live.row {
+        None => format!("{} left of {}", show_seconds(live.view.left), show_seconds(live.view.ttl)),
+        Some(lease) if lease.ttl_ms == 0 => format!("ends with lease {}", LeaseId(lease.parent)),
+        Some(lease) => format!("{} left of {}", left(lease.remaining_ms), rows::ttl(lease)),
+    }
 }
 
 /// What is not in the first line.
@@ -67,50 +69,10 @@ fn fields(lease: &Lease) -> Vec<(&'static str, String)> {
     fields
 }
 
-fn keys(keys: &[impl AsRef<[u8]>], out: &mut Out) -> Result<()> {
-    let rows: Vec<_> = keys.iter().map(|key| vec![shown(key.as_ref())]).collect();
-    Ok(out.table(&["KEY"], &rows)?)
-}
-
-fn names(keys: &[impl AsRef<[u8]>], out: &mut Out) -> Result<()> {
-    for key in keys {
-        out.line(&shown(key.as_ref()))?;
-    }
-    Ok(())
-}
-
 /// Programs get a document for a lease that does not exist, too.
 fn missing(args: &cli::LeaseGet, out: &mut Out) -> Result<()> {
     if matches!(out.format(), Format::Table | Format::Name) {
         return Ok(());
     }
     out.document(&view::Lease::missing(args.id, args.keys))
-}
-
-/// In etcd's API, times are whole seconds.
-async fn get_seconds(client: &Client, args: &cli::LeaseGet, out: &mut Out) -> Result<()> {
-    let lease = match client.time_to_live(args.id, args.keys).await {
-        Ok(lease) => lease,
-        Err(error) => {
-            if error.is_lease_not_found() {
-                missing(args, out)?;
-            }
-            return Err(error.into());
-        }
-    };
-    match out.format() {
-        Format::Table => {
-            let (left, ttl) = (show_seconds(lease.ttl), show_seconds(lease.granted_ttl));
-            out.line(&format!("lease {}, {left} left of {ttl}", args.id))?;
-            if args.keys {
-                keys(&lease.keys, out)?;
-            }
-        }
-        Format::Name => names(&lease.keys, out)?,
-        Format::Json | Format::Yaml => {
-            let header = lease.header;
-            out.document(&view::Lease::of_seconds(lease, args.keys).with_header(header))?;
-        }
-    }
-    Ok(())
 }

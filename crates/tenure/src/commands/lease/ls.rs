@@ -18,7 +18,6 @@ use crate::{
 
 /// Prints page by page, because there may be a million leases.
 pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()> {
-    let needs_tenure = args.on.is_some() || args.holder.is_some() || args.state.is_some() || args.ended;
     let is_document = matches!(out.format(), Format::Json | Format::Yaml);
     let request = ListRequest { keys: is_document, ..request(args) };
     let mut document = Vec::new();
@@ -26,8 +25,10 @@ pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()
     let mut is_first = true;
     while pages.has_more() {
         let mut leases = match pages.next().await {
-            Err(error) if error.needs_upgrade() && !needs_tenure => return ls_seconds(client, out).await,
-            page => page?.unwrap_or_default(),
+            Ok(page) => page.unwrap_or_default(),
+            Err(error) => {
+                return ls_seconds(client, &leases::ids_instead(client, &request, error).await?, out).await;
+            }
         };
         // Leases that end soon come first, unless there are too many to sort them, or they are in the order of a queue.
         if is_first && !pages.has_more() && !request.ended && request.resource.is_empty() {
@@ -73,15 +74,14 @@ pub fn request(args: cli::LeaseLs) -> ListRequest {
 }
 
 /// In etcd's API, times are whole seconds, and each lease needs a request.
-async fn ls_seconds(client: &Client, out: &mut Out) -> Result<()> {
-    let ids = client.leases().await?;
+async fn ls_seconds(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
     if out.format() == Format::Name {
         for id in ids {
             out.line(&id.to_string())?;
         }
         return Ok(());
     }
-    let leases = leases::in_seconds(client, &ids).await?;
+    let leases = leases::in_seconds(client, ids).await?;
     if out.format() == Format::Table {
         let rows: Vec<_> = leases
             .iter()
