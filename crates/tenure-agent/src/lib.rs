@@ -14,6 +14,7 @@
 // Only `serve` uses some of the crate's internal functions.
 #![cfg_attr(not(feature = "serve"), allow(dead_code, unused_imports))]
 
+mod atomic_file;
 pub mod config;
 pub mod cron;
 mod names;

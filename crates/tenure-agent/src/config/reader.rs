@@ -1,9 +1,7 @@
 //! Follows a configuration set, for programs that use it. While the cluster is unreachable, they continue with the last copy.
 
 use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime},
@@ -15,7 +13,7 @@ use serde_json::Value;
 use tenure_client::{Get, Notice, Watch, Watcher, mvccpb::KeyValue};
 use tokio::{
     sync::watch,
-    task::JoinHandle,
+    task::{JoinHandle, spawn_blocking},
     time::{sleep, timeout},
 };
 
@@ -24,6 +22,7 @@ use super::{
     items::{Items, get},
     keys::{overrides_key, set_key},
 };
+use crate::atomic_file;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -118,6 +117,7 @@ impl ConfigSet {
             }
             (Err(error), _) => return Err(error),
         };
+        save(copy, &latest).await;
         Ok(self.start_following(latest, copy, false))
     }
 
@@ -140,7 +140,6 @@ impl ConfigSet {
             latest: tell,
             is_mirror,
         };
-        follower.save();
         Reader { latest: told, task: tokio::spawn(async move { follower.run().await }) }
     }
 }
@@ -191,7 +190,7 @@ impl Follower {
             self.watches = self.watch(read_revision + 1).await?;
         }
         loop {
-            self.tell(Latest::from(&complete));
+            self.tell(Latest::from(&complete)).await;
             let client = self.set.client.clone();
             let check = async {
                 sleep(CHECK_PAUSE).await;
@@ -208,7 +207,7 @@ impl Follower {
                         self.watches.clear();
                         return Ok(());
                     }
-                    self.repair_copy();
+                    self.repair_copy().await;
                 }
             }
         }
@@ -220,24 +219,26 @@ impl Follower {
             let revision = found.header.unwrap_or_default().revision;
             self.names.truncate(1);
             self.watches = self.watch(revision + 1).await?;
-            self.tell(Latest::missing(revision));
+            self.tell(Latest::missing(revision)).await;
             timeout(CHECK_PAUSE, self.changed_after(revision)).await.ok().transpose()?;
         }
         self.watches.clear();
         Ok(())
     }
 
-    fn tell(&self, latest: Latest) {
-        let is_new = self.latest.send_if_modified(|old| {
-            let is_new =
-                old.items != latest.items || self.is_mirror && old.mod_revision != latest.mod_revision;
-            let was_behind = old.behind.is_some();
-            *old = latest;
-            is_new || was_behind
-        });
+    /// Saves a new version before the program sees it, so that the program never restarts with an older one.
+    async fn tell(&self, latest: Latest) {
+        let old = self.latest.borrow().clone();
+        let is_new = old.behind.is_some()
+            || old.items != latest.items
+            || self.is_mirror && old.mod_revision != latest.mod_revision;
         if is_new {
-            self.save();
+            save(self.copy.as_deref(), &latest).await;
         }
+        self.latest.send_if_modified(|old| {
+            *old = latest;
+            is_new
+        });
     }
 
     async fn watch(&self, revision: i64) -> Result<Vec<Followed>, ConfigError> {
@@ -273,21 +274,12 @@ impl Follower {
         });
     }
 
-    /// The last attempt to save it may have failed, or somebody may have deleted it.
-    fn repair_copy(&self) {
+    /// Saves the copy again if the last attempt has failed, or somebody has deleted the file.
+    async fn repair_copy(&self) {
         let Some(file) = &self.copy else { return };
-        if !load(file).is_ok_and(|(items, _)| items == *self.latest.borrow().items) {
-            self.save();
-        }
-    }
-
-    fn save(&self) {
-        let (Some(file), latest) = (&self.copy, self.latest.borrow()) else { return };
-        // The date of the file is the age of the copy.
-        if latest.behind.is_none()
-            && let Err(error) = save(file, &latest.items)
-        {
-            tracing::warn!(%error, file = %file.display(), "cannot save the copy of the configuration");
+        let latest = self.latest.borrow().clone();
+        if !load(file).is_ok_and(|(items, _)| items == *latest.items) {
+            save(Some(file), &latest).await;
         }
     }
 }
@@ -310,11 +302,13 @@ fn load(file: &Path) -> io::Result<(Items, SystemTime)> {
     Ok((serde_json::from_slice(&fs::read(file)?)?, fs::metadata(file)?.modified()?))
 }
 
-/// The file has its name only when it is complete. Only its owner can read it, because sets may contain passwords.
-fn save(file: &Path, items: &Items) -> io::Result<()> {
-    let mut part = file.as_os_str().to_owned();
-    part.push(".part");
-    let mut written = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
-    written.write_all(&serde_json::to_vec_pretty(items)?)?;
-    fs::rename(part, file)
+/// Saves the copy on another thread, because an fsync must not delay the program's other tasks, such as renewals.
+async fn save(copy: Option<&Path>, latest: &Latest) {
+    // The date of the file is the age of the copy, so items that may be outdated are not saved.
+    let Some(file) = copy.filter(|_| latest.behind.is_none()) else { return };
+    let (path, items) = (file.to_owned(), Arc::clone(&latest.items));
+    let saved = spawn_blocking(move || atomic_file::replace(&path, &serde_json::to_vec_pretty(&*items)?));
+    if let Err(error) = saved.await.unwrap_or_else(|error| Err(error.into())) {
+        tracing::warn!(%error, file = %file.display(), "cannot save the copy of the configuration");
+    }
 }

@@ -3,14 +3,13 @@
 //! All functions block, and their errors are sentences for the user.
 
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
-    io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    fs::{self, DirBuilder, File, TryLockError},
+    io,
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
-/// The extension of a file while it is written.
-const PART: &str = "part";
+use crate::atomic_file::{self, PART, create_private, sync_parent};
 
 pub(super) struct StateDir {
     path: PathBuf,
@@ -23,8 +22,8 @@ impl StateDir {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path.join(folder));
             created.map_err(|error| failed("create --state-dir", path, &error))?;
         }
-        let lock =
-            private(&path.join("lock")).map_err(|error| failed("write to --state-dir", path, &error))?;
+        let lock = create_private(&path.join("lock"))
+            .map_err(|error| failed("write to --state-dir", path, &error))?;
         match lock.try_lock() {
             Ok(()) => Ok(StateDir { path: path.to_owned(), _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(format!(
@@ -47,15 +46,7 @@ impl StateDir {
     /// Replaces a file atomically and durably.
     pub(super) fn write(&self, name: &str, content: &[u8]) -> Result<(), String> {
         let path = self.path.join(name);
-        let part = path.with_extension(PART);
-        let write = || {
-            let mut file = private(&part)?;
-            file.write_all(content)?;
-            file.sync_data()?;
-            fs::rename(&part, &path)?;
-            sync_parent(&path)
-        };
-        write().map_err(|error| failed("write", &path, &error))
+        atomic_file::replace(&path, content).map_err(|error| failed("write", &path, &error))
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<(), String> {
@@ -79,14 +70,6 @@ impl StateDir {
         }
         Ok(files)
     }
-}
-
-fn private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().expect("all files are in the directory"))?.sync_all()
 }
 
 fn failed(verb: &str, path: &Path, error: &io::Error) -> String {
