@@ -69,7 +69,7 @@ impl Agent {
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.pulse).run());
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
-        let needs_tokens = listeners.iter().any(|listener| !listener.door.is_open);
+        let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open);
         for listener in listeners {
             tasks.spawn(listener.serve(Arc::clone(&context)));
         }

@@ -3,6 +3,7 @@
 mod agent;
 mod alarm;
 mod answers;
+mod atomic_file;
 mod auth;
 mod cert;
 mod compare;
@@ -36,7 +37,6 @@ mod txn;
 mod txn_script;
 mod user;
 mod watch;
-mod whole;
 
 use std::{env, ffi::OsString, os::unix::ffi::OsStringExt};
 

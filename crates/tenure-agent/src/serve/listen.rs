@@ -1,7 +1,7 @@
 //! The sockets for HTTP. Each connection has its own task, so a slow client delays nobody else.
 
-mod patient;
 mod tls;
+mod write_timeout;
 
 use std::{
     convert::Infallible,
@@ -23,11 +23,11 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use self::patient::Patient;
 pub(super) use self::tls::Certificate;
+use self::write_timeout::WriteTimeout;
 use super::{
     context::Context,
-    http::access::Door,
+    http::access::ListenerPolicy,
     routes,
     settings::{Listen, Settings, StartError, is_loopback},
 };
@@ -53,7 +53,7 @@ const BACKLOG: u32 = 4096;
 
 pub(super) struct Listener {
     pub(super) url: String,
-    pub(super) door: Door,
+    pub(super) policy: ListenerPolicy,
     socket: Socket,
     tls: Option<TlsAcceptor>,
 }
@@ -89,8 +89,8 @@ pub(super) async fn bind(
             }
         };
         let checks_host = tls.is_none() && matches!(socket, Socket::Tcp(_));
-        let door = Door { is_local, is_open: is_local && !settings.requires_tokens, checks_host };
-        listeners.push(Listener { url, door, socket, tls });
+        let policy = ListenerPolicy { is_local, is_open: is_local && !settings.requires_tokens, checks_host };
+        listeners.push(Listener { url, policy, socket, tls });
     }
     Ok(listeners)
 }
@@ -145,9 +145,9 @@ impl Socket {
                 let (stream, _) = listener.accept().await?;
                 // It fails only if the client has gone, which the first read shows.
                 let _ = stream.set_nodelay(true);
-                Box::new(Patient::new(stream))
+                Box::new(WriteTimeout::new(stream))
             }
-            Socket::Unix(listener, _) => Box::new(Patient::new(listener.accept().await?.0)),
+            Socket::Unix(listener, _) => Box::new(WriteTimeout::new(listener.accept().await?.0)),
         })
     }
 }
@@ -177,7 +177,7 @@ impl Listener {
                 continue;
             };
             let permit = Arc::clone(&agent.connections).try_acquire_owned();
-            let served = converse(stream, self.tls.clone(), Arc::clone(&agent), self.door, permit.is_ok());
+            let served = converse(stream, self.tls.clone(), Arc::clone(&agent), self.policy, permit.is_ok());
             if let Ok(permit) = permit {
                 connections.spawn(async move { drop((served.await, permit)) });
                 continue;
@@ -195,7 +195,7 @@ async fn converse(
     mut stream: Box<dyn Stream>,
     tls: Option<TlsAcceptor>,
     agent: Arc<Context>,
-    door: Door,
+    policy: ListenerPolicy,
     is_admitted: bool,
 ) -> Option<()> {
     if let Some(tls) = tls {
@@ -205,7 +205,7 @@ async fn converse(
         let agent = Arc::clone(&agent);
         Box::pin(async move {
             Ok::<_, Infallible>(match is_admitted {
-                true => routes::respond(agent, door, request).await,
+                true => routes::respond(agent, policy, request).await,
                 false => routes::refuse_connection(&agent, &request),
             })
         })

@@ -21,7 +21,7 @@ use super::{
     api, console, consul,
     context::Context,
     http::{
-        access::{Door, Need, authorize, check_site},
+        access::{ListenerPolicy, Need, authorize, check_site},
         call::{Builder, Call, Query, Response, content, json},
     },
     problem::{Problem, Result},
@@ -137,14 +137,18 @@ static ROUTER: LazyLock<Router<Vec<&Route>>> = LazyLock::new(|| {
     router
 });
 
-pub(super) async fn respond(agent: Arc<Context>, door: Door, request: Request<Incoming>) -> Response {
+pub(super) async fn respond(
+    agent: Arc<Context>,
+    policy: ListenerPolicy,
+    request: Request<Incoming>,
+) -> Response {
     let is_consul = is_consul(&request);
     let found = ROUTER.at(request.uri().path()).ok();
     let routes: &[&Route] = found.as_ref().map_or(&[], |found| found.value);
     let parts = found.iter().flat_map(|found| found.params.iter()).map(|(_, part)| decode(part)).collect();
     let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
     let handled = match routes.iter().find(|route| route.method == method) {
-        Some(route) => handle(Arc::clone(&agent), door, route, parts, request).await,
+        Some(route) => handle(Arc::clone(&agent), policy, route, parts, request).await,
         None => Err(no_route(&request, routes)),
     };
     let mut response = handled.unwrap_or_else(|problem| explain(&problem, is_consul));
@@ -160,14 +164,14 @@ pub(super) async fn respond(agent: Arc<Context>, door: Door, request: Request<In
 
 async fn handle(
     agent: Arc<Context>,
-    door: Door,
+    policy: ListenerPolicy,
     route: &Route,
     path: Result<Vec<String>>,
     request: Request<Incoming>,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
-    check_site(&head.headers, route.need, door, &agent.hosts)?;
-    let caller = authorize(&head.headers, route.need, door, &agent.tokens)?;
+    check_site(&head.headers, route.need, policy, &agent.hosts)?;
+    let caller = authorize(&head.headers, route.need, policy, &agent.tokens)?;
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let call = Call { agent, caller, headers: head.headers, path: path?, query, body, memory: Vec::new() };
     let handled = (route.handler)(call);

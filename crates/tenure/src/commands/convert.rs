@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use serde::Serialize;
 use tenure_storage::backup::{self, Converted, Counts, Loss};
 
-use super::{interruptible, whole::Whole};
+use super::{atomic_file::AtomicFile, interruptible};
 use crate::{
     cli::Convert,
     exit::Failure,
@@ -23,10 +23,10 @@ pub fn convert(args: Convert, out: &mut Out) -> Result<()> {
     }
     let path = to.clone();
     let converted = interruptible::run(move |on_progress| {
-        let whole = Whole::begin(&path, overwrite)?;
-        let file = whole.create()?;
-        let converted = backup::convert_to_etcd(&from, &file, whole.part(), on_progress)?;
-        whole.finish(&file)?;
+        let atomic_file = AtomicFile::begin(&path, overwrite)?;
+        let file = atomic_file.create()?;
+        let converted = backup::convert_to_etcd(&from, &file, atomic_file.part(), on_progress)?;
+        atomic_file.finish(&file)?;
         Ok(converted)
     })?;
     let Counts { revision, keys, leases, users, roles, .. } = converted.counts;

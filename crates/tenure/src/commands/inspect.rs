@@ -11,7 +11,7 @@ use tenure_storage::{
     inspect::{self, BadEntry, Exported, Finding, InspectError, Report},
 };
 
-use super::{replay::first_bad_entry, whole::Whole};
+use super::{atomic_file::AtomicFile, replay::first_bad_entry};
 use crate::{
     cli::{Check, Export},
     exit::{self, Failure},
@@ -125,11 +125,11 @@ pub fn export(args: &Export) -> Result<()> {
     let exported = match &args.out {
         None => export(&mut BufWriter::new(io::stdout().lock()))?,
         Some(path) => {
-            let whole = Whole::begin(path, args.overwrite)?;
-            let mut file = BufWriter::new(whole.create()?);
+            let atomic_file = AtomicFile::begin(path, args.overwrite)?;
+            let mut file = BufWriter::new(atomic_file.create()?);
             let exported = export(&mut file)?;
             let file = file.into_inner().map_err(|error| error.into_error())?;
-            whole.finish(&file)?;
+            atomic_file.finish(&file)?;
             exported
         }
     };

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use tenure_client::{Client, ClientError};
 use tenure_storage::backup::{self, Counts, HashCheck, Summary};
 
-use super::{interruptible, progress::Progress, whole::Whole};
+use super::{atomic_file::AtomicFile, interruptible, progress::Progress};
 use crate::{
     cli::{Save, SnapshotStatus},
     print::{self, Format, Out, size},
@@ -21,9 +21,9 @@ const HASH_BYTES: usize = 32;
 
 pub async fn save(client: &Client, args: &Save, out: &mut Out) -> Result<()> {
     let path = &args.file;
-    let whole = Whole::begin(path, args.overwrite)?;
-    let (file, bytes) = receive_from_any(client, &whole).await?;
-    whole.finish(&file)?;
+    let atomic_file = AtomicFile::begin(path, args.overwrite)?;
+    let (file, bytes) = receive_from_any(client, &atomic_file).await?;
+    atomic_file.finish(&file)?;
     match out.format() {
         Format::Table => print::note(&format!("{} saved, {}", path.display(), size(bytes.cast_signed()))),
         Format::Name => out.line(&path.display().to_string())?,
@@ -39,10 +39,10 @@ struct Saved<'a> {
 }
 
 /// If the connection breaks, it starts again from the beginning at the next endpoint.
-async fn receive_from_any(client: &Client, whole: &Whole<'_>) -> Result<(File, u64)> {
+async fn receive_from_any(client: &Client, atomic_file: &AtomicFile<'_>) -> Result<(File, u64)> {
     let mut others = client.endpoints().count() - 1;
     loop {
-        let error = match receive(client, whole).await {
+        let error = match receive(client, atomic_file).await {
             Ok(received) => return Ok(received),
             Err(error) => error,
         };
@@ -56,16 +56,16 @@ async fn receive_from_any(client: &Client, whole: &Whole<'_>) -> Result<(File, u
 }
 
 /// Writes the received data. Also returns the number of bytes.
-async fn receive(client: &Client, whole: &Whole<'_>) -> Result<(File, u64)> {
+async fn receive(client: &Client, atomic_file: &AtomicFile<'_>) -> Result<(File, u64)> {
     let mut snapshot = client.snapshot().await?;
-    let mut file = whole.create()?;
+    let mut file = atomic_file.create()?;
     let mut hash = Sha256::new();
     // The last bytes are the hash of all bytes before them.
     let mut tail: Vec<u8> = Vec::new();
     let mut bytes = 0;
     let mut progress = Progress::new("received");
     while let Some(part) = snapshot.next().await? {
-        file.write_all(&part.blob).with_context(|| whole.cannot_write())?;
+        file.write_all(&part.blob).with_context(|| atomic_file.cannot_write())?;
         bytes += part.blob.len() as u64;
         tail.extend_from_slice(&part.blob);
         let hashed = tail.len().saturating_sub(HASH_BYTES);

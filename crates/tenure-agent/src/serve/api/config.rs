@@ -139,7 +139,7 @@ pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
     fields.finish()?;
     let (set, item) = (to_change(&call)?, item(&call)?);
     let lease = set.put_for(&author(&call)?, item, &value, time).await?;
-    call.agent.sets.echo(&set).await;
+    call.agent.sets.wait_until_visible(&set).await;
     Ok(json(&view::Overridden::new(set.name(), item, value, lease)))
 }
 
@@ -149,7 +149,7 @@ pub(in crate::serve) async fn end_override(call: Call) -> Result<Response> {
         Some(lease) => set.end_override_with(item, lease).await?,
         None => set.end_override(item).await?,
     }
-    call.agent.sets.echo(&set).await;
+    call.agent.sets.wait_until_visible(&set).await;
     Ok(json(&json!({"set": set.name(), "item": item})))
 }
 
@@ -183,6 +183,6 @@ fn author(call: &Call) -> Result<Author> {
 }
 
 async fn published(call: &Call, set: &ConfigSet, version: Option<u64>) -> Result<Response> {
-    call.agent.sets.echo(set).await;
+    call.agent.sets.wait_until_visible(set).await;
     Ok(json(&view::Published::new(set.name(), version)))
 }

@@ -114,6 +114,6 @@ async fn check_lease(call: &Call) -> Result<()> {
 
 async fn done(call: &Call, status: &'static str, is_done: fn(Option<&Instance>) -> bool) -> Result<Response> {
     let (service, id) = (&call.path[0], &call.path[1]);
-    call.agent.catalog.echo(service, id, is_done).await;
+    call.agent.catalog.wait_until_visible(service, id, is_done).await;
     Ok(json(&view::ServiceChange::new(service, id, status)))
 }

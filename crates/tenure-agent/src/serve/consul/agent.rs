@@ -76,7 +76,7 @@ pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
         let is_same = |Instance { record: found, .. }: &Instance| {
             *found == Record { health: found.health, output: found.output.clone(), ..record.clone() }
         };
-        call.agent.catalog.echo(&service, &id, |found| found.is_some_and(is_same)).await;
+        call.agent.catalog.wait_until_visible(&service, &id, |found| found.is_some_and(is_same)).await;
     }
     Ok(empty())
 }
@@ -94,7 +94,7 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
             (service, id)
         }
     };
-    agent.catalog.echo(&service, &id, |found| found.is_none()).await;
+    agent.catalog.wait_until_visible(&service, &id, |found| found.is_none()).await;
     Ok(empty())
 }
 
@@ -151,7 +151,7 @@ pub(in crate::serve) async fn maintenance(call: Call) -> Result<Response> {
     }
     agent
         .catalog
-        .echo(&service, &id, |found| found.is_none_or(|one| one.maintenance.is_some() == is_on))
+        .wait_until_visible(&service, &id, |found| found.is_none_or(|one| one.maintenance.is_some() == is_on))
         .await;
     Ok(empty())
 }
@@ -188,7 +188,7 @@ async fn report(call: &Call, status: &str, output: &str) -> Result<Response> {
     // With several checks, the others may decide the status.
     if own.check_count == 1 {
         let is_reported = |found: Option<&Instance>| found.is_none_or(|one| view::status(one) == status);
-        call.agent.catalog.echo(&own.service, &own.id, is_reported).await;
+        call.agent.catalog.wait_until_visible(&own.service, &own.id, is_reported).await;
     }
     Ok(empty())
 }

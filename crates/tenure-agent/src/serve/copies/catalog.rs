@@ -34,7 +34,7 @@ const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(10);
 const SINGLES_MAX: usize = 1000;
 
 /// How long a response waits until the copy shows the change that the request has made.
-const ECHO_WAIT_MAX: Duration = Duration::from_secs(2);
+const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::serve) struct Catalog {
     services: Services,
@@ -89,13 +89,13 @@ impl Catalog {
     }
 
     /// Waits a moment until the copy shows an instance as expected, so that a caller finds its own change in its next query.
-    pub(in crate::serve) async fn echo(
+    pub(in crate::serve) async fn wait_until_visible(
         self: &Arc<Self>,
         service: &str,
         id: &str,
         is_expected: impl Fn(Option<&Instance>) -> bool,
     ) {
-        let echo = async {
+        let visible = async {
             let mut subscription = self.subscribe(Scope::service(service));
             if self.age(Some(service)).await.is_ok_and(|age| age < OUTDATED_AFTER) {
                 while !is_expected(self.list().instance(service, id))
@@ -103,7 +103,7 @@ impl Catalog {
                 {}
             }
         };
-        let _ = timeout(ECHO_WAIT_MAX, echo).await;
+        let _ = timeout(VISIBLE_WAIT_MAX, visible).await;
     }
 
     pub(in crate::serve) async fn follow_all(self: Arc<Self>) {

@@ -19,7 +19,7 @@ use crate::{
 const SETS_MAX: usize = 1000;
 
 /// How long a response waits until the copy shows the change that the request has made.
-const ECHO_WAIT_MAX: Duration = Duration::from_secs(2);
+const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::serve) struct Sets {
     client: Client,
@@ -62,9 +62,9 @@ impl Sets {
     }
 
     /// Waits a moment until the copy shows the set as it is now, so that a caller finds its own change in its next read.
-    pub(in crate::serve) async fn echo(&self, set: &ConfigSet) {
+    pub(in crate::serve) async fn wait_until_visible(&self, set: &ConfigSet) {
         let Some(followed) = self.find(set.name()) else { return };
-        let echo = async {
+        let visible = async {
             let now = match set.read().await {
                 Ok(complete) => Some(Latest::from(&complete)),
                 Err(ConfigError::NoSet(_)) => None,
@@ -79,7 +79,7 @@ impl Sets {
             };
             let _ = followed.latest.clone().wait_for(is_current).await;
         };
-        let _ = timeout(ECHO_WAIT_MAX, echo).await;
+        let _ = timeout(VISIBLE_WAIT_MAX, visible).await;
     }
 
     fn find(&self, name: &str) -> Option<Arc<Followed>> {

@@ -29,9 +29,9 @@ pub(in crate::serve) enum Need {
     Admin,
 }
 
-/// The address at which a request has arrived.
+/// The rules of the address at which a request has arrived.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::serve) struct Door {
+pub(in crate::serve) struct ListenerPolicy {
     /// Only this machine can connect.
     pub(in crate::serve) is_local: bool,
     /// Callers need no token.
@@ -73,12 +73,12 @@ impl Need {
 pub(in crate::serve) fn authorize(
     headers: &HeaderMap,
     need: Need,
-    door: Door,
+    policy: ListenerPolicy,
     tokens: &Tokens,
 ) -> Result<Caller> {
     let token = token(headers, need);
     let known = token.and_then(|token| tokens.role(token));
-    let caller = Caller { role: known.or(door.is_open.then_some(Role::Admin)), is_local: door.is_local };
+    let caller = Caller { role: known.or(policy.is_open.then_some(Role::Admin)), is_local: policy.is_local };
     let is_unknown = token.is_some() && caller.role.is_none();
     if caller.may(need) && !(is_unknown && need == Need::ServiceLists) {
         return Ok(caller);
@@ -110,7 +110,7 @@ pub(in crate::serve) fn bearer(headers: &HeaderMap) -> Option<&str> {
 pub(in crate::serve) fn check_site(
     headers: &HeaderMap,
     need: Need,
-    door: Door,
+    policy: ListenerPolicy,
     hosts: &[String],
 ) -> Result<()> {
     if need == Need::SessionToken {
@@ -118,7 +118,7 @@ pub(in crate::serve) fn check_site(
     }
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = text(HOST.as_str());
-    if let Some(host) = host.filter(|host| door.checks_host && !is_own(host, hosts)) {
+    if let Some(host) = host.filter(|host| policy.checks_host && !is_own(host, hosts)) {
         return Err(Problem::forbidden(format!(
             "the header Host is {host:?}, which is not a name of this agent; add it with --allow-host"
         )));
@@ -156,8 +156,8 @@ mod tests {
     fn passes(need: Need, headers: &[(&'static str, &'static str)]) -> bool {
         let header =
             |(name, value): &(&str, &str)| (name.parse().expect("valid"), value.parse().expect("valid"));
-        let door = Door { is_local: true, is_open: true, checks_host: true };
-        check_site(&headers.iter().map(header).collect(), need, door, &["node-1".to_owned()]).is_ok()
+        let policy = ListenerPolicy { is_local: true, is_open: true, checks_host: true };
+        check_site(&headers.iter().map(header).collect(), need, policy, &["node-1".to_owned()]).is_ok()
     }
 
     #[test]

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use tenure_agent::config::{files::FileFormat, items::Items};
 
 use crate::{
-    commands::{problem::Problem, whole::Whole},
+    commands::{atomic_file::AtomicFile, problem::Problem},
     print,
 };
 
@@ -146,8 +146,8 @@ fn write(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
 }
 
 fn replace(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
-    let whole = Whole::begin(path, true)?;
-    let mut part = whole.create()?;
+    let atomic_file = AtomicFile::begin(path, true)?;
+    let mut part = atomic_file.create()?;
     if let Some(old) = like {
         let new = part.metadata()?;
         if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
@@ -156,8 +156,8 @@ fn replace(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
         }
         part.set_permissions(old.permissions())?;
     }
-    part.write_all(text.as_bytes()).with_context(|| whole.cannot_write())?;
-    whole.finish(&part)
+    part.write_all(text.as_bytes()).with_context(|| atomic_file.cannot_write())?;
+    atomic_file.finish(&part)
 }
 
 /// Truncates last, so that readers never find the file empty.

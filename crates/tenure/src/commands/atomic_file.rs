@@ -12,22 +12,22 @@ use crate::exit::Failure;
 
 /// A file that is written under a temporary name in the same directory. It is renamed when it is complete and fsynced. Otherwise it is
 /// deleted.
-pub struct Whole<'a> {
+pub struct AtomicFile<'a> {
     path: &'a Path,
     part: PathBuf,
     overwrite: bool,
 }
 
-impl Whole<'_> {
+impl AtomicFile<'_> {
     /// Fails if the file exists, before anything is written.
-    pub fn begin(path: &Path, overwrite: bool) -> Result<Whole<'_>> {
+    pub fn begin(path: &Path, overwrite: bool) -> Result<AtomicFile<'_>> {
         // In the same directory, because a rename cannot cross file systems.
         let mut name =
             path.file_name().with_context(|| format!("{} is not a file name", path.display()))?.to_owned();
         name.push(".part");
-        let whole = Whole { path, part: path.with_file_name(name), overwrite };
-        whole.is_free()?;
-        Ok(whole)
+        let atomic_file = AtomicFile { path, part: path.with_file_name(name), overwrite };
+        atomic_file.is_free()?;
+        Ok(atomic_file)
     }
 
     fn is_free(&self) -> Result<(), Failure> {
@@ -70,7 +70,7 @@ impl Whole<'_> {
     }
 }
 
-impl Drop for Whole<'_> {
+impl Drop for AtomicFile<'_> {
     fn drop(&mut self) {
         // After the rename, there is no file with this name.
         let _ = fs::remove_file(&self.part);
