@@ -197,12 +197,12 @@ impl ConfigSet {
         Complete::read(&self.client, vec![self.name.clone()]).await
     }
 
-    /// Only the items that are stored in this set, with `extends`.
+    /// Reads only the items that are stored in this set, including the item `extends`.
     pub async fn own(&self) -> Result<Items, ConfigError> {
         Ok(self.own_with_revision().await?.0)
     }
 
-    /// Also returns the revision for [`ConfigSet::if_unchanged`].
+    /// Like [`ConfigSet::own`], but also returns the revision for [`ConfigSet::if_unchanged`].
     pub async fn own_with_revision(&self) -> Result<(Items, i64), ConfigError> {
         let Stored { items, mod_revision, .. } = self.stored().await?;
         Ok((items?.ok_or_else(|| ConfigError::NoSet(self.name.clone()))?, mod_revision))

@@ -181,7 +181,7 @@ struct Copy {
     /// When the last linearizable read was sent whose revision the copy has reached.
     asked_at: Moment,
     journal: Journal,
-    /// It belongs to a [`PartialCache`].
+    /// Whether this copy belongs to a [`PartialCache`].
     is_partial: bool,
     /// The size of `keys` in that case.
     partial_bytes: usize,

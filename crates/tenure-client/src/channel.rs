@@ -98,9 +98,9 @@ struct Slot {
 /// Whether a request can be retried if the outcome of the first attempt is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// It changes nothing that matters.
+    /// The request changes nothing that matters.
     Harmless,
-    /// It is a write, and a second attempt finds what the first one did.
+    /// The request is a write, and a second attempt finds what the first one did.
     Idempotent,
     Never,
 }

@@ -145,7 +145,7 @@ impl Get {
         self
     }
 
-    /// Only keys that were created up to this revision.
+    /// Reads only the keys that were created up to this revision.
     pub fn created_until(mut self, revision: i64) -> Get {
         self.0.max_create_revision = revision;
         self

@@ -30,7 +30,7 @@ pub struct LeaseFollower {
 #[non_exhaustive]
 pub struct LeaseUpdate {
     pub leases: Vec<Lease>,
-    /// These are all live leases, and they replace the copy. Otherwise, they are the leases that have changed or ended.
+    /// Whether `leases` has all live leases, and replaces the copy. Otherwise, it has the leases that have changed or ended.
     pub is_complete: bool,
 }
 
@@ -72,7 +72,7 @@ impl Client {
 }
 
 impl LeasePages {
-    /// There is at least one page, and any page may be empty. It is cancel-safe, and can be repeated after an error.
+    /// Reads the next page. There is at least one, and any may be empty. The call is cancel-safe, and can be repeated after an error.
     pub async fn next(&mut self) -> Result<Option<Vec<Lease>>, ClientError> {
         let Some(request) = &mut self.request else { return Ok(None) };
         let response = self.client.list_leases(request.clone()).await?;

@@ -92,7 +92,8 @@ mod starter {
     }
 
     impl Process {
-        /// Only older processes, so that two background commands of a script do not wait for each other.
+        /// The older processes of its group. Newer ones do not count, so that two background commands of a script do not wait for each
+        /// other.
         fn older_in_group(&self) -> Option<Vec<Process>> {
             let others = os::processes().into_iter().filter(|other| other.group == self.group);
             Some(others.filter(|other| other.birth() < self.birth()).collect())

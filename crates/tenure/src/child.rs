@@ -81,11 +81,11 @@ const TICK_MAX: Duration = Duration::from_millis(500);
 /// What happens to processes that outlive their command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leftovers {
-    /// They get SIGTERM, and as much time as they need.
+    /// The processes get SIGTERM, and as much time as they need.
     Await,
-    /// They get SIGTERM, and SIGKILL after 10 s.
+    /// The processes get SIGTERM, and SIGKILL after 10 s.
     Kill,
-    /// They keep running, like a daemon that a script has restarted.
+    /// The processes keep running, like a daemon that a script has restarted.
     Keep,
 }
 

@@ -144,7 +144,7 @@ impl Out {
         self.writer.write_all(&text.as_bytes()[first.len() + 1..])
     }
 
-    /// More rows of a table that was printed before.
+    /// Prints more rows of a table that was printed before.
     pub fn more_rows(&mut self, heading: &[&str], rows: &[Vec<String>]) -> io::Result<()> {
         let text = self.lay_out(heading, rows);
         let rows = text.find('\n').map_or(0, |end| end + 1);

@@ -192,7 +192,7 @@ impl Complete {
     }
 }
 
-/// Also returns the name of the set that it extends.
+/// Returns the layer of a set, and the name of the set that it extends.
 fn layer(
     name: &str,
     child: Option<&Layer>,
@@ -221,7 +221,7 @@ fn layer(
     Ok((Layer { set: name.to_owned(), items, overrides, mod_revision: stored.mod_revision }, extends))
 }
 
-/// Also returns the items and leases of the overrides that create their items.
+/// Returns the overrides of a set, and the items and leases of those that create their items.
 fn overrides(set: &str, kvs: &[KeyValue]) -> (Vec<Override>, HashSet<(String, LeaseId)>) {
     let prefix = overrides_key(set, "");
     let (mut overrides, mut new) = (Vec::new(), HashSet::new());

@@ -27,7 +27,7 @@ pub struct Listed {
 pub struct Listing {
     #[serde(flatten)]
     pub record: Record,
-    /// It has not ended, but the process that runs it has lost its lease: most likely, it or its machine has crashed.
+    /// Whether the run has not ended, but its process has lost its lease. Most likely, the process or its machine has crashed.
     pub is_lost: bool,
 }
 

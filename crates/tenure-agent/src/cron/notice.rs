@@ -28,7 +28,7 @@ pub enum JobNotice {
     Unscheduled { time: i64 },
     /// The schedule has no more times.
     Finished,
-    /// It is too late to run the job for this time.
+    /// The job does not run for this time, because it is too late.
     Missed { time: i64 },
     /// The clock of this machine is wrong, so the job uses that of the cluster.
     WrongClock { ahead_s: i64 },
@@ -107,7 +107,7 @@ impl Reporter {
         self.outage.send_if_modified(|outage| outage.take().is_some());
     }
 
-    /// Only a write ends a refusal, because a full store still answers reads.
+    /// Notes a successful write. Only a write ends a refusal, because a full store still answers reads.
     pub fn written(&self) {
         self.answered();
         if self.refusal.send_replace(None).is_some() {

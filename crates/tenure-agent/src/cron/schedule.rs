@@ -15,7 +15,7 @@ const OFFSET_S_MAX: i64 = 26 * 60 * 60;
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
-    /// It names times of day, such as `30 2,14 * * *`, and not an interval, such as `*/5 * * * *`.
+    /// Whether the schedule names times of day, such as `30 2,14 * * *`, and not an interval, such as `*/5 * * * *`.
     is_fixed: bool,
 }
 
@@ -44,7 +44,7 @@ impl Schedule {
         }
     }
 
-    /// Also accepts a schedule whose times have all passed.
+    /// Parses a schedule, even if all its times have passed.
     pub(super) fn read(every: &str, zone: &str) -> Result<Schedule, ScheduleError> {
         let parser = CronParser::builder().seconds(Seconds::Optional).sloppy_ranges(true).build();
         let syntax = |why: croner::errors::CronError| ScheduleError::Syntax {

@@ -30,10 +30,10 @@ pub use timeline::{Event, Holder, Moment};
 pub struct Explanation {
     /// The cause or the outlook as an English sentence.
     pub explanation: String,
-    /// Only of a lease that has ended.
+    /// Why the lease ended. `None` if it has not ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
-    /// Only of a lease that has not ended.
+    /// What will happen to the lease. `None` if it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outlook: Option<Outlook>,
     pub timeline: Vec<Moment>,

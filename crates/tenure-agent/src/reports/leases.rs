@@ -11,7 +11,7 @@ use tenure_client::{
 use super::{ReportError, explain::find};
 use crate::view;
 
-/// Enough concurrent requests to hide the network latency, and too few to load a server.
+/// How many leases are read concurrently: enough to hide the network latency, and too few to load a server.
 const QUESTIONS_MAX: usize = 16;
 
 /// A lease that has not ended; see [`live`].

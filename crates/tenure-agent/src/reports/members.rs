@@ -18,7 +18,7 @@ pub struct Around {
 }
 
 impl Around {
-    /// Only the endpoints that the client has.
+    /// Uses only the endpoints that the client has.
     pub fn given(client: &Client) -> Around {
         Around { client: client.clone(), unasked: Vec::new() }
     }

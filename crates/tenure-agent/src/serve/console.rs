@@ -24,7 +24,7 @@ struct Files;
 
 const INDEX: &str = "index.html";
 
-/// Only the console's own files are loaded, no text can become markup, and no other page can embed it.
+/// The content security policy. Only the console's own files are loaded, no text can become markup, and no other page can embed it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 

@@ -52,7 +52,7 @@ pub(super) struct Context {
     pub(super) sets: Sets,
     pub(super) changes: Changes,
     pub(super) sessions: WebSessions,
-    /// It starts with the first check, because most agents never see one.
+    /// The cache of web sessions. It starts when the first session is checked, because most agents never check one.
     pub(super) cached_sessions: OnceCell<CachedSessions>,
     pub(super) pulse: Arc<Pulse>,
     pub(super) metrics: Metrics,

@@ -59,7 +59,7 @@ impl Tokens {
         Ok(tokens)
     }
 
-    /// It compares hashes, so its duration reveals nothing about the tokens.
+    /// The role of a token. It compares hashes, so its duration reveals nothing about the tokens.
     pub(super) fn role(&self, token: &[u8]) -> Option<Role> {
         let hash: [u8; 32] = Sha256::digest(token).into();
         self.0.iter().position(|(_, known)| *known == hash).map(|place| Role::ALL[place])

@@ -68,7 +68,7 @@ pub struct Lock {
     pub holder: String,
     /// The fencing token of the first holder.
     pub token: i64,
-    /// More than one if the lock is shared or a semaphore.
+    /// How many hold the lock. More than one do if it is shared or a semaphore.
     pub holders: usize,
     /// How many others wait for it.
     pub waiting: usize,

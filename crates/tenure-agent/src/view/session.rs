@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct WebSession {
-    /// Only when it was just created.
+    /// The token of the session. It is known only when the session was just created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     pub id: String,

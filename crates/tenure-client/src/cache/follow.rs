@@ -26,7 +26,7 @@ pub struct CacheFollower {
 #[non_exhaustive]
 pub struct CacheUpdate {
     pub written: Vec<KeyValue>,
-    /// It may include keys that no earlier update had.
+    /// The keys that were deleted. They may include keys that no earlier update had.
     pub deleted: Vec<Bytes>,
     /// `written` has all keys, and replaces all earlier updates.
     pub is_complete: bool,

@@ -71,7 +71,7 @@ impl Mode {
 pub struct LockQueue {
     lock: Bytes,
     places: Vec<KeyValue>,
-    /// Only read if the queue has several claims for a permit.
+    /// The number of permits. It is read only if the queue has several claims for a permit.
     permits: usize,
     is_complete: bool,
 }
@@ -88,7 +88,7 @@ impl LockQueue {
         &self.places
     }
 
-    /// More than one if the lock is shared or a semaphore.
+    /// The keys that hold the lock. More than one do if it is shared or a semaphore.
     pub fn holders(&self) -> &[KeyValue] {
         &self.places[..self.holder_count()]
     }

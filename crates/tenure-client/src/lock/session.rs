@@ -65,7 +65,7 @@ pub enum SessionState {
     AtRisk {
         until: Deadline,
     },
-    /// This is final.
+    /// The session is lost. This state is final.
     Lost(Loss),
 }
 

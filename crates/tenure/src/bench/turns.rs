@@ -82,7 +82,7 @@ pub struct Measured {
     cpu: Duration,
     own_cpu: Duration,
     started: Option<Usage>,
-    /// Only for one uninterrupted measurement. After turns, postponed work counts until the figures are read.
+    /// The usage at the end of one uninterrupted measurement. After turns, postponed work counts until the figures are read.
     ended: Option<Usage>,
 }
 
@@ -125,7 +125,7 @@ impl Measured {
         Ok(figures)
     }
 
-    /// Only CPU time, memory and disk writes.
+    /// Sets the figures for CPU time, memory and disk writes.
     pub fn costs(&self, target: &Target, figures: &mut Figures) -> Result<()> {
         let ops = self.tally.ops;
         if target.has_processes() {

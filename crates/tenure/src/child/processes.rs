@@ -47,7 +47,7 @@ impl Process {
         os::open_process(self.pid()?)
     }
 
-    /// It is no error if the process has ended.
+    /// Sends a signal. It is no error if the process has ended.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         // Opened before the check, so that the signal cannot reach a later process with the same ID.
         let file = self.open();

@@ -25,7 +25,7 @@ const DELAY: Duration = Duration::from_millis(50);
 /// How often to look for orphans that have missed SIGTERM, because they started later. Their parents can no longer stop them.
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 
-/// More signals are dropped. The kernel, too, merges signals that a process does not handle in time.
+/// How many signals can wait. More are dropped. The kernel, too, merges signals that a process does not handle in time.
 const QUEUE_LEN_MAX: usize = 1024;
 
 pub struct Relay {
@@ -93,7 +93,7 @@ struct Worker {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Received {
     Surely,
-    /// It started at about the time when someone else sent the signal.
+    /// The process started at about the time when someone else sent the signal.
     Perhaps,
 }
 

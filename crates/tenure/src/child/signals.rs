@@ -107,7 +107,7 @@ impl Signals {
         self.next_if(is_fatal).await
     }
 
-    /// Also returns SIGHUP under `nohup`, for commands that reload on it.
+    /// Waits for a fatal signal or SIGHUP, even under `nohup`. It is for commands that reload on SIGHUP.
     pub async fn next_or_hangup(&mut self) -> Signal {
         self.next_if(|signal| signal == Signal::HUP || is_fatal(signal)).await
     }

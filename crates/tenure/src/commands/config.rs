@@ -103,7 +103,7 @@ async fn ls(client: &Client, out: &mut Out) -> Result<()> {
     Ok(())
 }
 
-/// Also returns where the items come from, unless only those of one set were asked for.
+/// Returns the items, and where they come from, unless only those of one set were asked for.
 async fn read(set: &ConfigSet, which: &Which) -> Result<(Items, Option<Complete>), ConfigError> {
     match which.at {
         Some(version) => match set.at(version).await?.items {

@@ -14,7 +14,7 @@ use crate::{
     print::{Format, Out},
 };
 
-/// Not an agent's port, so that no application mistakes the console for its agent.
+/// The default port. It differs from an agent's, so that no application mistakes the console for its agent.
 const PORT: u16 = 8580;
 
 pub async fn console(client: &Client, args: &cli::Console, out: &mut Out) -> Result<()> {

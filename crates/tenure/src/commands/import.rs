@@ -20,7 +20,7 @@ use crate::{
     print::{self, Out},
 };
 
-/// More would push the other messages off the screen.
+/// How many gaps are shown. More would push the other messages off the screen.
 const GAPS_SHOWN_MAX: usize = 20;
 
 pub fn import(args: Import, out: &mut Out) -> Result<()> {

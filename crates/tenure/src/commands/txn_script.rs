@@ -213,10 +213,10 @@ struct JsonKeys {
     range_end: Option<String>,
     #[serde(default)]
     prefix: bool,
-    /// Only for `del`.
+    /// Whether `del` returns the previous values. Other operations do not use it.
     #[serde(default)]
     prev_kv: bool,
-    /// Only for `get`.
+    /// The limit of `get`. Other operations do not use it.
     #[serde(default)]
     limit: i64,
 }

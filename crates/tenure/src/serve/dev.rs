@@ -97,7 +97,7 @@ pub const FLAGS: [(&str, &str, bool); 7] = [
 pub struct Dev {
     /// The server's data directory, unless one was set.
     temporary: Option<TempDir>,
-    /// More than 1 for a cluster of child processes.
+    /// The number of members. If there are several, each is a child process.
     member_count: usize,
     shared: Shared,
     port: Option<u16>,

@@ -68,7 +68,7 @@ pub struct Permission {
     /// read, write or readwrite.
     pub permission: &'static str,
     pub key: Text,
-    /// As in requests: empty for a single key.
+    /// The end of the range, as in requests: empty for a single key.
     pub range_end: Text,
 }
 

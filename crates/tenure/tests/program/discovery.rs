@@ -60,7 +60,7 @@ impl Domain {
     }
 }
 
-/// Only `_etcd-server._tcp.test` has records. Their target is `member.test`.
+/// Answers a query. Only `_etcd-server._tcp.test` has records. Their target is `member.test`.
 fn response(query: &[u8], ports: &[u16]) -> Vec<u8> {
     let name_len = query[12..].iter().position(|&byte| byte == 0).expect("a name") + 1;
     let question = &query[12..12 + name_len + 4];

@@ -75,7 +75,7 @@ fn check_unquoted(value: &str, is_for_shell: bool) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Also an empty line. systemd has comments with `;`.
+/// Whether a line is a comment or empty. systemd has comments with `;`.
 fn is_comment(line: &str) -> bool {
     matches!(line.trim_start_matches(is_blank).chars().next(), None | Some('#' | ';'))
 }
@@ -149,7 +149,7 @@ fn quoted(rest: &mut &str) -> Result<String, &'static str> {
     }
 }
 
-/// As in a shell, and with the `\n`, `\r` and `\t` of dotenv libraries.
+/// Reads a value in double quotes as a shell does, and also the `\n`, `\r` and `\t` of dotenv libraries.
 fn double_quoted(rest: &mut &str) -> Result<String, &'static str> {
     let mut value = String::new();
     // In `"C:\temp"` and `"logs\app\new"`, nobody means a control character.

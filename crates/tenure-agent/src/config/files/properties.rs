@@ -60,7 +60,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
     String::from_utf16(&units).map_err(|_| "a \\u escape is only half of a surrogate pair")
 }
 
-/// Only ASCII, because Java programs read these files as ISO 8859-1 or as UTF-8.
+/// Writes the line for an item. It is ASCII, because Java programs read these files as ISO 8859-1 or as UTF-8.
 pub fn line(name: &str, value: &str) -> Result<String, &'static str> {
     let before_space = if value.starts_with(' ') { "\\" } else { "" };
     Ok(format!("{}={before_space}{}\n", escape(name, " =:#!"), escape(value, "")))

@@ -21,7 +21,7 @@ pub struct Checked {
     pub mod_revision: i64,
     /// The time of the check.
     pub now: i64,
-    /// Only later times may run.
+    /// The job may run only for times after this one.
     pub reached: i64,
 }
 

@@ -26,17 +26,17 @@ pub enum Cause {
     LifetimeOver {
         lifetime_ms: u64,
     },
-    /// It is unknown why the parent ended. `parent` is `None` if the user may not see it.
+    /// The lease ended with its parent, and it is unknown why the parent ended. `parent` is `None` if the user may not see it.
     ParentEnded {
         parent: Option<String>,
     },
-    /// It ended with `above`, which is its parent or a lease further up. `cause` is why that lease ended.
+    /// The lease ended with `above`, which is its parent or a lease further up. `cause` is why that lease ended.
     EndedAbove {
         above: Name,
         is_parent: bool,
         cause: Box<Cause>,
     },
-    /// It ended with a lease that the user may not see, and that the user `by` revoked.
+    /// The lease ended with another one that the user may not see, and that the user `by` revoked.
     RevokedAbove {
         by: String,
     },

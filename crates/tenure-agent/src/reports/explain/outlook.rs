@@ -28,18 +28,18 @@ pub struct Outlook {
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Standing {
-    /// It has no claims, or the user may not see them.
+    /// The lease has no claims, or the user may not see them.
     Alive,
     Late {
         late_ms: u64,
     },
-    /// It was waiting, but the key of its claim was deleted.
+    /// The lease was waiting, but the key of its claim was deleted.
     LostPlace,
-    /// It is pending until it gets these resources.
+    /// The lease is pending until it gets these resources.
     Waiting {
         resources: Vec<Text>,
     },
-    /// It is active, and holds resources or queues for them. A lease of a lock is active even while it waits.
+    /// The lease is active, and holds resources or queues for them. A lease of a lock is active even while it waits.
     Claiming {
         places: Vec<Place>,
     },

@@ -20,7 +20,7 @@ pub struct LastRenewals {
     pub unknown: Vec<Unknown>,
 }
 
-/// Only the members that the client was connected to remember its renewals, so all are asked.
+/// Asks all members for the last renewals of a lease, because only those that the client was connected to remember them.
 pub async fn last_renewals(client: &Client, id: i64) -> Result<LastRenewals, ClientError> {
     let list = client.member_list(false).await?;
     let cluster_id = list.header.unwrap_or_default().cluster_id;
@@ -68,7 +68,7 @@ pub async fn last_renewals(client: &Client, id: i64) -> Result<LastRenewals, Cli
     Ok(LastRenewals { connection, refused, unknown })
 }
 
-/// Then, the time of the last renewal is that of the grant.
+/// Whether a lease ended without a renewal. The time of its last renewal is then that of the grant.
 pub fn was_never_renewed(granted_at_unix_ms: i64, end: &End) -> bool {
     end.renewed_ms_before > 0
         && end.at_unix_ms.saturating_sub_unsigned(end.renewed_ms_before) <= granted_at_unix_ms

@@ -41,9 +41,9 @@ pub struct Turn {
     pub from_is_exact: bool,
     /// `None` while it holds the lock.
     pub until_revision: Option<i64>,
-    /// Only known if the lock passed to it because a lease ended.
+    /// When the turn began. It is known only if the lock passed on because a lease ended.
     pub from: Option<String>,
-    /// Only known together with `end`.
+    /// When the turn ended. It is known only together with `end`.
     pub until: Option<String>,
     /// When the lease was granted. The turn began then or later.
     pub granted_at: Option<String>,

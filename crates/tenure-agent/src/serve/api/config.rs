@@ -153,12 +153,12 @@ pub(in crate::serve) async fn end_override(call: Call) -> Result<Response> {
     Ok(json(&json!({"set": set.name(), "item": item})))
 }
 
-/// It can also be a parameter, because proxies merge the slashes of a path.
+/// The name of the item, from the path or from a parameter. The parameter exists because proxies merge the slashes of a path.
 fn item(call: &Call) -> Result<&str> {
     call.path.get(1).map_or_else(|| call.query.required("item"), |item| Ok(item))
 }
 
-/// As in `tenure config import`, it refuses what would lose a value, such as two items with the same name.
+/// Reads the items in the body. Like `tenure config import`, it refuses what would lose a value, such as two items with the same name.
 async fn items(call: &mut Call) -> Result<Items> {
     let bytes = call.json_bytes(BODY_BYTES_MAX).await?;
     if bytes.trim_ascii().is_empty() {

@@ -50,7 +50,7 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 }
 
 impl Listing {
-    /// It skips each folder with a new read, so its cost does not depend on the number of keys below.
+    /// Reads a page. It skips each folder with a new read, so its cost does not depend on the number of keys below.
     async fn read(&self, client: &Client) -> Result<Page<Row>> {
         let KeyRange { key, range_end } = KeyRange::prefix(self.prefix.clone());
         let (mut start, mut rows) = (key.max(self.paging.start.clone().into()), Vec::new());

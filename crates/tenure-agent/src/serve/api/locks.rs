@@ -60,7 +60,7 @@ pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
     .await
 }
 
-/// It needs the token that the caller saw, so that it never hits a later holder.
+/// Takes a lock from its holder. The caller names the token that it saw, so that it never hits a later holder.
 pub(in crate::serve) async fn take_away(mut call: Call) -> Result<Response> {
     let name = name(&call)?;
     let token = call

@@ -23,7 +23,7 @@ use crate::{
     services::{Instance, check_name},
 };
 
-/// Only callers who may list instances see tags, because those of Traefik can contain passwords.
+/// Lists the services. Only callers who may list instances see tags, because those of Traefik can contain passwords.
 pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
     let has_tags = call.caller.may(Need::ServiceLists);
     read(&call, Scope::Members, None, |list, _| {

@@ -122,7 +122,7 @@ fn pair(key: String, value: &str, index: u64) -> Pair {
     Pair { key, value, flags: 0, lock_index: 0, create_index: index, modify_index: index }
 }
 
-/// It is no [`Problem`], because clients need its headers to wait for the key.
+/// The response for a missing key. It is no [`Problem`], because clients need its headers to wait for the key.
 fn missing(why: &'static str) -> Response {
     content("text/plain; charset=utf-8", why).with_status(StatusCode::NOT_FOUND)
 }

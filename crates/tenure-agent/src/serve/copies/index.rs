@@ -9,7 +9,7 @@ use std::{
 
 static LATEST: AtomicU64 = AtomicU64::new(0);
 
-/// It follows the clock, so that indexes also grow across restarts. Clients start again if an index goes back.
+/// Returns a new index. It follows the clock, so that indexes also grow across restarts. Clients start again if an index goes back.
 pub(in crate::serve) fn next() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
     LATEST.fetch_max(now, Ordering::Relaxed);

@@ -31,7 +31,7 @@ pub(in crate::serve) struct Sets {
 
 pub(in crate::serve) struct Followed {
     pub(in crate::serve) latest: watch::Receiver<Latest>,
-    /// It changes after the items in `latest`, so read it first.
+    /// The index for blocking queries. It changes after the items in `latest`, so read it first.
     pub(in crate::serve) index: watch::Receiver<u64>,
     _task: JoinSet<()>,
 }

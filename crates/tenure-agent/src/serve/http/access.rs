@@ -32,7 +32,7 @@ pub(in crate::serve) enum Need {
 /// The rules of the address at which a request has arrived.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::serve) struct ListenerPolicy {
-    /// Only this machine can connect.
+    /// Whether only this machine can connect.
     pub(in crate::serve) is_local: bool,
     /// Callers need no token.
     pub(in crate::serve) is_open: bool,

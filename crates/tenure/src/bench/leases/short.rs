@@ -75,7 +75,7 @@ fn is_excused(loss: &Span, stalls: &[Span]) -> bool {
 
 #[derive(Debug, Default)]
 struct Stalls {
-    /// Those of at least [`STALL_MIN`].
+    /// The stalls of at least [`STALL_MIN`].
     long: Vec<Span>,
     max_ns: u64,
 }

@@ -43,7 +43,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Also returns the certificate of the new CA.
+    /// Creates a CA, and returns it with its certificate.
     pub fn create(key: KeyPair) -> Result<(Authority, Signed)> {
         // With a unique name, errors show that a certificate is from another CA.
         let name = format!("Tenure CA {:08x}", rand::random::<u32>());

@@ -26,7 +26,7 @@ pub struct Report<'a> {
     progress: Progress,
     lists_all: bool,
     counts: BTreeMap<Kind, u64>,
-    /// Not printed yet. Lines are printed after each page. Only a JSON or YAML document with `--all` has no limit.
+    /// The differences that are not printed yet. Lines are printed after each page. Only a JSON or YAML document with `--all` has no limit.
     listed: Vec<Difference>,
     /// What was not compared, and why.
     gaps: Vec<String>,

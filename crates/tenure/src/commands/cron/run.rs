@@ -24,7 +24,7 @@ use crate::{
 const RECORD_WAIT_MAX: Duration = Duration::from_secs(3);
 const LEAVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// As in a shell.
+/// The exit code for a command that cannot be started, as in a shell.
 const CANNOT_EXECUTE: i32 = 126;
 
 pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {

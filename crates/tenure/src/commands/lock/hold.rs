@@ -18,7 +18,7 @@ use crate::{
 /// The command is killed when this part of the TTL is left.
 const KILL_PARTS: u32 = 10;
 
-/// It is also killed if this process is paused for this part of the TTL, because nothing watches the lock meanwhile.
+/// The command is also killed if this process is paused for this part of the TTL, because nothing watches the lock meanwhile.
 const PAUSE_PARTS: u32 = 2;
 
 const LOOK_FOR_RENEWAL_EVERY: Duration = Duration::from_millis(10);

@@ -3,7 +3,7 @@
 
 const NOT_CLOSED: &str = "a quote is not closed";
 
-/// Only ASCII white space separates words.
+/// Splits a line into words. Only ASCII white space separates them.
 pub fn split(line: &str) -> Result<Vec<Vec<u8>>, String> {
     let mut words = Vec::new();
     let mut takes_options = true;

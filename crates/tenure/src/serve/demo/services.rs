@@ -45,7 +45,7 @@ enum Fate {
     /// Its check fails from time to time.
     Flaky,
     Maintenance,
-    /// It crashes, is late for a while, and returns.
+    /// The instance crashes, is late for a while, and returns.
     Crashing,
 }
 

@@ -21,7 +21,7 @@ fn query(name: &str, kind: RecordType) -> Message {
     message
 }
 
-/// Also returns the size of the answer.
+/// Returns the answer and its size.
 fn over_udp(agent: &Agent, query: &[u8]) -> (Message, usize) {
     let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").expect("a free port"), vec![0; 65_536]);
     socket.set_read_timeout(Some(PATIENCE)).expect("a socket");

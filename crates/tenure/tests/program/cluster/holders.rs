@@ -44,7 +44,7 @@ pub enum Report {
         left: Duration,
         own_clock: Duration,
     },
-    /// It is about to release the lock.
+    /// The holder is about to release the lock.
     Ends {
         token: i64,
         at: Duration,

@@ -20,7 +20,7 @@ const COMMIT: Duration = Duration::from_secs(1);
 /// machine, up to 1/`STARVED` of the time may be lost this way.
 const STARVED: u32 = 4;
 
-/// There are always writes. If nothing is committed for longer than this, the cluster has a problem, and the lease
+/// The longest normal time without a commit, because there are always writes. After a longer one, the cluster has a problem, and the lease
 /// clock may stand still: during a stall, and at each change of the leader.
 const GAP: Duration = Duration::from_millis(50);
 

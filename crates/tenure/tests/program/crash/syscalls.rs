@@ -13,7 +13,7 @@ use tenure_client::{Get, Put};
 use super::in_full;
 use crate::harness::{ServerProcess, block_on, wait_for, without_strace};
 
-/// More puts than any of these tests needs before the injected error occurs.
+/// A number of puts that none of these tests reaches before the injected error occurs.
 const PUTS_MAX: u64 = 2_000;
 
 const SYNCS: &str = "fsync,fdatasync";

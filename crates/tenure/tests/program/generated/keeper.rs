@@ -23,7 +23,7 @@ const FLAGS: [&str; 2] = ["--bcrypt-cost=4", "--strict-reconfig-check=false"];
 #[derive(Default)]
 pub struct Known {
     pub client_addresses: Vec<String>,
-    /// Those of the members, and others that are reserved for this test.
+    /// The peer addresses of the members, and others that are reserved for this test.
     pub peer_addresses: Vec<String>,
     pub members: Vec<u64>,
     /// Names and tokens.

@@ -14,9 +14,9 @@ pub struct Message(pub Vec<(&'static FieldDescriptorProto, Vec<Value>)>);
 
 #[derive(Clone)]
 pub enum Value {
-    /// Also for enums and booleans.
+    /// A number, an enum or a boolean.
     Number(i128),
-    /// Also for strings.
+    /// Bytes or a string.
     Bytes(Vec<u8>),
     Message(Message),
 }

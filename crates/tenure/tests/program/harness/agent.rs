@@ -100,7 +100,7 @@ impl Agent {
     }
 }
 
-/// Also returns the address for DNS.
+/// Starts an agent, and returns it with its address for DNS.
 fn listening(command: &mut Command) -> (Process, String) {
     let process = Process::start(command);
     let line = process.stderr.wait_for("the agent is listening");

@@ -21,7 +21,7 @@ pub(in crate::serve) enum Scope {
 }
 
 pub(in crate::serve) struct List {
-    /// It also has empty services while somebody waits for them.
+    /// The services by name. A service without instances stays while a caller waits for it.
     services: BTreeMap<String, Listing>,
     /// The index of services without instances: when the last one was removed from `services`.
     missing_index: u64,

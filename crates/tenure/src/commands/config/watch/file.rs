@@ -16,7 +16,7 @@ use crate::{
     print,
 };
 
-/// As in Linux. Links can form a cycle.
+/// How many links are followed, as in Linux. They can form a cycle.
 const LINK_COUNT_MAX: usize = 40;
 
 /// If the file changes during this many runs of the command in a row, the command itself changes it.
@@ -27,7 +27,7 @@ pub struct ConfigFile {
     format: FileFormat,
     /// `None` until a version fits the format, and after the command has taken the file over.
     wanted: Option<String>,
-    /// It had the wanted content at the last check.
+    /// Whether the file had the wanted content at the last check.
     was_current: bool,
     /// Its last known owner and mode, which it also gets if it is deleted.
     metadata: Option<Metadata>,
@@ -101,7 +101,7 @@ impl ConfigFile {
         })
     }
 
-    /// Only of a regular file, because reading a pipe would block.
+    /// The metadata, if it is a regular file. Reading a pipe would block.
     fn read_metadata(&self) -> Option<Metadata> {
         fs::metadata(&self.path).ok().filter(Metadata::is_file)
     }

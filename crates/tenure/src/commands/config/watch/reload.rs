@@ -86,7 +86,7 @@ impl Reload {
     }
 }
 
-/// It is hidden, so that patterns such as `conf.d/*` do not include it.
+/// The path of the marker for a file. It is hidden, so that patterns such as `conf.d/*` do not include it.
 fn marker_of(file: &Path) -> PathBuf {
     let name = [".".as_ref(), file.file_name().unwrap_or_default(), ".reload".as_ref()];
     file.with_file_name(OsString::from_iter(name))
