@@ -19,12 +19,9 @@ use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use tenure_client::LeaseId;
 
 use super::{
-    http::call::{Builder, Call, Response, invalid_parameter},
+    http::call::{Builder, Call, Response, TEXT_BYTES_MAX, too_long},
     problem::{Problem, Result},
 };
-
-/// The limit for reasons, notes and authors. The server has the same one for the reason of a revoke.
-const TEXT_BYTES_MAX: usize = 256;
 
 /// The body of an action that can have a reason.
 async fn reason(call: &mut Call) -> Result<String> {
@@ -34,16 +31,6 @@ async fn reason(call: &mut Call) -> Result<String> {
         return Err(fields.invalid("reason", too_long()));
     }
     fields.finish().map(|()| reason)
-}
-
-/// A parameter that is stored.
-pub(super) fn short(call: &Call, name: &str) -> Result<String> {
-    let text = call.query.text(name).unwrap_or_default();
-    if text.len() > TEXT_BYTES_MAX { Err(invalid_parameter(name, too_long())) } else { Ok(text.to_owned()) }
-}
-
-fn too_long() -> String {
-    format!("must not be longer than {TEXT_BYTES_MAX} bytes")
 }
 
 /// The revision that a change is based on. 0 means that there must be nothing yet.

@@ -4,7 +4,7 @@ pub(super) mod agent;
 pub(super) mod catalog;
 pub(super) mod kv;
 mod query;
-pub(super) mod view;
+mod view;
 
 use hyper::{Method, StatusCode};
 

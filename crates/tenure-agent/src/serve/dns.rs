@@ -16,7 +16,7 @@ use tokio::{
 use self::answer::{Transport, answer};
 use super::{
     context::Context,
-    listen::{ACCEPT_PAUSE, at_free_port, bind_tcp},
+    ports::{ACCEPT_PAUSE, at_free_port, bind_tcp},
     settings::{Settings, StartError},
 };
 

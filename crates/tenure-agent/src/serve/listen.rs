@@ -6,7 +6,6 @@ mod write_timeout;
 use std::{
     convert::Infallible,
     fs, io,
-    net::SocketAddr,
     os::unix::fs::{FileTypeExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::Arc,
@@ -17,7 +16,7 @@ use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink},
-    net::{TcpListener, TcpSocket, UnixListener, UnixStream},
+    net::{TcpListener, UnixListener, UnixStream},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -28,6 +27,7 @@ use self::write_timeout::WriteTimeout;
 use super::{
     context::Context,
     http::access::ListenerPolicy,
+    ports::{ACCEPT_PAUSE, at_free_port, bind_tcp},
     routes,
     settings::{Listen, Settings, StartError, is_loopback},
 };
@@ -44,12 +44,6 @@ const LINGER_MAX: Duration = Duration::from_secs(5);
 /// This many connections above the limit are told so, each within this time. Further ones are closed at once.
 const REFUSALS_MAX: usize = 64;
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// For example, if there are no file descriptors.
-pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Thousands of clients reconnect together after a restart.
-const BACKLOG: u32 = 4096;
 
 pub(super) struct Listener {
     pub(super) url: String,
@@ -93,34 +87,6 @@ pub(super) async fn bind(
         listeners.push(Listener { url, policy, socket, tls });
     }
     Ok(listeners)
-}
-
-/// Binds an address. If it is taken and the settings allow that, it binds another port.
-pub(super) fn at_free_port<T>(
-    address: SocketAddr,
-    settings: &Settings,
-    flag: &str,
-    bind: impl Fn(SocketAddr) -> io::Result<T>,
-) -> Result<T, StartError> {
-    let is_taken = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
-    let bound = match bind(address) {
-        Err(error) if is_taken(&error) && settings.moves_ports => bind(SocketAddr::new(address.ip(), 0)),
-        bound => bound,
-    };
-    bound.map_err(|error| match is_taken(&error) {
-        true => StartError::System(format!(
-            "another program listens on {address}, maybe Consul or an agent; stop it, or use {flag}"
-        )),
-        false => StartError::system(format!("listen on {address} ({flag})"), error),
-    })
-}
-
-pub(super) fn bind_tcp(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    let bound = socket.local_addr()?;
-    Ok((socket.listen(BACKLOG)?, bound))
 }
 
 async fn bind_unix(path: &Path) -> io::Result<UnixListener> {

@@ -189,3 +189,49 @@ fn files_import_downwards_only() {
         ],
     );
 }
+
+/// The protocols of the agent. Each can change without affecting the others.
+const PROTOCOLS: [&str; 3] = ["api", "consul", "dns"];
+
+fn imports_between_protocols(repository: &Repository) -> Complaints {
+    let modules = crates(repository).remove("crates/tenure-agent").unwrap_or_default();
+    let uses = uses(&modules).remove(&vec!["serve"]).unwrap_or_default();
+    let mut complaints = Vec::new();
+    for protocol in PROTOCOLS {
+        if !modules.contains_key(&vec!["serve", protocol]) {
+            complaints
+                .push(format!("crates/tenure-agent/src/serve has no module {protocol}; update PROTOCOLS"));
+        }
+        for (used, file) in
+            uses.get(protocol).into_iter().flatten().filter(|(used, _)| PROTOCOLS.contains(used))
+        {
+            complaints.push(format!(
+                "crates/tenure-agent/src/{file}.rs uses {used}; move what they share into serve/"
+            ));
+        }
+    }
+    complaints
+}
+
+#[test]
+fn the_protocols_of_the_agent_do_not_import_each_other() {
+    let with_dns = |code| {
+        [
+            ("crates/tenure-agent/src/lib.rs", "mod serve;\n"),
+            ("crates/tenure-agent/src/serve.rs", "mod api;\nmod consul;\nmod dns;\nmod ports;\n"),
+            ("crates/tenure-agent/src/serve/api.rs", ""),
+            ("crates/tenure-agent/src/serve/consul.rs", ""),
+            ("crates/tenure-agent/src/serve/ports.rs", ""),
+            ("crates/tenure-agent/src/serve/dns.rs", code),
+        ]
+    };
+    judge(
+        imports_between_protocols,
+        &[
+            &with_dns("use super::api::short;\n"),
+            &with_dns("use crate::{serve::{consul::view, ports}};\n"),
+            &[],
+        ],
+        &with_dns("use super::ports::bind;\n"),
+    );
+}

@@ -174,7 +174,7 @@ fn to_change(call: &Call) -> Result<ConfigSet> {
 }
 
 fn author(call: &Call) -> Result<Author> {
-    let text = |name| super::short(call, name);
+    let text = |name| call.query.short(name);
     let author = Some(text("author")?).filter(|author| !author.is_empty());
     Ok(Author {
         author: author.unwrap_or_else(|| format!("agent@{}", call.agent.local.node.name)),

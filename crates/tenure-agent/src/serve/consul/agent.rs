@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{
-    query::check_parameters,
-    view::{self, View},
-};
+use super::{query::check_parameters, view::View};
 use crate::{
     serve::{
-        api::short,
         fields::Fields,
         http::{
             access::Need,
             call::{Call, Response, empty, invalid_parameter, json},
         },
+        instance,
         local::{Own, split_id},
         problem::{Problem, Result},
     },
@@ -140,7 +137,7 @@ pub(in crate::serve) async fn maintenance(call: Call) -> Result<Response> {
     let is_on = is_on.ok_or_else(|| invalid_parameter("enable", "use true or false"))?;
     let (agent, id) = (&call.agent, &call.path[0]);
     let Own { service, id, .. } = agent.local.own(id).ok_or_else(|| unknown_service(id))?;
-    let reason = short(&call, "reason")?;
+    let reason = call.query.short("reason")?;
     let changed = match is_on {
         true => agent.services.start_maintenance(&service, &id, &reason).await,
         false => agent.services.end_maintenance(&service, &id).await,
@@ -187,7 +184,7 @@ async fn report(call: &Call, status: &str, output: &str) -> Result<Response> {
     let own = call.agent.local.report(&call.path[0], health).await?;
     // With several checks, the others may decide the status.
     if own.check_count == 1 {
-        let is_reported = |found: Option<&Instance>| found.is_none_or(|one| view::status(one) == status);
+        let is_reported = |found: Option<&Instance>| found.is_none_or(|one| instance::status(one) == status);
         call.agent.catalog.wait_until_visible(&own.service, &own.id, is_reported).await;
     }
     Ok(empty())

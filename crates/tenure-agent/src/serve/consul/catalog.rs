@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     query::{Read, with_index},
-    view::{self, View},
+    view::View,
 };
 use crate::{
     serve::{
@@ -18,6 +18,7 @@ use crate::{
             access::Need,
             call::{Call, Response, encode, encoded, json},
         },
+        instance::{has_tag, is_passing},
         problem::{Problem, Result},
     },
     services::{Instance, check_name},
@@ -65,7 +66,7 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
         if let Some(cached) = slot.and_then(|slot| listing.responses[slot].clone()) {
             return cached;
         }
-        let found = tagged(&call, listing.instances()).filter(|one| !only_passing || view::is_passing(one));
+        let found = tagged(&call, listing.instances()).filter(|one| !only_passing || is_passing(one));
         let response = encode(&found.map(|one| view.entry(one)).collect::<Vec<_>>());
         // The copy has no spare capacity.
         slot.into_iter().for_each(|slot| listing.responses[slot] = Some(Bytes::copy_from_slice(&response)));
@@ -94,7 +95,7 @@ pub(in crate::serve) async fn state(call: Call) -> Result<Response> {
 }
 
 fn tagged<'a>(call: &Call, all: impl Iterator<Item = &'a Instance>) -> impl Iterator<Item = &'a Instance> {
-    all.filter(|instance| call.query.all("tag").all(|tag| view::has_tag(instance, tag)))
+    all.filter(|instance| call.query.all("tag").all(|tag| has_tag(instance, tag)))
 }
 
 async fn read_service(call: &Call, render: impl FnOnce(&mut List, View) -> Bytes) -> Result<Response> {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::{
-    serve::local::{DETAILS, Details, TaggedAddress, Weights, split_id},
-    services::{Health, Instance, State, WARNING},
+    serve::{
+        instance::{WEIGHTS, details, status},
+        local::{DETAILS, TaggedAddress, Weights, split_id},
+    },
+    services::{Instance, State, WARNING},
 };
-
-const WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
 
 /// How a response shows instances.
 #[derive(Clone, Copy)]
@@ -180,35 +181,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// The result of an instance's own checks.
-pub(super) fn status(instance: &Instance) -> &'static str {
-    match instance.record.health {
-        _ if instance.state == State::Late => "critical",
-        Health::Critical => "critical",
-        Health::Healthy if instance.record.output.starts_with(WARNING.trim_end()) => "warning",
-        Health::Healthy => "passing",
-    }
-}
-
-pub(super) fn is_passing(instance: &Instance) -> bool {
-    instance.state == State::Healthy && status(instance) == "passing"
-}
-
-pub(in crate::serve) fn has_tag(instance: &Instance, tag: &str) -> bool {
-    instance.record.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
-}
-
-/// For SRV records.
-pub(in crate::serve) fn weight(instance: &Instance) -> u16 {
-    let weights = details(instance).weights.unwrap_or(WEIGHTS);
-    if is_passing(instance) { weights.passing } else { weights.warning }
-}
-
 /// Instances that no agent has registered have their address as the node.
 fn node(instance: &Instance) -> &str {
     split_id(&instance.id).1.unwrap_or(&instance.record.address)
-}
-
-fn details(instance: &Instance) -> Details {
-    instance.record.meta.get(DETAILS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }

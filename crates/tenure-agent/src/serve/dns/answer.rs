@@ -14,7 +14,10 @@ use rand::seq::SliceRandom;
 
 use super::question::{Question, label};
 use crate::{
-    serve::{consul::view, context::Context},
+    serve::{
+        context::Context,
+        instance::{has_tag, weight},
+    },
     services::{Instance, State},
 };
 
@@ -120,7 +123,7 @@ async fn targets(agent: &Context, readings: Vec<(String, Option<String>)>) -> Op
             continue;
         }
         let is_wanted =
-            |one: &&Instance| one.state == State::Healthy && tag.iter().all(|tag| view::has_tag(one, tag));
+            |one: &&Instance| one.state == State::Healthy && tag.iter().all(|tag| has_tag(one, tag));
         let mut targets: Vec<_> = list.of_service(&service).filter(is_wanted).filter_map(target).collect();
         targets.shuffle(&mut rand::rng());
         return Some(targets);
@@ -141,7 +144,7 @@ fn target(instance: &Instance) -> Option<Target> {
                 .ok()?,
         ),
     };
-    Some(Target { host, port: instance.record.port.unwrap_or(0), weight: view::weight(instance) })
+    Some(Target { host, port: instance.record.port.unwrap_or(0), weight: weight(instance) })
 }
 
 fn add_records(query: &Query, domain: &Name, targets: &[Target], count_max: usize, response: &mut Message) {

@@ -25,6 +25,9 @@ use crate::serve::{
 /// The limit for bodies, unless a route has a lower one. A value of 1.5 MiB fits into it as base64.
 pub(in crate::serve) const BODY_BYTES_MAX: usize = 3 << 20;
 
+/// The limit for reasons, notes and authors. The server has the same one for the reason of a revoke.
+pub(in crate::serve) const TEXT_BYTES_MAX: usize = 256;
+
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(in crate::serve) type Body = UnsyncBoxBody<Bytes, Problem>;
@@ -128,6 +131,16 @@ impl Query {
         self.all(name).next()
     }
 
+    /// A text that will be stored, so its length is limited. Empty if it is missing.
+    pub(in crate::serve) fn short(&self, name: &str) -> Result<String> {
+        let text = self.text(name).unwrap_or_default();
+        if text.len() > TEXT_BYTES_MAX {
+            Err(invalid_parameter(name, too_long()))
+        } else {
+            Ok(text.to_owned())
+        }
+    }
+
     pub(in crate::serve) fn required(&self, name: &str) -> Result<&str> {
         self.text(name).ok_or_else(|| invalid_parameter(name, "is missing"))
     }
@@ -149,6 +162,10 @@ impl Query {
 
 pub(in crate::serve) fn invalid_parameter(name: &str, why: impl Display) -> Problem {
     Problem::invalid(format!("parameter {name}: {why}"))
+}
+
+pub(in crate::serve) fn too_long() -> String {
+    format!("must not be longer than {TEXT_BYTES_MAX} bytes")
 }
 
 pub(in crate::serve) fn encode(value: &impl Serialize) -> Bytes {
