@@ -4,8 +4,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Cache, Client, ClientError, Get, Lock, LockError, Login, Loss, Options, Pem, Put, Session, SessionState,
-    Tls, Txn,
+    Cache, Client, ClientError, Get, Lock, LockError, Login, Loss, Options, Pem, Put, Reason, Session,
+    SessionState, Tls, Txn,
     leases::{Cause, ListRequest, NewLease},
 };
 use tokio::{sync::mpsc, task::JoinHandle, time::sleep};
@@ -240,8 +240,8 @@ impl From<ClientError> for Failure {
         let kind = match error {
             ClientError::TooLate { .. } => "lost",
             _ if error.is_lease_not_found() => "lost",
-            _ if error.is_permission_denied() || message.contains("authentication failed") => "permission",
-            _ if error.is_passing() => "unavailable",
+            _ if error.is_permission_denied() || error.reason() == Some(Reason::LoginFailed) => "permission",
+            _ if error.is_transient() => "unavailable",
             _ if error.code() == Some(Code::InvalidArgument) => "invalid",
             _ => "other",
         };

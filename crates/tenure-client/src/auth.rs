@@ -10,7 +10,7 @@ use tonic::Code;
 
 use crate::{
     channel::{Client, Repeat},
-    error::{AUTH_NOT_ENABLED, ClientError},
+    error::{ClientError, Reason},
     kv::KeyRange,
 };
 
@@ -49,7 +49,7 @@ impl Client {
             AuthClient::new(channel).authenticate(pb::AuthenticateRequest::default()).await
         });
         match login.await {
-            Err(ClientError::Server { message, .. }) if message == AUTH_NOT_ENABLED => Ok(false),
+            Err(error) if error.reason() == Some(Reason::AuthNotEnabled) => Ok(false),
             Ok(_) | Err(ClientError::Server { code: Code::InvalidArgument, .. }) => Ok(true),
             Err(error) => Err(error),
         }

@@ -28,7 +28,7 @@ use tonic::{Code, Request, Response, Status, metadata::MetadataValue, transport:
 
 use self::endpoint::Endpoint;
 use crate::{
-    error::{ClientError, Failure, Outcome, is_learners, is_without_leader, refuses_token},
+    error::{ClientError, Failure, Outcome, Reason},
     tls::Tls,
 };
 
@@ -270,7 +270,7 @@ impl Client {
     /// Whether the server has only refused a login that the next request renews. Then it has not executed the request.
     pub(crate) fn logs_in_again(&self, error: &ClientError) -> bool {
         let can_log_in = matches!(self.account, Some(Account::User(_)));
-        can_log_in && matches!(error, ClientError::Server { message, .. } if refuses_token(message))
+        can_log_in && matches!(error, ClientError::Server { .. }) && error.refuses_token()
     }
 
     /// The current connection, or a new one to the first endpoint that accepts it. If there are several endpoints, it must also
@@ -445,11 +445,14 @@ impl Client {
                 Some(Err(status)) => {
                     let failure = Failure::of(&status);
                     let unavailable = failure != Failure::Answered || status.code() == Code::Unavailable;
-                    let learns = is_learners(&status) && self.shared.endpoints.len() > 1;
+                    let reason = Reason::of_message(status.message());
+                    // A learner refuses most requests without executing anything. A voter accepts them.
+                    let learns = reason == Some(Reason::NeedsVoter) && self.shared.endpoints.len() > 1;
                     if unavailable || learns {
                         self.give_up(&link);
                     }
-                    let untouched = failure == Failure::NotSent || is_without_leader(&status) || learns;
+                    let has_no_leader = unavailable && reason == Some(Reason::NoLeader);
+                    let untouched = failure == Failure::NotSent || has_no_leader || learns;
                     (link.error(&status, of), untouched || (unavailable && repeat != Repeat::Never))
                 }
                 None => {

@@ -1,11 +1,16 @@
 //! The error type of this crate. The server's messages are kept unchanged, because etcd's clients match on them. Errors of the connection are
 //! separate variants: if the outcome of a write is unknown, only the caller knows whether it may be repeated.
 
+pub(crate) mod reason;
+
 use std::{fmt, time::Duration};
 
 use tonic::{Code, Status};
 
+use self::reason::{is_timeout, is_unsupported, root_cause, speaks_no_grpc};
 use crate::lease_id::LeaseId;
+
+pub use self::reason::{Reason, StatusAlarm};
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -147,18 +152,7 @@ impl ClientError {
 
     /// The request needs a newer version of Tenure on the server that answered, or on another member, which the message names.
     pub fn needs_upgrade(&self) -> bool {
-        match self {
-            ClientError::Unsupported { .. } => true,
-            ClientError::Server { code: Code::FailedPrecondition, message } => {
-                message.starts_with("tenure: ") && message.contains(" runs an older version")
-            }
-            _ => false,
-        }
-    }
-
-    /// A learner refused a request that only voters serve.
-    pub(crate) fn is_learners(&self) -> bool {
-        matches!(self, ClientError::Server { message, .. } if message == LEARNERS)
+        self.reason() == Some(Reason::NeedsUpgrade)
     }
 
     /// The outcome of a write is unknown. Check it before you repeat the write.
@@ -172,35 +166,32 @@ impl ClientError {
     }
 
     /// A retry can succeed. If the request was a write, it may have been applied anyway.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         self.is_unavailable()
             || self.is_unknown()
             || matches!(self, ClientError::Timeout { .. })
-            || matches!(self, ClientError::Server { message, .. } if message == "etcdserver: too many requests")
+            || matches!(self, ClientError::Server { .. }) && self.reason() == Some(Reason::TooManyRequests)
+    }
+
+    /// Another name for [`ClientError::is_transient`].
+    pub fn is_passing(&self) -> bool {
+        self.is_transient()
     }
 
     /// The user lacks a permission for the request, or has lost it during a watch.
     pub fn is_permission_denied(&self) -> bool {
-        self.code() == Some(Code::PermissionDenied)
-            || matches!(self, ClientError::WatchEnded { reason } if reason == "etcdserver: permission denied")
+        self.code() == Some(Code::PermissionDenied) || self.reason() == Some(Reason::PermissionDenied)
     }
 
     /// The lease does not exist.
     pub fn is_lease_not_found(&self) -> bool {
-        match self {
-            ClientError::LeaseNotFound { .. } => true,
-            ClientError::Server { message, .. } => message == "etcdserver: requested lease not found",
-            _ => false,
-        }
+        self.reason() == Some(Reason::LeaseNotFound)
     }
-}
 
-/// Whether a server has no such method. Tonic sends no text, and grpc-go begins with these. Methods that a server knows, but does not
-/// implement, have other texts.
-fn is_unsupported(status: &Status) -> bool {
-    let text = status.message();
-    status.code() == Code::Unimplemented
-        && (text.is_empty() || text.starts_with("unknown service") || text.starts_with("unknown method"))
+    /// The server did not execute the request because of its token.
+    pub(crate) fn refuses_token(&self) -> bool {
+        self.reason().is_some_and(Reason::refuses_token)
+    }
 }
 
 /// Whether an answer leaves the outcome of a write open. There are two exceptions among the `UNAVAILABLE` answers. A member without a
@@ -208,40 +199,13 @@ fn is_unsupported(status: &Status) -> bool {
 fn is_unsure(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => {
-            !is_without_leader(status) && status.message() != "etcdserver: unhealthy cluster"
+            !matches!(Reason::of_message(status.message()), Some(Reason::NoLeader | Reason::UnhealthyCluster))
         }
         Code::DeadlineExceeded | Code::Cancelled | Code::Aborted => true,
         // etcd sends some of these errors with the code `UNKNOWN`.
-        Code::Unknown => status.message().contains("timed out"),
+        Code::Unknown => is_timeout(status.message()),
         _ => false,
     }
-}
-
-/// A member without a leader has not forwarded the request. All other `UNAVAILABLE` answers leave the outcome open.
-pub(crate) fn is_without_leader(status: &Status) -> bool {
-    status.code() == Code::Unavailable && status.message() == NO_LEADER
-}
-
-pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
-pub(crate) const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
-
-/// A learner refuses most requests without executing anything. A voter accepts them.
-pub(crate) fn is_learners(status: &Status) -> bool {
-    status.message() == LEARNERS
-}
-
-const LEARNERS: &str = "etcdserver: rpc not supported for learner";
-
-/// Whether a server did not execute a request because of its token. Reasons for the end of a watch have more text before that.
-pub(crate) fn refuses_token(message: &str) -> bool {
-    [
-        "etcdserver: invalid auth token",
-        "etcdserver: revision of auth store is old",
-        // The server ignored the token, because authentication was off when the request or its stream began.
-        "etcdserver: user name is empty",
-    ]
-    .iter()
-    .any(|refusal| message.ends_with(refusal))
 }
 
 /// How far a failed request got.
@@ -267,42 +231,6 @@ impl Failure {
             source = error.source();
         }
         Failure::Broken
-    }
-}
-
-/// Recognizes the errors that tonic and h2 return for an HTTP server without gRPC. A proxy that lost its server answers `UNAVAILABLE`,
-/// which is a different case.
-fn speaks_no_grpc(failure: Failure, status: &Status) -> Option<String> {
-    let text = status.message();
-    match failure {
-        // tonic takes the first letters of a text page for the header of a message.
-        Failure::Answered if text.contains("invalid compression flag") => {
-            let http = text.rsplit_once("response with status: ").map(|(_, http)| format!("HTTP {http}"));
-            Some(http.unwrap_or_else(|| text.to_owned()))
-        }
-        Failure::Answered
-            if text.starts_with("grpc-status header missing") && status.code() != Code::Unavailable =>
-        {
-            Some(text.to_owned())
-        }
-        // "HTTP/1.1 4…" or an alert of TLS where a frame should begin.
-        Failure::Broken if root_cause(status).contains("frame with invalid size") => {
-            Some("it answers with HTTP/1 or TLS".to_owned())
-        }
-        _ => None,
-    }
-}
-
-/// The last error of a chain: "Connection refused" instead of "transport error".
-pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut last = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    match last.to_string() {
-        // The timeout of a connection attempt. Its text does not say what timed out.
-        text if text == "deadline has elapsed" => "connecting timed out".to_owned(),
-        text => text,
     }
 }
 

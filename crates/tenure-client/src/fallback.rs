@@ -7,7 +7,7 @@ use tenure_proto::etcdserverpb::ResponseHeader;
 use crate::{
     channel::Client,
     clock::Deadline,
-    error::ClientError,
+    error::{ClientError, Reason},
     lease::{Grant, LeaseId},
     leases::{Granted, LEASES_PER_REQUEST_MAX, NewLease, RevokeResponse},
     renew::keep_alive::{Check, KeepAlive},
@@ -76,9 +76,7 @@ impl Client {
     pub async fn grant_anywhere(&self, lease: NewLease) -> Result<LeaseId, ClientError> {
         let id = LeaseId(lease.id);
         match self.grant_any(lease).await {
-            Err(ClientError::Server { message, .. }) if message == "etcdserver: lease already exists" => {
-                Ok(id)
-            }
+            Err(error) if error.reason() == Some(Reason::LeaseExists) => Ok(id),
             granted => Ok(granted?.id()),
         }
     }

@@ -13,7 +13,7 @@ use tenure_proto::mvccpb::KeyValue;
 use crate::{
     channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat},
     clock::Deadline,
-    error::ClientError,
+    error::{ClientError, Reason},
     lease::LeaseId,
 };
 
@@ -375,10 +375,7 @@ impl Client {
             async move { kv(channel).max_decoding_message_size(bytes_max).range(get).await }
         });
         match answer.await {
-            // tonic's own error has no other mark than its text.
-            Err(ClientError::Server { message, .. }) if message.contains("message length too large") => {
-                Ok(None)
-            }
+            Err(error) if error.reason() == Some(Reason::ResponseTooLarge) => Ok(None),
             answer => answer.map(Some),
         }
     }

@@ -253,13 +253,7 @@ impl Renewals {
 
 /// Fails if the user may not renew one of the leases.
 pub(crate) fn check_permitted(answer: &pb::KeepAliveResponse) -> Result<(), ClientError> {
-    if answer.refused.is_empty() {
-        return Ok(());
-    }
-    Err(ClientError::Server {
-        code: Code::PermissionDenied,
-        message: "etcdserver: permission denied".to_owned(),
-    })
+    if answer.refused.is_empty() { Ok(()) } else { Err(ClientError::permission_denied()) }
 }
 
 /// Fractions of a millisecond are rounded up, and 0 would mean that the TTL does not change.

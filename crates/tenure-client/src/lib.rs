@@ -28,6 +28,7 @@
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).
 //! * Endpoints with `https:` use TLS. [`Tls`] has the settings for other CAs and client certificates.
 //! * [`Client::with_login`] logs in with a user and a password, or with a token.
+//! * [`ClientError::reason`] tells why a request failed, and [`ClientError::is_transient`] whether a retry can succeed.
 //!
 //! ```no_run
 //! # async fn demo() -> Result<(), tenure_client::ClientError> {
@@ -67,7 +68,7 @@ pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CacheUpdate, Partial
 pub use channel::{Client, ClientChannel, Login, Options};
 pub use clock::Deadline;
 pub use cluster::Snapshot;
-pub use error::{ClientError, Outcome};
+pub use error::{ClientError, Outcome, Reason};
 pub use fallback::AnyGrant;
 pub use kv::{Compare, Delete, Get, KeyRange, Put, Txn};
 pub use lease::{Grant, LeaseId, whole_seconds};

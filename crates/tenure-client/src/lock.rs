@@ -20,7 +20,7 @@ use self::{
 };
 use crate::{
     clock::Deadline,
-    error::ClientError,
+    error::{ClientError, Reason},
     kv::{Compare, Get, Put, Txn, records},
     renew::keep_alive::Loss,
 };
@@ -61,12 +61,13 @@ pub enum LockError {
 
 impl LockError {
     /// The same request can succeed later: the cluster is unavailable or overloaded, or its store is full.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, LockError::Client(error) if error.is_transient() || error.reason() == Some(Reason::StoreFull))
+    }
+
+    /// Another name for [`LockError::is_transient`].
     pub fn is_passing(&self) -> bool {
-        let LockError::Client(error) = self else { return false };
-        let lacks_room = |message: &str| {
-            message.ends_with("database space exceeded") || message.ends_with("too many requests")
-        };
-        error.is_passing() || matches!(error, ClientError::Server { message, .. } if lacks_room(message))
+        self.is_transient()
     }
 }
 
@@ -238,8 +239,8 @@ impl LockRequest {
                 Err(LockError::Client(error)) if error.is_lease_not_found() => {
                     return Err(LockError::Lost(Loss::Gone { id: self.session.id() }));
                 }
-                Err(LockError::Client(error)) if error.is_passing() => time::sleep(PAUSE).await,
-                Err(error) if error.is_passing() && self.wait.is_some() => time::sleep(RETRY_PAUSE).await,
+                Err(LockError::Client(error)) if error.is_transient() => time::sleep(PAUSE).await,
+                Err(error) if error.is_transient() && self.wait.is_some() => time::sleep(RETRY_PAUSE).await,
                 held => return held,
             }
         }

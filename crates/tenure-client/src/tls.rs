@@ -15,6 +15,8 @@ use tokio_rustls::rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
+use crate::error::reason::words::NO_TRUSTED_CAS;
+
 pub use pem::Pem;
 
 /// Settings for connections with TLS. By default, the server's certificate must be signed by a CA that this machine trusts.
@@ -97,7 +99,7 @@ fn trust_of_machine() -> Result<Trust, String> {
     let found = rustls_native_certs::load_native_certs();
     Trust::of_usable(found.certs).ok_or_else(|| {
         let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
-        format!("this machine has no list of trusted CAs{why}")
+        format!("{NO_TRUSTED_CAS}{why}")
     })
 }
 

@@ -19,7 +19,7 @@ use crate::{
         Client, ClientChannel, MESSAGE_BYTES_MAX, require_leader,
         subscription::{self, Subscription},
     },
-    error::ClientError,
+    error::{ClientError, reason::message_of_cancellation},
     kv::KeyRange,
 };
 
@@ -216,9 +216,7 @@ impl subscription::Position for Position {
             return Err(ClientError::Compacted { compact_revision: response.compact_revision });
         }
         if response.canceled {
-            // Servers write some errors as Go prints them: "rpc error: code = PermissionDenied desc = etcdserver: permission denied".
-            let reason = response.cancel_reason;
-            let reason = reason.split_once(" desc = ").map_or(reason.as_str(), |(_, text)| text).to_owned();
+            let reason = message_of_cancellation(&response.cancel_reason).to_owned();
             return Err(ClientError::WatchEnded { reason });
         }
         Ok(())

@@ -59,6 +59,11 @@ pub(crate) enum Cause {
 }
 
 impl Refusal {
+    /// The words that mark the causes for which the client has a reason. Its errors keep only the text.
+    pub const UNKNOWN_CA: &str = "is signed by";
+    pub const EXPIRED: &str = "expired on";
+    pub const OTHER_HOST: &str = "is not valid for";
+
     pub fn subject(&self) -> &str {
         self.subject.as_deref().unwrap_or("unknown")
     }
@@ -86,13 +91,15 @@ impl Refusal {
 impl Cause {
     /// The cause and the remedy. Names are escaped, because anybody can send a certificate.
     fn words(&self) -> (String, &'static str) {
+        let (signed_by, expired_on, not_valid_for) =
+            (Refusal::UNKNOWN_CA, Refusal::EXPIRED, Refusal::OTHER_HOST);
         match self {
             Cause::OfCa(ca, cause) => {
                 let (cause, remedy) = cause.words();
                 (format!("depends on the issuer {ca:?}, which {cause}"), remedy)
             }
             Cause::Damaged => ("is damaged".into(), "issue it again"),
-            Cause::Expired(time) => (format!("expired on {}", date(time)), "renew it"),
+            Cause::Expired(time) => (format!("{expired_on} {}", date(time)), "renew it"),
             Cause::NotValidYet(time) => {
                 (format!("is not valid before {}", date(time)), "is the clock of this machine right?")
             }
@@ -102,11 +109,11 @@ impl Cause {
             ),
             Cause::Revoked => ("was revoked".into(), "issue a new one"),
             Cause::UnknownCa(ca) => (
-                format!("is signed by an unknown CA, {ca:?}"),
+                format!("{signed_by} an unknown CA, {ca:?}"),
                 "add this CA to the trusted file, or append it to the certificate if it is an intermediate CA",
             ),
             Cause::OtherCaWithSameName => (
-                "is signed by another CA with the same name as the trusted one".into(),
+                format!("{signed_by} another CA with the same name as the trusted one"),
                 "add that CA to the trusted file",
             ),
             Cause::NotCa => ("is not a CA".into(), "use an issuer with basicConstraints=CA:TRUE"),
@@ -139,16 +146,16 @@ impl Cause {
                 "issue it with SHA-256, SHA-384 or SHA-512, and for RSA-PSS with a salt as long as the hash",
             ),
             Cause::OtherHost { wanted, names } if names.is_empty() => (
-                format!("has no host names, so it is not valid for {wanted}"),
+                format!("has no host names, so it {not_valid_for} {wanted}"),
                 "issue it with a subjectAltName",
             ),
             Cause::OtherHost { wanted, names } => (
-                format!("is not valid for {wanted}, only for {}", names.join(", ").escape_debug()),
+                format!("{not_valid_for} {wanted}, only for {}", names.join(", ").escape_debug()),
                 "issue it with this name in its subjectAltName",
             ),
             Cause::ShortWildcard { wanted, wildcard } => (
                 format!(
-                    "is not valid for {wanted}: the wildcard {wildcard} needs at least two labels after the *"
+                    "{not_valid_for} {wanted}: the wildcard {wildcard} needs at least two labels after the *"
                 ),
                 "issue it with the full name in its subjectAltName",
             ),

@@ -3,7 +3,7 @@
 use std::{fmt, io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
 use tenure_agent::reports::ReportError;
-use tenure_client::ClientError;
+use tenure_client::{ClientError, Reason};
 use tenure_storage::{backup::BackupError, import::ImportError, inspect::InspectError};
 use tenure_text::escape::shown;
 use tonic::Code;
@@ -131,9 +131,7 @@ pub fn code(error: &anyhow::Error) -> u8 {
         Some(ClientError::Timeout { .. }) => TIMED_OUT,
         Some(ClientError::LeaseNotFound { .. }) => NOT_FOUND,
         // etcd has the same code for conflicts.
-        Some(ClientError::Server { code: Code::FailedPrecondition, message })
-            if message.ends_with("name not found") =>
-        {
+        Some(error) if matches!(error.reason(), Some(Reason::UserNotFound | Reason::RoleNotFound)) => {
             NOT_FOUND
         }
         Some(ClientError::Server { code, .. } | ClientError::Unsure { code, .. }) => match code {

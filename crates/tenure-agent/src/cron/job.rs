@@ -105,7 +105,7 @@ impl Job {
         match job.check().await {
             // The next check reports it. Other errors, such as a missing permission, are mistakes in the setup.
             Err(CronError::Client(error))
-                if error.is_passing() || error.code() == Some(Code::ResourceExhausted) =>
+                if error.is_transient() || error.code() == Some(Code::ResourceExhausted) =>
             {
                 Ok(job)
             }

@@ -96,7 +96,7 @@ impl Reporter {
     /// Reports only the first of a series of failures.
     pub fn failed(&self, error: &CronError) {
         let why = error.to_string();
-        if matches!(error, CronError::Client(error) if error.is_passing()) {
+        if matches!(error, CronError::Client(error) if error.is_transient()) {
             self.outage.send_if_modified(|outage| outage.replace(why).is_none());
         } else if self.refusal.send_replace(Some(why.clone())).as_ref() != Some(&why) {
             self.tell(JobNotice::Refused { why });

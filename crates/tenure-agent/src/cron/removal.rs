@@ -37,7 +37,7 @@ fn delete_at(job: &str, mod_revision: i64) -> Txn {
 async fn dismiss(client: &Client, session: LeaseId) -> Result<(), ClientError> {
     let revoked = client.revoke_any(&[session], REASON, |_, _| ()).await;
     // The lease may have ended, or belong to another user.
-    revoked.or_else(|error| if error.is_passing() { Err(error) } else { Ok(()) })
+    revoked.or_else(|error| if error.is_transient() { Err(error) } else { Ok(()) })
 }
 
 /// Whether [`remove`] has ended this session. etcd keeps no reasons. There, it counts if both the session and the job's key are gone.

@@ -1,6 +1,6 @@
 //! Finds the endpoints of all members, for reports that ask each member, and describes their errors. Also moves the leadership.
 
-use tenure_client::{Client, ClientError, etcdserverpb as pb};
+use tenure_client::{Client, ClientError, error::StatusAlarm, etcdserverpb as pb};
 use tokio::task::JoinSet;
 
 use super::ReportError;
@@ -130,8 +130,7 @@ pub fn why(error: ClientError) -> String {
 /// An error that a member reports. etcd's text for an alarm has the member ID in decimal. It is converted to hex, as in all other output, or
 /// left out if it is the ID of the row itself.
 pub fn error_of(error: &str, own: Option<u64>) -> String {
-    let alarm = error.strip_prefix("memberID:").and_then(|rest| rest.split_once(" alarm:"));
-    match alarm.and_then(|(id, kind)| Some((id.trim().parse::<u64>().ok()?, kind.trim()))) {
+    match StatusAlarm::parse(error).and_then(|alarm| Some((alarm.member_id?, alarm.name))) {
         Some((id, kind)) if own == Some(id) => kind.to_owned(),
         Some((id, kind)) => format!("{kind} of {id:016x}"),
         None => error.to_owned(),

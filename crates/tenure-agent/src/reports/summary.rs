@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use tenure_client::{
     Client, ClientError,
+    error::StatusAlarm,
     leases::{self, ListRequest},
 };
 
@@ -85,9 +86,9 @@ pub async fn read(client: &Client) -> Result<Option<Summary>, ClientError> {
     }))
 }
 
-/// A status reports an alarm as `memberID:1 alarm:NOSPACE`. etcd varies the spaces.
+/// The names of the alarms among the errors of a status.
 fn alarms(errors: &[String]) -> Vec<String> {
-    let names = errors.iter().filter_map(|error| error.split_once("alarm:")?.1.split_whitespace().next());
+    let names = errors.iter().filter_map(|error| Some(StatusAlarm::parse(error)?.name));
     names.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }
 

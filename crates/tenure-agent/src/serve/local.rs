@@ -35,7 +35,7 @@ pub(super) use self::{
     table::Own,
 };
 use super::{
-    problem::{Problem, Result, is_about_login},
+    problem::{Problem, Result},
     settings::{Settings, StartError},
     state_dir::StateDir,
 };
@@ -195,11 +195,11 @@ impl Local {
         match &status {
             Status::Registered { lease: granted } => lease = Some(*granted),
             // Files remain valid while permissions change.
-            Status::Registering { error: Some(error) }
-                if is_about_login(error) && definition.origin == Origin::Http =>
-            {
-                self.remove(id).await?;
-                return Err(Problem::of_login(error));
+            Status::Registering { error: Some(error) } if definition.origin == Origin::Http => {
+                if let Some(problem) = Problem::of_login(tenure_client::Reason::quoted_in(error), error) {
+                    self.remove(id).await?;
+                    return Err(problem);
+                }
             }
             _ => {}
         }

@@ -1,7 +1,7 @@
 //! Why a request fails: an HTTP status, and a sentence that says what to do.
 
 use hyper::StatusCode;
-use tenure_client::ClientError;
+use tenure_client::{ClientError, Reason};
 use tonic::Code;
 
 use crate::{
@@ -48,13 +48,16 @@ impl Problem {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
-    /// For an error of which [`is_about_login`] is true.
-    pub(super) fn of_login(error: &str) -> Problem {
-        let hint = match error.contains("permission denied") {
-            true => "grant the permission with `tenure role allow`",
-            false => "check the agent's --user and --password",
+    /// The problem for an error with this reason and text, if it means that the cluster refuses the agent's user.
+    pub(super) fn of_login(reason: Option<Reason>, error: &str) -> Option<Problem> {
+        let hint = match reason? {
+            Reason::PermissionDenied => "grant the permission with `tenure role allow`",
+            Reason::LoginRequired | Reason::InvalidToken | Reason::LoginFailed => {
+                "check the agent's --user and --password"
+            }
+            _ => return None,
         };
-        Problem::forbidden(format!("the cluster refuses the agent's user: {error}; {hint}"))
+        Some(Problem::forbidden(format!("the cluster refuses the agent's user: {error}; {hint}")))
     }
 
     pub(super) fn is_forbidden(&self) -> bool {
@@ -64,15 +67,15 @@ impl Problem {
 
 impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Problem {
-        let text = error.to_string();
+        let (reason, text) = (error.reason(), error.to_string());
+        if let Some(problem) = Problem::of_login(reason, &text) {
+            return problem;
+        }
         let status = match error.code() {
             _ if error.needs_upgrade() => StatusCode::NOT_IMPLEMENTED,
             _ if error.is_lease_not_found() => StatusCode::NOT_FOUND,
-            _ if error.is_passing() => StatusCode::SERVICE_UNAVAILABLE,
-            _ if is_about_login(&text) => {
-                return Problem::of_login(&text);
-            }
-            _ if text.ends_with("database space exceeded") => StatusCode::INSUFFICIENT_STORAGE,
+            _ if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
+            _ if reason == Some(Reason::StoreFull) => StatusCode::INSUFFICIENT_STORAGE,
             Some(Code::ResourceExhausted) => StatusCode::PAYLOAD_TOO_LARGE,
             Some(Code::InvalidArgument | Code::OutOfRange) => StatusCode::BAD_REQUEST,
             Some(Code::NotFound) => StatusCode::NOT_FOUND,
@@ -81,13 +84,6 @@ impl From<ClientError> for Problem {
         };
         Problem::new(status, text)
     }
-}
-
-/// These texts are part of etcd's API. Their codes also have other meanings.
-pub(super) fn is_about_login(error: &str) -> bool {
-    ["permission denied", "user name is empty", "invalid auth token", "authentication failed"]
-        .iter()
-        .any(|text| error.split_once("etcdserver: ").is_some_and(|(_, rest)| rest.starts_with(text)))
 }
 
 impl From<ServiceError> for Problem {

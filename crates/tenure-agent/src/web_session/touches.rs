@@ -94,7 +94,7 @@ impl Touches {
     async fn renew_until_done(&self, ids: &[LeaseId], idle: Duration) {
         while let Err(error) = self.renew(ids, idle, None).await {
             tracing::debug!(%error, "web sessions were not renewed");
-            if !error.is_passing() {
+            if !error.is_transient() {
                 return;
             }
             time::sleep(retry_pause(idle)).await;

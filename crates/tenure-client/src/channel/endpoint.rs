@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use tonic::transport::{self, Channel};
 
 use crate::{
-    error::{ClientError, root_cause},
+    error::{ClientError, reason::root_cause},
     tls::Tls,
 };
 

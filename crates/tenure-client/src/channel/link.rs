@@ -13,7 +13,10 @@ use tokio::sync::watch;
 use tonic::{Status, transport::Channel};
 
 use super::{client_channel::ClientChannel, endpoint::Endpoint};
-use crate::error::{ClientError, Failure, NO_LEADER, Outcome, refuses_token};
+use crate::error::{
+    ClientError, Failure, Outcome, Reason,
+    reason::{is_timeout, words},
+};
 
 /// A connection with the login of one client.
 #[derive(Debug, Clone)]
@@ -97,11 +100,12 @@ impl Link {
             HealthClient::new(channel).check(HealthCheckRequest::default()).await.map(|_| true)
         } else {
             let status = MaintenanceClient::new(channel).status(StatusRequest {}).await;
-            status.map(|status| !status.get_ref().errors.iter().any(|error| error == NO_LEADER))
+            let lacks_leader = |error: &String| Reason::of_message(error) == Some(Reason::NoLeader);
+            status.map(|status| !status.get_ref().errors.iter().any(lacks_leader))
         };
         answer.unwrap_or_else(|status| {
             let is_refusal =
-                !ClientError::from_status(&self.endpoint, &status, Outcome::NothingChanged).is_passing();
+                !ClientError::from_status(&self.endpoint, &status, Outcome::NothingChanged).is_transient();
             self.connection.refuses_status.fetch_or(is_refusal, Ordering::Relaxed);
             is_refusal
         })
@@ -139,14 +143,15 @@ impl Link {
         if Failure::of(status) == Failure::Answered {
             self.answered();
         }
+        let error = ClientError::from_status(&self.endpoint, status, of);
         if let Some(token) = &self.channel.token
-            && refuses_token(status.message())
+            && error.refuses_token()
         {
             token.refuse();
         }
-        match ClientError::from_status(&self.endpoint, status, of) {
+        match error {
             ClientError::Broken { endpoint, why, of }
-                if !self.connection.spoke.load(Ordering::Relaxed) && !why.contains("timed out") =>
+                if !self.connection.spoke.load(Ordering::Relaxed) && !is_timeout(&why) =>
             {
                 let why = format!("{why}; the server never answered, {}", self.suspicion());
                 ClientError::Broken { endpoint, why, of }
@@ -157,11 +162,11 @@ impl Link {
 
     /// Why a server may close a new connection without an answer. On its peer URL, a member does so if the client does not use the peer
     /// protocol.
-    fn suspicion(&self) -> &'static str {
+    fn suspicion(&self) -> String {
         if self.endpoint.starts_with("https:") {
-            "does it require another client certificate?"
+            format!("does it require another {}?", words::CLIENT_CERTIFICATE)
         } else {
-            "is it a peer URL? If it uses TLS, the endpoint needs https"
+            format!("is it a peer URL? {}", words::NEEDS_HTTPS)
         }
     }
 }

@@ -13,7 +13,7 @@ use tonic::Code;
 use super::{Client, Repeat, client_channel::Token};
 use crate::{
     clock::{Deadline, Moment},
-    error::{AUTH_NOT_ENABLED, ClientError},
+    error::{ClientError, Reason},
 };
 
 /// The pause after a refused password. It starts with the minimum and doubles up to the maximum.
@@ -127,10 +127,10 @@ fn log_in(
         let token = match answer.await {
             Ok(response) => Token::new(&response.token)
                 .ok_or(ClientError::Protocol { what: "the server returned an invalid token" })?,
-            Err(ClientError::Server { message, .. }) if message == AUTH_NOT_ENABLED => Token::not_needed(),
+            Err(error) if error.reason() == Some(Reason::AuthNotEnabled) => Token::not_needed(),
             Err(error) => {
                 if let ClientError::Server { code, message } = &error
-                    && !error.is_passing()
+                    && !error.is_transient()
                 {
                     let longer = |last: &Refusal| (last.pause * 2).min(REFUSAL_PAUSE_MAX);
                     let pause = state.refusal.as_ref().map_or(REFUSAL_PAUSE_MIN, longer);

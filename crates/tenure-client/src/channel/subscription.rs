@@ -7,7 +7,7 @@ use tokio::{sync::watch, time};
 use tonic::{Code, Status, Streaming};
 
 use super::{Client, ClientChannel, Link, Probe, cluster_check::ClusterCheck};
-use crate::error::{ClientError, Outcome, refuses_token};
+use crate::error::{ClientError, Outcome, Reason};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -157,7 +157,9 @@ impl<P: Position> Subscription<P> {
                         return Ok(());
                     }
                     // etcd opens the stream with any token, and checks it when it creates the watch.
-                    Err(ClientError::WatchEnded { reason }) if refuses_token(&reason) => {
+                    Err(ClientError::WatchEnded { reason })
+                        if Reason::of_message(&reason).is_some_and(Reason::refuses_token) =>
+                    {
                         link.error(&Status::unauthenticated(reason), Outcome::NothingChanged)
                     }
                     Err(error) => return Err(error),
@@ -196,13 +198,13 @@ impl<P: Position> Subscription<P> {
         let never_reached = matches!(error, ClientError::Connect { .. }) && !self.began_once;
         // Broken connections, and the codes on which etcd's own clients go on. And what no gRPC server answered in the middle of
         // a watch, something in between did.
-        let passing = error.is_passing()
+        let is_transient = error.is_transient()
             || error.code() == Some(Code::Internal)
             || matches!(error, ClientError::OtherCluster { .. })
-            || (error.is_learners() && self.client.endpoints().count() > 1)
+            || (error.reason() == Some(Reason::NeedsVoter) && self.client.endpoints().count() > 1)
             || self.client.logs_in_again(&error)
             || (self.began_once && matches!(error, ClientError::NotGrpc { .. }));
-        if never_reached || !passing {
+        if never_reached || !is_transient {
             return Err(error);
         }
         if self.began_once {

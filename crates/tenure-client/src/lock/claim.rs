@@ -93,7 +93,7 @@ impl Claim {
         });
         loop {
             let entered = self.try_enter(txn.clone()).await;
-            if entered.as_ref().is_err_and(ClientError::is_passing) {
+            if entered.as_ref().is_err_and(ClientError::is_transient) {
                 self.session.expect_strays(&self.names);
             }
             match entered {
@@ -103,7 +103,7 @@ impl Claim {
                 }
                 Ok(None) => {}
                 // If the request was applied anyway, the next attempt finds the keys.
-                Err(error) if error.is_passing() && !self.session.remaining().is_zero() => {
+                Err(error) if error.is_transient() && !self.session.remaining().is_zero() => {
                     time::sleep(PAUSE).await;
                 }
                 Err(error) => return Err(error),
@@ -144,12 +144,12 @@ impl Claim {
                 Ok(Some(obstacle)) => {
                     has_waited = true;
                     match self.changed(obstacle).await {
-                        Err(error) if !error.is_passing() => return Err(error.into()),
+                        Err(error) if !error.is_transient() => return Err(error.into()),
                         Err(_) => time::sleep(PAUSE).await,
                         Ok(()) => {}
                     }
                 }
-                Err(Failure::Client(error)) if error.is_passing() => time::sleep(PAUSE).await,
+                Err(Failure::Client(error)) if error.is_transient() => time::sleep(PAUSE).await,
                 Err(failure) => return Err(failure),
             }
         }
@@ -366,7 +366,7 @@ impl Drop for Claim {
             runtime.spawn(async move {
                 while !session.remaining().is_zero()
                     && let Err(error) = session.client().txn(deletion.clone()).await
-                    && error.is_passing()
+                    && error.is_transient()
                 {
                     time::sleep(PAUSE).await;
                 }

@@ -74,7 +74,7 @@ impl Observer {
     pub async fn next(&mut self) -> Result<Option<KeyValue>, ClientError> {
         loop {
             match self.try_next().await {
-                Err(error) if error.is_passing() && self.last.is_some() => time::sleep(PAUSE).await,
+                Err(error) if error.is_transient() && self.last.is_some() => time::sleep(PAUSE).await,
                 next => return next,
             }
         }

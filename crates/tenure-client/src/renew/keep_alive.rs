@@ -449,7 +449,7 @@ impl Keeper {
                 // An attempt that the deadline cut short says less than the one before it.
                 Err(ClientError::Timeout { .. }) if patience < usual && self.last_error.is_some() => (),
                 Err(error) => {
-                    let is_refusal = matches!(error, ClientError::Server { .. }) && !error.is_passing();
+                    let is_refusal = matches!(error, ClientError::Server { .. }) && !error.is_transient();
                     self.note_refusal(is_refusal.then(|| error.to_string()));
                     self.last_error = Some(error.to_string());
                 }

@@ -68,7 +68,7 @@ impl Tls {
     pub(crate) async fn objection(&self, uri: Uri) -> Option<String> {
         let mut stream = self.dial(uri).await.ok()?;
         let answer = time::timeout(OBJECTION_TIMEOUT, stream.read_u8()).await.ok()?;
-        explain::alert(&answer.err()?.to_string()).map(str::to_owned)
+        explain::alert(&answer.err()?)
     }
 
     async fn dial(&self, uri: Uri) -> Result<TlsStream<TcpStream>, Failure> {

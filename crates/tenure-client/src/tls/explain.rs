@@ -2,51 +2,70 @@
 
 use std::io;
 
-use tokio_rustls::rustls::{CertificateError, Error};
+use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
 use super::reason;
+use crate::error::reason::words::{
+    CLIENT_CERTIFICATE, OTHER_TLS_VERSION, PORT_WITHOUT_TLS, SERVER_CERTIFICATE,
+};
 
 /// Why the handshake failed.
 pub fn handshake(error: &io::Error) -> String {
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(inner) => self::error(inner),
+    match of_rustls(error) {
+        Some(Error::InvalidCertificate(CertificateError::Other(refusal))) => {
+            format!("{SERVER_CERTIFICATE} {refusal}")
+        }
+        Some(Error::InvalidMessage(_)) => format!("the server does not answer with TLS; {PORT_WITHOUT_TLS}"),
+        Some(other) => alert(error).unwrap_or_else(|| other.to_string()),
         None if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
-            "the server closed the connection instead of answering with TLS; is it a port without TLS?"
-                .to_owned()
+            format!("the server closed the connection instead of answering with TLS; {PORT_WITHOUT_TLS}")
         }
         None => reason(error),
     }
 }
 
-fn error(error: &Error) -> String {
-    match error {
-        Error::InvalidCertificate(CertificateError::Other(refusal)) => {
-            format!("the server's certificate {refusal}")
-        }
-        Error::InvalidMessage(_) => {
-            "the server does not answer with TLS; is it a port without TLS?".to_owned()
-        }
-        error => {
-            let text = error.to_string();
-            alert(&text).map_or(text, str::to_owned)
-        }
-    }
-}
-
 /// Explains the alert with which a server ended the connection.
-pub fn alert(text: &str) -> Option<&'static str> {
-    let (_, alert) = text.split_once("received fatal alert: ")?;
+pub fn alert(error: &io::Error) -> Option<String> {
+    use AlertDescription::*;
+    let Error::AlertReceived(alert) = of_rustls(error)? else { return None };
     Some(match alert {
-        "CertificateRequired" => "the server requires a client certificate",
+        CertificateRequired => format!("the server requires a {CLIENT_CERTIFICATE}"),
         // Go's servers also send this if there is none.
-        "BadCertificate" => "the server requires a client certificate that it accepts",
-        "UnknownCA" => "the server does not know the CA that signed the client certificate",
-        "CertificateExpired" => "the client certificate has expired",
-        "CertificateUnknown" | "UnsupportedCertificate" | "CertificateRevoked" | "AccessDenied" => {
-            "the server does not accept the client certificate"
+        BadCertificate => format!("the server requires a {CLIENT_CERTIFICATE} that it accepts"),
+        UnknownCA => format!("the server does not know the CA that signed the {CLIENT_CERTIFICATE}"),
+        CertificateExpired => format!("the {CLIENT_CERTIFICATE} has expired"),
+        CertificateUnknown | UnsupportedCertificate | CertificateRevoked | AccessDenied => {
+            format!("the server does not accept the {CLIENT_CERTIFICATE}")
         }
-        "ProtocolVersion" => "the server supports neither TLS 1.2 nor TLS 1.3",
-        "NoApplicationProtocol" => "the server does not offer HTTP/2 on this port, so it is not for gRPC",
+        ProtocolVersion => OTHER_TLS_VERSION.to_owned(),
+        NoApplicationProtocol => {
+            "the server does not offer HTTP/2 on this port, so it is not for gRPC".to_owned()
+        }
         _ => return None,
     })
+}
+
+fn of_rustls(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{ClientError, Reason};
+
+    #[test]
+    fn each_alert_keeps_its_reason() {
+        use AlertDescription::*;
+        let reason = |alert| {
+            let why = handshake(&io::Error::other(Error::AlertReceived(alert)));
+            ClientError::Connect { tried: vec![(String::new(), why)] }.reason()
+        };
+        for alert in [CertificateRequired, BadCertificate, UnknownCA, CertificateExpired, AccessDenied] {
+            assert_eq!(reason(alert), Some(Reason::ClientCertificateRefused), "{alert:?}");
+        }
+        // Its words "nor TLS" do not mean that the endpoint lacks TLS.
+        assert_eq!(reason(ProtocolVersion), Some(Reason::OtherTlsFailure));
+        assert_eq!(reason(InternalError), None);
+    }
 }

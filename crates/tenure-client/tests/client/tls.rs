@@ -4,7 +4,7 @@ use std::fs;
 
 use rcgen::{KeyPair, date_time_ymd};
 use tempfile::TempDir;
-use tenure_client::{Client, ClientError, Get, Options, Pem, Put, Tls};
+use tenure_client::{Client, ClientError, Get, Options, Pem, Put, Reason, Tls};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpStream, UnixListener},
@@ -28,10 +28,10 @@ async fn put(endpoint: String, tls: &Tls) -> Result<(), ClientError> {
 }
 
 /// The error of a write, which was not sent.
-async fn refusal(endpoint: String, tls: &Tls) -> String {
+async fn refusal(endpoint: String, tls: &Tls) -> (String, Option<Reason>) {
     let error = put(endpoint, tls).await.expect_err("it is refused");
     assert!(!error.is_unknown(), "{error}");
-    error.to_string()
+    (error.to_string(), error.reason())
 }
 
 #[tokio::test]
@@ -64,24 +64,34 @@ async fn an_untrusted_server_gets_no_request_and_the_error_says_why() {
     let (member, ca) = (Fake::start(Script::default()), Ca::new("ours"));
     let key = || KeyPair::generate().expect("there is randomness");
     let cases = [
-        (Ca::new("another").issue(&[LOCAL]), "signed by an unknown CA"),
-        (Identity::self_signed(&[LOCAL], |_| ()), "signed by an unknown CA"),
-        (Ca::new("ours").issue(&[LOCAL]), "signed by another CA with the same name as the trusted one"),
-        (ca.issue(&["db-1", "10.0.0.1"]), "is not valid for 127.0.0.1, only for db-1, 10.0.0.1"),
-        (ca.issue(&[]), "has no host names, so it is not valid for 127.0.0.1"),
+        (Ca::new("another").issue(&[LOCAL]), "signed by an unknown CA", Reason::UnknownCa),
+        (Identity::self_signed(&[LOCAL], |_| ()), "signed by an unknown CA", Reason::UnknownCa),
+        (
+            Ca::new("ours").issue(&[LOCAL]),
+            "signed by another CA with the same name as the trusted one",
+            Reason::UnknownCa,
+        ),
+        (
+            ca.issue(&["db-1", "10.0.0.1"]),
+            "is not valid for 127.0.0.1, only for db-1, 10.0.0.1",
+            Reason::WrongServerName,
+        ),
+        (ca.issue(&[]), "has no host names, so it is not valid for 127.0.0.1", Reason::WrongServerName),
         (
             ca.issue_with(&[LOCAL], key(), |params| params.not_after = date_time_ymd(2020, 1, 1)),
             "the server's certificate expired",
+            Reason::ServerCertificateExpired,
         ),
         (
             ca.issue_with(&[LOCAL], key(), |params| params.not_before = date_time_ymd(4000, 1, 1)),
             "is the clock of this machine right?",
+            Reason::OtherTlsFailure,
         ),
     ];
-    for (identity, why) in cases {
+    for (identity, why, expected) in cases {
         let server = Secured::start(&member, &identity, None).await;
-        let text = refusal(server.endpoint(), &trusting(&ca)).await;
-        assert!(text.contains(why), "{text}");
+        let (text, reason) = refusal(server.endpoint(), &trusting(&ca)).await;
+        assert!(text.contains(why) && reason == Some(expected), "{reason:?}: {text}");
         put(server.endpoint(), &trusting(&ca).without_verification()).await.expect("any server will do");
     }
     assert_eq!(member.script().kv_requests, 7);
@@ -104,7 +114,7 @@ async fn the_certificate_of_a_server_can_be_trusted_itself_but_only_for_its_name
         match why {
             None => put(server.endpoint(), &tls).await.expect("it is trusted"),
             Some(why) => {
-                let text = refusal(server.endpoint(), &tls).await;
+                let (text, _) = refusal(server.endpoint(), &tls).await;
                 assert!(text.contains(why), "{text}");
             }
         }
@@ -131,20 +141,24 @@ async fn a_server_that_wants_a_certificate_gets_it_or_the_error_says_so() {
         ),
         (with(&expired), "the client certificate has expired"),
     ] {
-        let text = refusal(server.endpoint(), &tls).await;
+        let (text, reason) = refusal(server.endpoint(), &tls).await;
         assert!(text.ends_with(why), "{text}");
+        assert_eq!(reason, Some(Reason::ClientCertificateRefused));
     }
 }
 
 #[tokio::test]
 async fn tls_and_plain_ports_are_not_confused_silently() {
     let (member, ca) = (Fake::start(Script::default()), Ca::new("ours"));
-    let text = refusal(member.endpoint(), &trusting(&ca)).await;
+    let (text, reason) = refusal(member.endpoint(), &trusting(&ca)).await;
     assert!(text.contains("is it a port without TLS?"), "{text}");
+    assert_eq!(reason, Some(Reason::ServerWithoutTls));
 
     let server = Secured::start(&member, &ca.issue(&[LOCAL]), None).await;
     let plain = Client::new([server.endpoint()], Options::default()).expect("well formed");
-    let text = plain.get(Get::key("k")).await.expect_err("it speaks TLS").to_string();
+    let error = plain.get(Get::key("k")).await.expect_err("it speaks TLS");
+    assert_eq!(error.reason(), Some(Reason::ServerMayNeedTls));
+    let text = error.to_string();
     assert!(text.contains("HTTP/1 or TLS") || text.contains("needs https"), "{text}");
 }
 

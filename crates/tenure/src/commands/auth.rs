@@ -1,7 +1,7 @@
 //! `auth enable | disable | status`.
 
 use anyhow::Result;
-use tenure_client::{Client, ClientError, etcdserverpb::ResponseHeader};
+use tenure_client::{Client, ClientError, Reason, etcdserverpb::ResponseHeader};
 
 use crate::{
     cli::Auth,
@@ -25,9 +25,7 @@ pub async fn auth(client: &Client, command: &Auth, out: &mut Out) -> Result<()> 
 
 async fn enable(client: &Client, out: &mut Out) -> Result<()> {
     let enabled = match client.auth_enable().await {
-        Err(ClientError::Server { message, .. })
-            if message == "etcdserver: root user does not have root role" =>
-        {
+        Err(error) if error.reason() == Some(Reason::NoRootRole) => {
             ensure_role(client, ROOT).await?;
             client.user_grant_role(ROOT, ROOT).await?;
             client.auth_enable().await
@@ -46,9 +44,7 @@ async fn enable(client: &Client, out: &mut Out) -> Result<()> {
 /// Creates a role unless it exists. Returns whether it is new.
 pub async fn ensure_role(client: &Client, role: &str) -> Result<bool, ClientError> {
     match client.role_add(role).await {
-        Err(ClientError::Server { message, .. }) if message == "etcdserver: role name already exists" => {
-            Ok(false)
-        }
+        Err(error) if error.reason() == Some(Reason::RoleExists) => Ok(false),
         added => added.map(|_| true),
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, future::Future, time::Instant};
 
 use anyhow::Result;
 use tenure_agent::reports::members::{Around, error_of, is_answered, why};
-use tenure_client::{Client, ClientError, Get, etcdserverpb as pb};
+use tenure_client::{Client, ClientError, Get, Reason, etcdserverpb as pb};
 
 use super::{
     answers::{verdict, warn_of_mixed},
@@ -61,7 +61,7 @@ async fn health(client: &Client, out: &mut Out) -> Result<()> {
         let began = Instant::now();
         match alone.get(Get::key("health")).await {
             // Permissions are checked last, so the member could read.
-            Err(ClientError::Server { message, .. }) if message == "etcdserver: permission denied" => {}
+            Err(error) if error.reason() == Some(Reason::PermissionDenied) => {}
             read => drop(read?),
         }
         let took = began.elapsed();

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 use tenure_client::{
-    Client, ClientError, Delete, Get, LeaseId, Put, Watch,
+    Client, ClientError, Delete, Get, LeaseId, Put, Reason, Watch,
     etcdserverpb::{RangeResponse, range_request},
     mvccpb::KeyValue,
 };
@@ -263,7 +263,7 @@ const OLDEST_WAIT: Duration = Duration::from_secs(1);
 /// Adds the oldest available revision to the error for a compacted one. The server returns it only for watches.
 async fn with_oldest(client: &Client, error: ClientError) -> ClientError {
     let ClientError::Server { code: Code::OutOfRange, message } = &error else { return error };
-    if !message.ends_with("required revision has been compacted") {
+    if error.reason() != Some(Reason::Compacted) {
         return error;
     }
     let refusal = async {

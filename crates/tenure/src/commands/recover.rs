@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result};
-use tenure_client::{Client, ClientError, Login};
+use tenure_client::{Client, ClientError, Login, Reason};
 use tenure_storage::Layout;
 
 use super::{auth::changed, input::new_password};
@@ -114,8 +114,8 @@ impl Drop for Proof {
 }
 
 fn explained(error: Error, client: &Client, dir: &Path) -> Error {
-    match error.downcast_ref() {
-        Some(ClientError::Server { message, .. }) if message == "etcdserver: invalid auth token" => {
+    match error.downcast_ref().and_then(ClientError::reason) {
+        Some(Reason::InvalidToken) => {
             let endpoints: Vec<_> = client.endpoints().collect();
             let text = format!(
                 "{} is not the member that uses {}; set --endpoints to that member on this machine",

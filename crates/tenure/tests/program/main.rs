@@ -24,6 +24,7 @@ mod leases;
 mod limits;
 mod locks;
 mod quota;
+mod reasons;
 mod secured;
 mod serve;
 mod services;

@@ -6,6 +6,7 @@
 
 mod banned_calls;
 mod manifests;
+mod messages;
 mod modules;
 mod pages;
 mod repository;

@@ -101,7 +101,7 @@ impl Place {
         loop {
             let (header, ahead) = match self.ahead().await {
                 Ok(ahead) => ahead,
-                Err(failure) if is_passing(failure) => {
+                Err(failure) if is_transient(failure) => {
                     sleep(PAUSE).await;
                     continue;
                 }
@@ -214,7 +214,7 @@ enum Ahead {
 }
 
 /// Whether the request may succeed if it is repeated.
-fn is_passing(failure: Failure) -> bool {
+fn is_transient(failure: Failure) -> bool {
     matches!(failure, Failure::NoLeader | Failure::LeaderChanged | Failure::TimedOut)
 }
 

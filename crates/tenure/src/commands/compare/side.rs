@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use serde::Serialize;
-use tenure_client::{Client, ClientError, Get, LeaseId, authpb::Permission, etcdserverpb as pb};
+use tenure_client::{Client, ClientError, Get, LeaseId, Reason, authpb::Permission, etcdserverpb as pb};
 
 use super::Scope;
 use crate::commands::{auth::ROOT, role};
@@ -124,11 +124,9 @@ impl Side {
     pub async fn page(&self, get: Get, bytes_max: Option<usize>) -> Result<Option<pb::RangeResponse>> {
         let page = match self.client.get_at_most(get, bytes_max.unwrap_or(usize::MAX)).await {
             Err(ClientError::Timeout { .. }) if bytes_max.is_some() => Ok(None),
-            Err(error) if error.to_string().ends_with("required revision has been compacted") => {
-                Err(anyhow!(
-                    "it was written to and compacted during the comparison; stop all writes, and try again"
-                ))
-            }
+            Err(error) if error.reason() == Some(Reason::Compacted) => Err(anyhow!(
+                "it was written to and compacted during the comparison; stop all writes, and try again"
+            )),
             Ok(Some(page))
                 if page.header.is_some_and(|header| header.cluster_id != self.header.cluster_id) =>
             {
@@ -202,10 +200,7 @@ impl Overview {
 /// `None` if the user lacks a permission.
 fn permitted<T>(answer: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match answer {
-        // etcd 3.4 has another code for some denials.
-        Err(error) if error.is_permission_denied() || error.to_string().ends_with("permission denied") => {
-            Ok(None)
-        }
+        Err(error) if error.is_permission_denied() => Ok(None),
         answer => answer.map(Some),
     }
 }

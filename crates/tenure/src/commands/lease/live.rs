@@ -47,7 +47,8 @@ pub async fn watch(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result
         let mut page = match client.first_leases(request).await {
             Ok(page) => page,
             Err(error)
-                if last.is_some() && (error.is_passing() || matches!(error, ClientError::NotGrpc { .. })) =>
+                if last.is_some()
+                    && (error.is_transient() || matches!(error, ClientError::NotGrpc { .. })) =>
             {
                 if !is_lost {
                     print::warn(&format!("the list is out of date: {error}; retrying"));

@@ -25,7 +25,7 @@ pub async fn observe(client: &Client, name: Bytes, out: &mut Out) -> Result<()> 
                 unknown.set(None);
                 print_leader(leader, out)?;
             }
-            Err(error) if error.is_permission_denied() || error.is_passing() => {
+            Err(error) if error.is_permission_denied() || error.is_transient() => {
                 if !unknown.exists() {
                     unknown.set(Some(format!("the leader is not known now: {error}; retrying")));
                 }

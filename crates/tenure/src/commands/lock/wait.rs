@@ -116,8 +116,8 @@ impl<'a> Waiter<'a> {
             LockError::Lost(_) => true,
             _ if self.is_try() => false,
             LockError::Client(ClientError::OtherCluster { .. }) => true,
-            LockError::Client(outage) if outage.is_passing() => self.is_patient,
-            error => error.is_passing(),
+            LockError::Client(outage) if outage.is_transient() => self.is_patient,
+            error => error.is_transient(),
         }
     }
 

@@ -53,7 +53,7 @@ pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) 
 
 async fn why_stale(services: &Services, name: Option<&str>) -> String {
     match timeout(REASON_WAIT_MAX, services.list(name)).await {
-        Ok(Err(ServiceError::Client(error))) if !error.is_passing() => {
+        Ok(Err(ServiceError::Client(error))) if !error.is_transient() => {
             format!("the cluster refuses it: {error}")
         }
         _ => "the cluster does not answer".to_owned(),

@@ -155,5 +155,5 @@ async fn all_have_a_leader(urls: &[ListenUrl]) -> Result<bool> {
     let statuses = Client::new(urls.iter().map(ToString::to_string), options)?.status_of_each().await;
     Ok(statuses
         .into_iter()
-        .all(|(_, status)| status.map_or_else(|error| !error.is_passing(), |status| status.leader != 0)))
+        .all(|(_, status)| status.map_or_else(|error| !error.is_transient(), |status| status.leader != 0)))
 }

@@ -231,5 +231,5 @@ fn assert_no_panic(log: &str) {
 
 /// For changes that may have been made already.
 fn unless_refused<T>(result: Result<T, ClientError>) -> Result<(), ClientError> {
-    result.map(drop).or_else(|error| if error.is_passing() { Err(error) } else { Ok(()) })
+    result.map(drop).or_else(|error| if error.is_transient() { Err(error) } else { Ok(()) })
 }

@@ -397,7 +397,7 @@ impl Version {
 /// Writes a key. During a change of leader, the outcome of a write can be unknown, so it is repeated.
 pub async fn put_when_possible(client: &Client, key: &'static str) {
     let put = async || {
-        client.put(Put::new(key, "v")).await.inspect_err(|error| assert!(error.is_passing(), "{error}"))
+        client.put(Put::new(key, "v")).await.inspect_err(|error| assert!(error.is_transient(), "{error}"))
     };
     eventually("a write succeeds", put).await;
 }

@@ -1,0 +1,340 @@
+//! Classifies errors by their messages. No other file of the client, the agent or the program reads a message: they use [`Reason`].
+//!
+//! Messages are all that we have. etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones. The variants of
+//! [`ClientError`] are public, so they cannot gain a field. Our own sentences are built from the constants that this file searches for.
+
+use tenure_x509::Refusal;
+use tonic::{Code, Status};
+
+use super::{ClientError, Failure};
+
+/// Why a request failed, in more detail than its gRPC code; see [`ClientError::reason`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Reason {
+    /// A put wants to keep the value or the lease of a key that does not exist.
+    KeyNotFound,
+    /// The revision has been compacted.
+    Compacted,
+    LeaseNotFound,
+    LeaseExists,
+    /// A quota, a memory limit or a disk is full.
+    StoreFull,
+    /// The member is overloaded, and has not executed the request.
+    TooManyRequests,
+    /// The response exceeds the limit of this client.
+    ResponseTooLarge,
+
+    /// The member has no leader, and has not forwarded the request.
+    NoLeader,
+    /// A change of members would endanger the quorum, because a member is unreachable or behind.
+    UnhealthyCluster,
+    /// A change of members would leave too few members that have been started.
+    NotEnoughStarted,
+    /// The member is a learner, and only voters serve the request.
+    NeedsVoter,
+    /// The learner cannot be promoted until it has caught up.
+    LearnerBehind,
+    NotALearner,
+    TooManyLearners,
+    PeerUrlExists,
+    /// The data of members differs.
+    Corrupt,
+    /// The server or another member must be upgraded for this request.
+    NeedsUpgrade,
+
+    AuthNotEnabled,
+    /// Authentication is enabled, and the request has no user.
+    LoginRequired,
+    /// The user or the password is wrong.
+    LoginFailed,
+    /// The token is unknown, or has expired.
+    InvalidToken,
+    /// Users or roles have changed since the token was issued.
+    OldToken,
+    PermissionDenied,
+    /// Authentication cannot be enabled without the user `root`.
+    NoRootUser,
+    /// Authentication cannot be enabled until the user `root` has the role `root`.
+    NoRootRole,
+    /// While authentication is enabled, the user `root` must exist and keep its role.
+    RootRequired,
+    UserNotFound,
+    RoleNotFound,
+    RoleExists,
+    RoleNotGranted,
+    PermissionNotGranted,
+
+    /// No trusted CA has signed the server's certificate.
+    UnknownCa,
+    /// No CA was given, and this machine has no list of them.
+    NoTrustedCas,
+    ServerCertificateExpired,
+    /// The server's certificate is not for the host of the endpoint.
+    WrongServerName,
+    /// The server probably wants a client certificate, or another one.
+    ClientCertificateRefused,
+    /// The endpoint uses TLS, and the server probably does not.
+    ServerWithoutTls,
+    /// The endpoint does not use TLS, and the server may require it.
+    ServerMayNeedTls,
+    /// TLS failed for a reason that only the message gives. Later versions may return a more exact reason.
+    OtherTlsFailure,
+}
+
+/// etcd's messages, without their [prefixes](without_prefixes).
+const OF_SERVERS: &[(&str, Reason)] = &[
+    ("key not found", Reason::KeyNotFound),
+    ("required revision has been compacted", Reason::Compacted),
+    ("requested lease not found", Reason::LeaseNotFound),
+    ("lease already exists", Reason::LeaseExists),
+    ("database space exceeded", Reason::StoreFull),
+    ("too many requests", Reason::TooManyRequests),
+    ("no leader", Reason::NoLeader),
+    ("unhealthy cluster", Reason::UnhealthyCluster),
+    ("re-configuration failed due to not enough started members", Reason::NotEnoughStarted),
+    ("rpc not supported for learner", Reason::NeedsVoter),
+    // It begins like the next one, so it must come first.
+    ("can only promote a learner member which is in sync with leader", Reason::LearnerBehind),
+    ("can only promote a learner member", Reason::NotALearner),
+    ("too many learner members in cluster", Reason::TooManyLearners),
+    ("Peer URLs already exists", Reason::PeerUrlExists),
+    ("corrupt cluster", Reason::Corrupt),
+    ("authentication is not enabled", Reason::AuthNotEnabled),
+    ("user name is empty", Reason::LoginRequired),
+    ("authentication failed, invalid user ID or password", Reason::LoginFailed),
+    ("invalid auth token", Reason::InvalidToken),
+    ("revision of auth store is old", Reason::OldToken),
+    ("permission denied", Reason::PermissionDenied),
+    ("root user does not exist", Reason::NoRootUser),
+    ("root user does not have root role", Reason::NoRootRole),
+    ("invalid auth management", Reason::RootRequired),
+    ("user name not found", Reason::UserNotFound),
+    ("role name not found", Reason::RoleNotFound),
+    ("role name already exists", Reason::RoleExists),
+    ("role is not granted to the user", Reason::RoleNotGranted),
+    ("permission is not granted to the role", Reason::PermissionNotGranted),
+];
+
+const ETCD: &str = "etcdserver: ";
+
+/// The words that mark our own sentences about connections. Build each such sentence from one of them. Then rewording it keeps its reason.
+pub(crate) mod words {
+    pub const SERVER_CERTIFICATE: &str = "the server's certificate";
+    pub const CLIENT_CERTIFICATE: &str = "client certificate";
+    pub const NO_TRUSTED_CAS: &str = "this machine has no list of trusted CAs";
+    pub const PORT_WITHOUT_TLS: &str = "is it a port without TLS?";
+    pub const NEEDS_HTTPS: &str = "If it uses TLS, the endpoint needs https";
+    pub const HTTP1_OR_TLS: &str = "it answers with HTTP/1 or TLS";
+    pub const OTHER_TLS_VERSION: &str = "the server supports neither TLS 1.2 nor TLS 1.3";
+}
+
+impl ClientError {
+    /// Why the request failed, if this crate knows the error. It is the same for Tenure and etcd. Use it instead of the message.
+    ///
+    /// ```no_run
+    /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::ClientError> {
+    /// use tenure_client::Reason;
+    ///
+    /// match client.role_add("reader").await {
+    ///     Err(error) if error.reason() == Some(Reason::RoleExists) => println!("it exists already"),
+    ///     added => drop(added?),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn reason(&self) -> Option<Reason> {
+        match self {
+            // All released clients search for these words, so the server must keep them.
+            ClientError::Server { code: Code::FailedPrecondition, message }
+                if message.starts_with("tenure: ") && message.contains(" runs an older version") =>
+            {
+                Some(Reason::NeedsUpgrade)
+            }
+            // This is tonic's own error.
+            ClientError::Server { message, .. } if message.contains("message length too large") => {
+                Some(Reason::ResponseTooLarge)
+            }
+            ClientError::Server { message, .. }
+            | ClientError::Unsure { message, .. }
+            | ClientError::WatchEnded { reason: message } => Reason::of_message(message),
+            ClientError::Connect { tried } => of_connections(tried.iter().map(|(_, why)| why)),
+            ClientError::Tls { why } | ClientError::Broken { why, .. } | ClientError::NotGrpc { why, .. } => {
+                of_connections([why].into_iter())
+            }
+            ClientError::Unsupported { .. } => Some(Reason::NeedsUpgrade),
+            ClientError::Compacted { .. } => Some(Reason::Compacted),
+            ClientError::LeaseNotFound { .. } => Some(Reason::LeaseNotFound),
+            _ => None,
+        }
+    }
+
+    /// The server's error for a missing permission.
+    pub(crate) fn permission_denied() -> ClientError {
+        ClientError::Server { code: Code::PermissionDenied, message: format!("{ETCD}permission denied") }
+    }
+}
+
+impl Reason {
+    /// The reason of the first refusal by a server that a text quotes. Use it where only the text of an error is left, such as in
+    /// [`Session::refusal`](crate::Session::refusal). Otherwise, use [`ClientError::reason`].
+    pub fn quoted_in(text: &str) -> Option<Reason> {
+        text.split(ETCD).skip(1).map(without_prefixes).find_map(|quote| {
+            OF_SERVERS.iter().find(|(known, _)| quote.starts_with(known)).map(|(_, reason)| *reason)
+        })
+    }
+
+    /// The reason of one message of a server.
+    pub(crate) fn of_message(message: &str) -> Option<Reason> {
+        let message = without_prefixes(message);
+        OF_SERVERS.iter().find(|(known, _)| message == *known).map(|(_, reason)| *reason)
+    }
+
+    /// Whether the server did not execute the request because of its token. It ignores the token, and asks for a login, if authentication
+    /// was off when the request or its stream began.
+    pub(crate) fn refuses_token(self) -> bool {
+        matches!(self, Reason::InvalidToken | Reason::OldToken | Reason::LoginRequired)
+    }
+}
+
+/// etcd begins a message with the names of its packages, which differ between versions and calls.
+fn without_prefixes(message: &str) -> &str {
+    let message = message.rsplit_once(ETCD).map_or(message, |(_, rest)| rest);
+    ["mvcc: ", "auth: "].iter().find_map(|prefix| message.strip_prefix(prefix)).unwrap_or(message)
+}
+
+/// If several endpoints have failed, the most exact reason counts.
+fn of_connections<'a>(whys: impl Iterator<Item = &'a String> + Clone) -> Option<Reason> {
+    let of_certificate = |cause| format!("{} {cause}", words::SERVER_CERTIFICATE);
+    let marks = [
+        (&*of_certificate(Refusal::UNKNOWN_CA), Reason::UnknownCa),
+        (words::NO_TRUSTED_CAS, Reason::NoTrustedCas),
+        (&*of_certificate(Refusal::EXPIRED), Reason::ServerCertificateExpired),
+        (Refusal::OTHER_HOST, Reason::WrongServerName),
+        (words::CLIENT_CERTIFICATE, Reason::ClientCertificateRefused),
+        (words::PORT_WITHOUT_TLS, Reason::ServerWithoutTls),
+        (words::NEEDS_HTTPS, Reason::ServerMayNeedTls),
+        (words::HTTP1_OR_TLS, Reason::ServerMayNeedTls),
+        (words::SERVER_CERTIFICATE, Reason::OtherTlsFailure),
+        (words::OTHER_TLS_VERSION, Reason::OtherTlsFailure),
+        // The sentences of rustls.
+        ("certificate", Reason::OtherTlsFailure),
+    ];
+    marks.iter().find(|(mark, _)| whys.clone().any(|why| why.contains(mark))).map(|(_, reason)| *reason)
+}
+
+/// An alarm among the `errors` of a member's status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StatusAlarm<'a> {
+    /// The member that has raised it, if the status names one.
+    pub member_id: Option<u64>,
+    /// Such as `NOSPACE`.
+    pub name: &'a str,
+}
+
+impl StatusAlarm<'_> {
+    /// Reads an entry such as `memberID:1 alarm:NOSPACE`. etcd varies the spaces. Returns `None` for other errors.
+    pub fn parse(error: &str) -> Option<StatusAlarm<'_>> {
+        let (member, name) = error.split_once("alarm:")?;
+        let member_id = member.strip_prefix("memberID:").and_then(|id| id.trim().parse().ok());
+        Some(StatusAlarm { member_id, name: name.split_whitespace().next()? })
+    }
+}
+
+/// Servers write the reason for the end of a watch as Go prints errors: "rpc error: code = PermissionDenied desc = MESSAGE".
+pub(crate) fn message_of_cancellation(reason: &str) -> &str {
+    reason.split_once(" desc = ").map_or(reason, |(_, message)| message)
+}
+
+/// Whether a server has no such method. Tonic sends no text, and grpc-go begins with these. Methods that a server knows, but does not
+/// implement, have other texts.
+pub(super) fn is_unsupported(status: &Status) -> bool {
+    let text = status.message();
+    status.code() == Code::Unimplemented
+        && (text.is_empty() || text.starts_with("unknown service") || text.starts_with("unknown method"))
+}
+
+/// Whether the message of a server or of the system reports a timeout.
+pub(crate) fn is_timeout(message: &str) -> bool {
+    message.contains("timed out")
+}
+
+/// Recognizes the errors that tonic and h2 return for an HTTP server without gRPC. A proxy that lost its server answers `UNAVAILABLE`,
+/// which is a different case.
+pub(super) fn speaks_no_grpc(failure: Failure, status: &Status) -> Option<String> {
+    let text = status.message();
+    match failure {
+        // tonic takes the first letters of a text page for the header of a message.
+        Failure::Answered if text.contains("invalid compression flag") => {
+            let http = text.rsplit_once("response with status: ").map(|(_, http)| format!("HTTP {http}"));
+            Some(http.unwrap_or_else(|| text.to_owned()))
+        }
+        Failure::Answered
+            if text.starts_with("grpc-status header missing") && status.code() != Code::Unavailable =>
+        {
+            Some(text.to_owned())
+        }
+        // "HTTP/1.1 4…" or an alert of TLS where a frame should begin.
+        Failure::Broken if root_cause(status).contains("frame with invalid size") => {
+            Some(words::HTTP1_OR_TLS.to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// The last error of a chain: "Connection refused" instead of "transport error".
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut last = error;
+    while let Some(source) = last.source() {
+        last = source;
+    }
+    match last.to_string() {
+        // The timeout of a connection attempt. Its text does not say what timed out.
+        text if text == "deadline has elapsed" => "connecting timed out".to_owned(),
+        text => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(message: &str) -> Option<Reason> {
+        ClientError::Server { code: Code::Unknown, message: message.to_owned() }.reason()
+    }
+
+    #[test]
+    fn each_message_has_its_own_reason_also_if_it_is_quoted() {
+        for (message, reason) in OF_SERVERS {
+            assert_eq!(of(&format!("etcdserver: {message}")), Some(*reason));
+            assert_eq!(Reason::quoted_in(&format!("a: etcdserver: {message}; retrying")), Some(*reason));
+        }
+    }
+
+    #[test]
+    fn the_prefixes_of_all_versions_of_etcd_are_accepted() {
+        for (message, reason) in [
+            ("etcdserver: mvcc: database space exceeded", Reason::StoreFull),
+            ("mvcc: required revision has been compacted", Reason::Compacted),
+            ("auth: permission denied", Reason::PermissionDenied),
+            ("rpc error: code = Unauthenticated desc = etcdserver: invalid auth token", Reason::InvalidToken),
+        ] {
+            assert_eq!(of(message), Some(reason), "{message}");
+        }
+    }
+
+    #[test]
+    fn names_and_errors_of_files_have_no_reason() {
+        assert_eq!(of("resource etcdserver: permission denied is held"), None);
+        assert_eq!(Reason::quoted_in("cannot write a.json: permission denied"), None);
+        let tried = vec![("http://certificate:1".to_owned(), "Connection refused".to_owned())];
+        assert_eq!(ClientError::Connect { tried }.reason(), None);
+    }
+
+    #[test]
+    fn the_most_exact_reason_of_all_endpoints_counts() {
+        let whys = ["Connection refused", words::OTHER_TLS_VERSION, words::PORT_WITHOUT_TLS];
+        let tried = whys.map(|why| (String::new(), why.to_owned())).to_vec();
+        assert_eq!(ClientError::Connect { tried }.reason(), Some(Reason::ServerWithoutTls));
+    }
+}
