@@ -14,7 +14,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 )
 
@@ -71,7 +70,7 @@ func (c *claim) enter(ctx context.Context, value string) (before *pb.RangeRespon
 	var unanswered atomic.Int32
 	response, err := c.txn(ctx, request, &unanswered)
 	isStray = unanswered.Load() > 0
-	if is(err, rpctypes.ErrLeaseNotFound) {
+	if isLeaseNotFound(err) {
 		c.lease.lose(LeaseEnded, nil)
 		return nil, isStray, c.lease.Err()
 	} else if err != nil {

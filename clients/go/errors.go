@@ -1,4 +1,4 @@
-// The errors of this package, and how errors of gRPC become them.
+// The errors of this package, and how errors of gRPC become them. No other file reads the message of an error.
 
 package tenure
 
@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 // Test for these errors with [errors.Is].
@@ -125,7 +127,39 @@ func code(err error) codes.Code {
 	return status.Code(err)
 }
 
+// is compares with one of etcd's errors. Their messages are fixed, and Tenure sends the same ones.
 func is(err, etcdError error) bool { return errors.Is(rpctypes.Error(err), etcdError) }
+
+func isLeaseNotFound(err error) bool { return is(err, rpctypes.ErrLeaseNotFound) }
+
+// needsLogin says whether the server has refused the token.
+func needsLogin(err error) bool {
+	return is(err, rpctypes.ErrInvalidAuthToken) || is(err, rpctypes.ErrAuthOldRevision)
+}
+
+// isDeclined says whether the member has not executed the request, because it is overloaded or a learner.
+func isDeclined(err error) bool {
+	return is(err, rpctypes.ErrTooManyRequests) || status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)
+}
+
+// isHeld says whether a grant was refused because its resource is held. HeldBy does not tell: it is missing if the holder has just
+// ended, or is a key without a lease.
+func isHeld(refusal *tenurepb.Refusal) bool {
+	if refusal.Reason == "" { // An older server.
+		return codes.Code(refusal.Code) == codes.FailedPrecondition && strings.HasPrefix(refusal.Message, "resource ")
+	}
+	return refusal.Reason == "RESOURCE_HELD"
+}
+
+// cancellation restores the error for which the server has cancelled a watch.
+func cancellation(reason string) error {
+	for _, err := range []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken} {
+		if strings.Contains(reason, rpctypes.ErrorDesc(err)) {
+			return err
+		}
+	}
+	return status.Error(codes.Unavailable, "the watch was cancelled: "+reason)
+}
 
 // typed adds the matching error of this package to an error of the server.
 func typed(err error) error {

@@ -14,11 +14,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
@@ -129,7 +127,7 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 	persist := func(m *member, failed func()) {
 		for pause := retryPause; ctx.Err() == nil && c.ctx.Err() == nil; pause = min(2*pause, headStart) {
 			v, err := attempt(ctx, m)
-			isAnswer := !c.isPassing(err)
+			isAnswer := !c.isTransient(err)
 			mu.Lock()
 			if winner == nil && isAnswer {
 				winner, value, lastErr = m, v, err
@@ -200,15 +198,13 @@ func isUnanswered(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF)
 }
 
-// isPassing says whether another attempt may succeed.
-func (c *Client) isPassing(err error) bool {
+// isTransient says whether another attempt may succeed.
+func (c *Client) isTransient(err error) bool {
 	if err == nil {
 		return false
 	}
 	// etcd's client logs in again when a stream is opened.
-	needsLogin := is(err, rpctypes.ErrInvalidAuthToken) || is(err, rpctypes.ErrAuthOldRevision)
-	return isUnanswered(err) || needsLogin && c.etcd.Password != "" || errors.Is(err, errOtherCluster) ||
-		is(err, rpctypes.ErrTooManyRequests) || status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)
+	return isUnanswered(err) || needsLogin(err) && c.etcd.Password != "" || errors.Is(err, errOtherCluster) || isDeclined(err)
 }
 
 // subscribe opens a stream at a member that answers, and passes it to read. open must wait for the first response. The stream is
@@ -238,7 +234,7 @@ func subscribe[S any](ctx context.Context, c *Client, open func(context.Context,
 		return err
 	case c.ctx.Err() != nil:
 		return ErrClosed
-	case err != nil && !c.isPassing(err) && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil:
+	case err != nil && !c.isTransient(err) && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil:
 		if errors.Is(err, ErrPermission) {
 			return err
 		}

@@ -9,7 +9,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -181,8 +180,7 @@ func (c *Client) held(id LeaseID) *Lease {
 func refused(spec Spec, refusal *tenurepb.Refusal) error {
 	err := status.Error(codes.Code(refusal.Code), refusal.Message)
 	switch {
-	// HeldBy is missing if the holder has just ended, or is a key without a lease.
-	case code(err) == codes.FailedPrecondition && strings.HasPrefix(refusal.Message, "resource "):
+	case isHeld(refusal):
 		return &LockedError{Name: spec.Resource, Holder: refusal.HeldBy.GetHolder()}
 	case code(err) == codes.NotFound && spec.Parent != 0:
 		return &LostError{Lease: spec.Parent, Loss: LeaseEnded, Detail: err}

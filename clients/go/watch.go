@@ -6,14 +6,10 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // probeInterval is how often a client with watches checks that their member answers.
@@ -96,16 +92,6 @@ func (c *Client) watch(ctx context.Context, spans []span, revision int64, progre
 			return err
 		}
 	}
-}
-
-// cancellation restores the error for which the server has cancelled a watch.
-func cancellation(reason string) error {
-	for _, err := range []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken} {
-		if strings.Contains(reason, rpctypes.ErrorDesc(err)) {
-			return err
-		}
-	}
-	return status.Error(codes.Unavailable, "the watch was cancelled: "+reason)
 }
 
 // attend sends the requests for progress of a watch, and makes sure that the client notices if the member hangs.

@@ -1014,10 +1014,15 @@ func (*Result_Refusal) isResult_Result() {}
 type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A gRPC status code.
-	Code    uint32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
+	Code uint32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
+	// For people to read. Programs use `reason`.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The holder of the resource, if only_if_free was set and it is still held.
-	HeldBy        *Lease `protobuf:"bytes,3,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	HeldBy *Lease `protobuf:"bytes,3,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	// RESOURCE_HELD, PARENT_NOT_FOUND, TREE_TOO_DEEP, LEASE_DIFFERS, CLAIM_EXISTS, AUTH_NOT_ENABLED, INVALID or OTHER. Later versions may add
+	// more; for these, use `code`. Empty on older servers. They refuse a held resource with FAILED_PRECONDITION and a message that begins with
+	// "resource ".
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1071,6 +1076,13 @@ func (x *Refusal) GetHeldBy() *Lease {
 		return x.HeldBy
 	}
 	return nil
+}
+
+func (x *Refusal) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 type KeepAliveRequest struct {
@@ -2095,11 +2107,12 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06Result\x12(\n" +
 	"\x05lease\x18\x01 \x01(\v2\x10.tenure.v1.LeaseH\x00R\x05lease\x12.\n" +
 	"\arefusal\x18\x02 \x01(\v2\x12.tenure.v1.RefusalH\x00R\arefusalB\b\n" +
-	"\x06result\"b\n" +
+	"\x06result\"z\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12)\n" +
-	"\aheld_by\x18\x03 \x01(\v2\x10.tenure.v1.LeaseR\x06heldBy\";\n" +
+	"\aheld_by\x18\x03 \x01(\v2\x10.tenure.v1.LeaseR\x06heldBy\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\";\n" +
 	"\x10KeepAliveRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"\x92\x01\n" +

@@ -5,6 +5,8 @@ from conftest import until
 
 import tenure
 from tenure import Cause, LeaseSpec, Loss, State
+from tenure._reasons import of_refusal
+from tenure._wire.leases import Refusal
 
 
 def test_a_revoke_is_reported_with_its_reason(client, server):
@@ -47,6 +49,20 @@ def test_a_resource_is_held_even_if_no_holder_is_named(client):
     client.put("r/1", "a holder without a lease")
     with pytest.raises(tenure.ResourceHeld, match="resource r is held"):
         client.grant(LeaseSpec(resource="r"))
+
+
+@pytest.mark.parametrize(
+    ("reason", "message", "kind"),
+    [
+        ("RESOURCE_HELD", "other words", tenure.ResourceHeld),
+        ("A_LATER_REASON", "resource r is closed", tenure.Refused),
+        ("", "resource r is held", tenure.ResourceHeld),
+        ("", "parent lease 1 is 64 levels below its root", tenure.Refused),
+        ("CLAIM_EXISTS", "key permission denied/1 already exists", tenure.Refused),
+    ],
+)
+def test_the_message_of_a_refusal_counts_only_without_a_reason(reason, message, kind):
+    assert type(of_refusal(Refusal(code=9, reason=reason, message=message))) is kind
 
 
 def test_more_leases_than_fit_into_one_request_are_renewed_and_revoked(client):

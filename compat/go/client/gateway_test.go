@@ -282,7 +282,7 @@ func TestGatewayOfTenure(t *testing.T) {
 	g.OK("/tenure/v1/leases/grant", `{"leases":[{"id":7,"ttlMs":600000,"holder":"ann"}]}`, `{@1,"results":[{"lease":`+lease+`}]}`)
 	watch.Next(`{@1,"leases":[` + lease + `],"position":"?"}`)
 	g.OK("/tenure/v1/leases/list", ``, `{@1,"leases":[`+lease+`]}`)
-	g.OK("/tenure/v1/leases/grantreserved", `{"leases":[{"ttl_ms":1000,"reserved":true}]}`, `{@1,"results":[{"refusal":{"code":9,"message":"?"}}]}`)
+	g.OK("/tenure/v1/leases/grantreserved", `{"leases":[{"ttl_ms":1000,"reserved":true}]}`, `{@1,"results":[{"refusal":{"code":9,"message":"?","reason":"AUTH_NOT_ENABLED"}}]}`)
 	renewals := g.Stream("/tenure/v1/leases/keepalive", `{"ids":[7,8]}`)
 	renewals.Next(`{@1,"exceptions":[{"id":"8"}]}`)
 	renewals.End()

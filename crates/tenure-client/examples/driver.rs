@@ -152,9 +152,11 @@ impl Driver {
         };
         let (group, mut ids) = (self.client.lease_group(), Vec::new());
         for result in self.client.grant_all(vec![lease; number("count") as usize]).await? {
-            let granted = result.map_err(|refusal| match refusal.held_by {
-                Some(_) => Failure("timeout", refusal.message),
-                None => ClientError::Server {
+            let granted = result.map_err(|refusal| match &*refusal.reason {
+                "RESOURCE_HELD" => Failure("timeout", refusal.message),
+                // Older servers send no reason.
+                "" if refusal.held_by.is_some() => Failure("timeout", refusal.message),
+                _ => ClientError::Server {
                     code: Code::from_i32(refusal.code as i32),
                     message: refusal.message,
                 }

@@ -11,7 +11,8 @@ from . import _kv as kv
 from ._clock import now
 from ._cluster import HEAD_START, PAUSE, TXN, check_cluster
 from ._hold import Hold
-from ._member import Member, NotSent
+from ._member import Member
+from ._reasons import NotSent
 from ._renewer import Lease
 from ._runner import first, ignore, within
 from ._watch import Watches

@@ -7,7 +7,8 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from ._clock import now
-from ._member import M, Member, NotSent
+from ._member import M, Member
+from ._reasons import NotSent
 from ._runner import Runner, Work, ignore
 from ._wire import etcd
 from .errors import OutcomeUnknown, Unavailable

@@ -18,7 +18,8 @@ from ._claim import Claim, by_age, is_in_queue
 from ._clock import now
 from ._cluster import HEAD_START, TXN, Cluster, check_cluster
 from ._hold import Hold
-from ._member import Member, Tls, connect, refusal
+from ._member import Member, Tls, connect
+from ._reasons import of_refusal
 from ._renewer import BATCH_MAX, Lease, Renewer
 from ._runner import Runner, Work, check_forks, ignore
 from ._watch import Watches
@@ -245,7 +246,7 @@ class Core:
         results: list[Lease | TenureError] = []
         for (spec, _), result in zip(batch, response.results, strict=True):
             if result.HasField("refusal"):
-                results.append(refusal(result.refusal.code, result.refusal.message))
+                results.append(of_refusal(result.refusal))
             elif result.lease.state == wire.STATE_UNSPECIFIED:
                 results.append(LeaseNotFound("the lease ended before its grant was answered. Use a longer ttl."))
             else:

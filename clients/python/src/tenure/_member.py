@@ -1,4 +1,4 @@
-"""The connection to one member: TLS, the login, calls, streams, and the meaning of their errors.
+"""The connection to one member: TLS, the login, calls and streams.
 
 It uses grpcio's API for threads. All event loops that use `grpc.aio` share one poller, and disturb each other.
 """
@@ -17,6 +17,7 @@ import grpc
 from google.protobuf.message import Message
 
 from . import errors
+from ._reasons import AuthNotEnabled, NotSent, StaleLogin, of_status
 from ._runner import Runner, ignore
 from ._wire import etcd
 
@@ -33,23 +34,6 @@ _OPTIONS = [
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.http2.max_pings_without_data", 0),
 ]
-_Code = grpc.StatusCode
-_PASSING = {_Code.UNAVAILABLE, _Code.DEADLINE_EXCEEDED, _Code.CANCELLED, _Code.INTERNAL, _Code.UNKNOWN}
-_ADVICE: list[tuple[str, type[errors.TenureError], str]] = [
-    ("permission denied", errors.PermissionDenied, "The user needs a role for these keys: `tenure role allow`."),
-    ("authentication failed", errors.LoginFailed, "Check `user` and `password`."),
-    ("database space exceeded", errors.StoreFull, "Delete keys and compact, or raise --quota-backend-bytes."),
-    ("has been compacted", errors.Compacted, "Read the current keys, and continue from their revision."),
-    ("lease not found", errors.LeaseNotFound, "Open a new session."),
-]
-
-
-class NotSent(errors.Unavailable):
-    """The member has certainly not applied the request."""
-
-
-class StaleLogin(NotSent):
-    """The member wants a new login."""
 
 
 @dataclass(frozen=True)
@@ -90,22 +74,6 @@ def connect(endpoint: str, tls: Tls | None) -> grpc.Channel:
     return grpc.insecure_channel(target, _OPTIONS)
 
 
-def refusal(code: int, message: str) -> errors.TenureError:
-    """The error for a refusal with this gRPC status code."""
-    if code == _Code.FAILED_PRECONDITION.value[0] and message.startswith("resource "):
-        return errors.ResourceHeld(f"{message}. To wait for it, use `lock`.")
-    for words, kind, advice in _ADVICE:
-        if words in message:
-            return kind(f"{message}. {advice}")
-    if code == _Code.PERMISSION_DENIED.value[0]:
-        return errors.PermissionDenied(message)
-    if code in (_Code.INVALID_ARGUMENT.value[0], _Code.OUT_OF_RANGE.value[0]):
-        return errors.InvalidArgument(message)
-    if code == _Code.UNIMPLEMENTED.value[0]:
-        return errors.Refused(f"the server lacks this call. Sessions need Tenure, not etcd. {message}")
-    return errors.Refused(message)
-
-
 def _serialize(message: Message) -> bytes:
     return message.SerializeToString()
 
@@ -140,10 +108,8 @@ class Member:
             answer = await self._send("/etcdserverpb.Auth/Authenticate", request, etcd.AuthenticateResponse, ())
         except errors.Unavailable as error:
             raise NotSent(str(error)) from None
-        except errors.Refused as error:
-            if "authentication is not enabled" in str(error):
-                return ()
-            raise
+        except AuthNotEnabled:
+            return ()
         return (("token", answer.token),)
 
     async def call(self, method: str, request: Message, kind: type[M]) -> M:
@@ -161,22 +127,15 @@ class Member:
             await done.wait()
         finally:
             call.cancel()
-        if call.code() != _Code.OK:
+        if call.code() != grpc.StatusCode.OK:
             raise self.error(call.code(), call.details() or "")
         return call.result()
 
     def error(self, code: grpc.StatusCode, message: str) -> errors.TenureError:
-        if re.search("invalid auth token|user name is empty|revision of auth store is old", message):
-            if self._login is None:
-                return errors.LoginFailed(f"the cluster requires a login ({message}). Pass `user` and `password`.")
-            if self._token and self._token.done():
-                self._token = None
-            return StaleLogin(f"{self.endpoint}: {message}")
-        if re.search("failed to connect to all|errors resolving|DNS resolution|too many requests|for learner", message):
-            return NotSent(f"{self.endpoint}: {message}")
-        if code in _PASSING and not any(words in message for words, _, _ in _ADVICE):
-            return errors.Unavailable(f"{self.endpoint}: {message}")
-        return refusal(code.value[0], message)
+        error = of_status(self.endpoint, code, message, has_login=self._login is not None)
+        if isinstance(error, StaleLogin) and self._token and self._token.done():
+            self._token = None
+        return error
 
 
 class Stream(Generic[M]):

@@ -10,7 +10,8 @@ import grpc
 from ._clock import now
 from ._cluster import PAUSE, Cluster
 from ._kv import KeyValue, key_value
-from ._member import Member, Metadata, StaleLogin, Stream
+from ._member import Member, Metadata, Stream
+from ._reasons import StaleLogin
 from ._runner import first
 from ._wire import etcd
 from .errors import Closed, Compacted, TenureError, Unavailable

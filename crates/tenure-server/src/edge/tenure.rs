@@ -126,6 +126,7 @@ fn failure(ctx: &Context, failure: Failure) -> Status {
     let Failure::OldMembers { member } = failure else { return errors::failure(failure) };
     let members = ctx.members.all();
     let name = members.iter().find(|known| known.id == member).map_or("", |known| &known.name);
+    // The Rust client searches for "runs an older version", and then uses etcd's API where it can.
     let text = format!(
         "tenure: all members must support this call, but member {member} ({name}) runs an older version, or this \
          member has not connected to it yet"

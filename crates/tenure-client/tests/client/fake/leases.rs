@@ -46,7 +46,7 @@ impl Leases for Member {
         let granted = |pb::NewLease { id, ttl_ms, .. }: pb::NewLease| {
             let result = if ttl_ms < 100 {
                 let message = format!("ttl_ms is {ttl_ms}; the minimum is 100");
-                pb::result::Result::Refusal(pb::Refusal { code: 3, message, held_by: None })
+                pb::result::Result::Refusal(pb::Refusal { code: 3, message, ..pb::Refusal::default() })
             } else {
                 let lease = pb::Lease { id, ttl_ms, remaining_ms: ttl_ms, ..pb::Lease::default() };
                 pb::result::Result::Lease(lease)

@@ -85,15 +85,16 @@ pub(super) fn bare(id: LeaseId) -> pb::Lease {
 
 /// Why a lease was refused before the replica was asked.
 pub(super) fn invalid(message: String) -> pb::Refusal {
-    pb::Refusal { code: Code::InvalidArgument as u32, message, held_by: None }
+    pb::Refusal { code: Code::InvalidArgument as u32, message, held_by: None, reason: "INVALID".to_owned() }
 }
 
 /// Why the state refused a lease. `holder` is the lease that holds its resource.
 pub(super) fn refusal(why: Refusal, lease: &NewLease, holder: Option<&pb::Lease>) -> pb::Refusal {
     let LeaseTerms { id, parent, .. } = &lease.terms;
     let resource = &lease.terms.details().resource;
-    let (code, message) = match why {
+    let (reason, code, message) = match why {
         Refusal::ParentNotFound => (
+            "PARENT_NOT_FOUND",
             Code::NotFound,
             format!(
                 "parent lease {parent} does not exist or has ended; a parent must be granted before its children, so \
@@ -101,11 +102,12 @@ pub(super) fn refusal(why: Refusal, lease: &NewLease, holder: Option<&pb::Lease>
             ),
         ),
         Refusal::TreeTooDeep => (
+            "TREE_TOO_DEEP",
             Code::FailedPrecondition,
             format!("parent lease {parent} is {DEPTH_MAX} levels below its root, which is the maximum"),
         ),
         Refusal::LeaseDiffers => {
-            (Code::AlreadyExists, format!("lease {id} already exists with other fields"))
+            ("LEASE_DIFFERS", Code::AlreadyExists, format!("lease {id} already exists with other fields"))
         }
         Refusal::ResourceHeld => {
             let by = holder.map_or_else(String::new, |lease| match (LeaseId(lease.id), &lease.holder) {
@@ -113,21 +115,27 @@ pub(super) fn refusal(why: Refusal, lease: &NewLease, holder: Option<&pb::Lease>
                 (id, holder) => format!(" by {holder} (lease {id})"),
             });
             let resource = String::from_utf8_lossy(resource);
-            (Code::FailedPrecondition, format!("resource {resource} is held{by}"))
+            // Clients that do not know `reason` search for the first word.
+            ("RESOURCE_HELD", Code::FailedPrecondition, format!("resource {resource} is held{by}"))
         }
         Refusal::ClaimExists => {
             let key = claim_key(resource, *id);
             let key = String::from_utf8_lossy(&key);
-            (Code::AlreadyExists, format!("key {key} already exists, so lease {id} cannot queue with it"))
+            (
+                "CLAIM_EXISTS",
+                Code::AlreadyExists,
+                format!("key {key} already exists, so lease {id} cannot queue with it"),
+            )
         }
         Refusal::AuthNotEnabled => (
+            "AUTH_NOT_ENABLED",
             Code::FailedPrecondition,
             "a lease can be reserved only while authentication is enabled; see `tenure auth enable`"
                 .to_owned(),
         ),
-        other => (Code::FailedPrecondition, other.to_string()),
+        other => ("OTHER", Code::FailedPrecondition, other.to_string()),
     };
-    pb::Refusal { code: code as u32, message, held_by: holder.cloned() }
+    pb::Refusal { code: code as u32, message, held_by: holder.cloned(), reason: reason.to_owned() }
 }
 
 /// Describes leases as of one reading of the lease clock.

@@ -164,6 +164,22 @@ fn an_ended_lease_tells_whether_its_connection_was_closed_before() {
 }
 
 #[test]
+fn each_refusal_has_a_reason_for_programs() {
+    for (why, reason) in [
+        (Refusal::ResourceHeld, "RESOURCE_HELD"),
+        (Refusal::ParentNotFound, "PARENT_NOT_FOUND"),
+        (Refusal::TreeTooDeep, "TREE_TOO_DEEP"),
+        (Refusal::LeaseDiffers, "LEASE_DIFFERS"),
+        (Refusal::ClaimExists, "CLAIM_EXISTS"),
+        (Refusal::AuthNotEnabled, "AUTH_NOT_ENABLED"),
+        (Refusal::LeaseExists, "OTHER"),
+    ] {
+        assert_eq!(refusal(why, &NewLease::new(terms()), None).reason, reason);
+    }
+    assert_eq!(invalid(String::new()).reason, "INVALID");
+}
+
+#[test]
 fn each_refusal_names_the_rule_and_the_limit() {
     let lease = NewLease::new(LeaseTerms { parent: LeaseId(3), ..terms() });
     let told = |why, holder: Option<&pb::Lease>| {
