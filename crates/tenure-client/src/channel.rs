@@ -18,7 +18,7 @@ pub(crate) mod subscription;
 use std::{
     fmt,
     future::Future,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -104,6 +104,11 @@ pub(crate) enum Repeat {
     Idempotent,
     Never,
 }
+
+/// Sends a request once, and keeps its response.
+type Attempt<'a> = dyn Fn(ClientChannel) -> Boxed<'a, Status> + Sync + 'a;
+
+type Boxed<'a, E> = Pin<Box<dyn Future<Output = Result<(), E>> + Send + 'a>>;
 
 /// With this header, a member that loses its leader ends the stream instead of staying silent. Then the client can try another
 /// member.
@@ -388,30 +393,45 @@ impl Client {
 
     /// Sends a request until the request timeout. It is retried if that is harmless, or if the first attempt was certainly not
     /// executed.
-    pub(crate) async fn unary<T, F>(
+    pub(crate) async fn unary<T: Send, F>(
         &self,
         repeat: Repeat,
-        call: impl Fn(ClientChannel) -> F,
+        call: impl Fn(ClientChannel) -> F + Sync,
     ) -> Result<T, ClientError>
     where
-        F: Future<Output = Result<Response<T>, Status>>,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let until = time::Instant::now() + self.shared.options.request_timeout;
-        match self.send(until, repeat, &call).await {
-            Err(error) if self.logs_in_again(&error) => self.send(until, repeat, &call).await,
-            answer => answer,
-        }
+        let response = Mutex::new(None);
+        let attempt = |channel| -> Boxed<'_, Status> {
+            let (answer, response) = (call(channel), &response);
+            Box::pin(async move {
+                let answer = answer.await?.into_inner();
+                *response.lock().unwrap_or_else(PoisonError::into_inner) = Some(answer);
+                Ok(())
+            })
+        };
+        self.send_logged_in(repeat, &attempt).await?;
+        let response = response.lock().unwrap_or_else(PoisonError::into_inner).take();
+        Ok(response.expect("an attempt has succeeded"))
     }
 
-    async fn send<T, F>(
+    /// Neither generic nor `async`, so that the retries are compiled once, not for each method in each crate that calls it.
+    fn send_logged_in<'a>(&'a self, repeat: Repeat, call: &'a Attempt<'a>) -> Boxed<'a, ClientError> {
+        Box::pin(async move {
+            let until = time::Instant::now() + self.shared.options.request_timeout;
+            match self.send(until, repeat, call).await {
+                Err(error) if self.logs_in_again(&error) => self.send(until, repeat, call).await,
+                answer => answer,
+            }
+        })
+    }
+
+    async fn send<'a>(
         &self,
         until: time::Instant,
         repeat: Repeat,
-        call: impl Fn(ClientChannel) -> F,
-    ) -> Result<T, ClientError>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
+        call: &'a Attempt<'a>,
+    ) -> Result<(), ClientError> {
         let after = self.shared.options.request_timeout;
         let of = match repeat {
             Repeat::Harmless => Outcome::NothingChanged,
@@ -427,7 +447,7 @@ impl Client {
             let asked_at = time::Instant::now();
             // Reads are retried instead.
             let waits = if repeat == Repeat::Harmless { Duration::ZERO } else { until - asked_at };
-            let mut answer = pin!(call(link.channel.clone().waiting_for(waits)));
+            let mut answer = call(link.channel.clone().waiting_for(waits));
             let answered = match time::timeout_at(until, self.patiently(&link, answer.as_mut())).await {
                 Ok(Some(answered)) => Some(answered),
                 // Others need not find out, too; but whether a write was done only this one can say, should it come back.
@@ -438,9 +458,9 @@ impl Client {
                 Ok(None) | Err(_) => None,
             };
             let (error, again) = match answered {
-                Some(Ok(response)) => {
+                Some(Ok(())) => {
                     link.answered();
-                    return Ok(response.into_inner());
+                    return Ok(());
                 }
                 Some(Err(status)) => {
                     let failure = Failure::of(&status);
