@@ -10,20 +10,26 @@ use crate::config::Config;
 /// The longest delay before a member asks for votes.
 const DELAY_MAX: Nanos = Nanos::from_millis(100);
 
+/// After this many terms without a leader, the attempts are as far apart as Raft's own.
+const FAILED_TERMS_MAX: u64 = 4;
+
 #[derive(Debug)]
 pub(crate) struct EarlyElection {
     member: MemberId,
     seed: u64,
+    /// The term of the leader that is gone.
+    term: u64,
     at: Option<Nanos>,
 }
 
 impl EarlyElection {
     pub(crate) fn new(config: &Config) -> EarlyElection {
-        EarlyElection { member: config.member, seed: config.seed, at: None }
+        EarlyElection { member: config.member, seed: config.seed, term: 0, at: None }
     }
 
     /// The leader of `term` is gone.
     pub(crate) fn schedule(&mut self, now: Nanos, term: u64) {
+        self.term = term;
         self.at = Some(now + self.delay(term));
     }
 
@@ -33,10 +39,13 @@ impl EarlyElection {
     }
 
     /// Whether to ask for votes now. If so, schedules the next attempt: other members may not have noticed yet that the leader is gone.
+    ///
+    /// Each attempt abandons the election before it, whose votes may only be waiting for slow disks. So the interval doubles with each term.
     pub(crate) fn is_due(&mut self, now: Nanos, term: u64) -> bool {
         let is_due = self.at.is_some_and(|at| at <= now);
         if is_due {
-            self.at = Some(now + DELAY_MAX + self.delay(term));
+            let (failed, interval) = (term.saturating_sub(self.term), DELAY_MAX + self.delay(term));
+            self.at = (failed < FAILED_TERMS_MAX).then(|| now + Nanos(interval.0 << failed));
         }
         is_due
     }

@@ -69,6 +69,19 @@ fn writes_and_reads_succeed_whichever_disks_are_slow() {
 }
 
 #[test]
+fn members_with_slow_disks_replace_a_leader_that_was_killed() {
+    for fsync in [100, 150, 250, 400] {
+        let (mut cluster, ids) = started(3);
+        slow_down(&mut cluster, &ids, ms(fsync));
+        cluster.kill(ids[0]);
+        cluster.run(ms(6000));
+        let ticket = cluster.ask(ids[1], write(put("k", 7)));
+        cluster.run(ms(3000));
+        assert_eq!(answered(&cluster, ids[1], ticket), Some(Ok(())), "with an fsync of {fsync} ms");
+    }
+}
+
+#[test]
 fn a_write_succeeds_if_one_member_is_down_and_another_is_slow() {
     for slow in 0..2 {
         let (mut cluster, ids) = started(3);
