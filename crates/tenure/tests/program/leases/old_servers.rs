@@ -16,7 +16,7 @@ use tonic::{
 };
 
 use super::grant;
-use crate::harness::{Endpoints, Server, output_of, runtime};
+use crate::harness::{Agent, Endpoints, Server, output_of, runtime};
 
 /// Forwards etcd's lease requests to a server, and knows no others.
 struct OnlyEtcd(LeaseClient<Channel>);
@@ -126,6 +126,28 @@ fn lease_commands_fall_back_to_etcds_api() {
         let begins = format!("error: {} does not support this request: it runs etcd, or", server.endpoint);
         assert!(code == 1 && why.starts_with(&begins), "{arguments:?}: {code:?} {why}");
     }
+}
+
+#[test]
+fn the_agent_lists_leases_through_etcds_api() {
+    let mut server = Server::start_open(&[]);
+    server.endpoint = only_etcd(&server);
+    let [third, first, second] = ["0x3", "0x1", "0x2"].map(|id| grant(&server, &["1h", "--id", id]));
+    let agent = Agent::launch(&server, &[]);
+    let page = |query: &str| {
+        let reply = agent.get(&format!("/api/v1/leases?{query}"));
+        let next = reply.header("Tenure-Next-Page").map(str::to_owned);
+        let rows = reply.json();
+        (rows.as_array().expect("a list").iter().map(|row| row["id"].clone()).collect::<Vec<_>>(), next)
+    };
+    let (ids, next) = page("limit=2");
+    assert_eq!(ids, [json!(first), json!(second)]);
+    assert_eq!(page(&format!("limit=2&page={}", next.expect("another page"))), (vec![json!(third)], None));
+    assert_eq!(page(&format!("ids={second},0000000000000009")), (vec![json!(second)], None));
+    agent.get("/api/v1/leases?holder=me").fails(501, "does not support");
+
+    assert_eq!(agent.get(&format!("/api/v1/leases/{first}")).json()["ttl"], 3600);
+    agent.get("/api/v1/leases/0000000000000009").fails(404, "is unknown");
 }
 
 #[test]
