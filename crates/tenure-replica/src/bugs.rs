@@ -11,8 +11,8 @@ use tenure_state::ids::Nanos;
 
 use crate::Replica;
 use crate::effect::Append;
-use crate::lease_clock::LeaseClock;
-use crate::lease_steps::LeaseEntry;
+use crate::leases::lease_clock::LeaseClock;
+use crate::leases::lease_steps::LeaseEntry;
 use crate::wal::{self, Damage, Header, Scanned};
 
 impl Replica {

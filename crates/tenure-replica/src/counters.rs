@@ -9,7 +9,7 @@ use tenure_state::refusal::Refusal;
 
 use crate::commit::{Kind, Running};
 use crate::effect::{Counters, Failure, LATENESS_BOUNDS_MS, Op, TTL_BOUNDS_S};
-use crate::lost_time::LostTime;
+use crate::leases::lost_time::LostTime;
 use crate::read::ReadCounts;
 
 impl Counters {

@@ -4,37 +4,28 @@
 //! unchanged.
 //!
 //! A replica consists of parts. Each has its own state and a small interface: its methods take what they need, and return what is to be
-//! done. A new feature is a new part. To follow a write, read `proposals`, `consensus` and `commit`. Renewals use `renewals` and
-//! `lease_steps`, reads use `read`, and watches use `watch`.
+//! done. A new feature is a new part. To follow a write, read `proposals`, `consensus` and `commit`. Renewals use `leases`,
+//! reads use `read`, and watches use `watch`.
 
 mod alarms;
 mod bugs;
 pub mod checksum;
+mod cluster;
 mod commit;
 mod config;
 mod consensus;
 mod counters;
 mod dates;
-mod divergence;
-mod early_election;
 pub mod effect;
 pub mod entry;
 pub mod formats;
 mod forwarding;
 pub mod ids;
 pub mod input;
-mod leadership_transfer;
-mod lease_changes;
-mod lease_clock;
-mod lease_steps;
+mod leases;
 mod listed;
-mod liveness;
-mod log_loss;
 mod lookahead;
-mod lost_time;
 pub mod membership;
-mod membership_acks;
-mod membership_checks;
 pub mod merge;
 pub mod message;
 mod old_versions;
@@ -42,13 +33,10 @@ mod pauses;
 mod proposals;
 mod read;
 pub mod recover;
-mod renewal_delay;
-mod renewals;
 pub mod room;
 pub mod row;
 mod slow_checkpoints;
 pub mod snapshot;
-mod stalls;
 mod start;
 mod turn;
 pub mod wal;
@@ -64,31 +52,31 @@ use tenure_state::command::{Alarm, Write};
 use tenure_state::ids::{MemberId, Nanos, Revision};
 
 use crate::alarms::Alarms;
+use crate::cluster::divergence::{self, Divergence};
+use crate::cluster::early_election::EarlyElection;
+use crate::cluster::leadership_transfer::LeadershipTransfer;
+use crate::cluster::liveness::Liveness;
+use crate::cluster::log_loss::LogLoss;
+use crate::cluster::membership_acks::MembershipAcks;
+use crate::cluster::stalls::Stalls;
 use crate::commit::Commits;
 use crate::consensus::{Consensus, Role};
 use crate::dates::Dates;
-use crate::divergence::Divergence;
-use crate::early_election::EarlyElection;
 use crate::effect::{Answer, Counters, Failure, Halt, Header, Op, Status};
 use crate::formats::Formats;
 use crate::forwarding::Forwarding;
 use crate::ids::Ticket;
-use crate::leadership_transfer::LeadershipTransfer;
-use crate::lease_changes::LeaseWatch;
-use crate::lease_steps::LeaseSteps;
-use crate::liveness::Liveness;
-use crate::log_loss::LogLoss;
+use crate::leases::lease_changes::LeaseWatch;
+use crate::leases::lease_steps::LeaseSteps;
+use crate::leases::renewals::Renewals;
 use crate::lookahead::Lookahead;
-use crate::membership_acks::MembershipAcks;
 use crate::message::Message;
 use crate::old_versions::OldVersions;
 use crate::pauses::Pauses;
 use crate::proposals::Proposals;
 use crate::read::{Reads, Told};
-use crate::renewals::Renewals;
 use crate::room::Room;
 use crate::slow_checkpoints::SlowCheckpoints;
-use crate::stalls::Stalls;
 use crate::watch::Hub;
 
 pub use commit::apply_whole;

@@ -11,6 +11,7 @@ use tenure_state::command::{
 use tenure_state::ids::{LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
 
+use crate::cluster::stalls::Patience;
 use crate::consensus::USER_UNCOMMITTED_MAX;
 use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Proposal};
@@ -18,7 +19,6 @@ use crate::ids::{ProposalId, Ticket};
 use crate::input::ClientTimeout;
 use crate::message::Why;
 use crate::room;
-use crate::stalls::Patience;
 
 /// The number of writes that can wait at the same time. etcd has the same limit for entries that are committed but not applied.
 const PENDING_MAX: usize = 5000;

@@ -7,10 +7,10 @@ use tenure_state::ids::{MemberId, Nanos};
 use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Reconfig};
 use crate::ids::ProposalId;
-use crate::lease_steps::LeaseEntry;
+use crate::leases::lease_steps::LeaseEntry;
 use crate::message::{Message, Why};
 use crate::proposals::Taken;
-use crate::{Replica, forwarding, membership_checks, old_versions};
+use crate::{Replica, cluster::membership_checks, forwarding, old_versions};
 
 impl Replica {
     /// Proposes lease entries first, then the replica's own commands, then the writes of clients.

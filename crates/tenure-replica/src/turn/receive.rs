@@ -6,14 +6,14 @@ use tenure_state::FINGERPRINT_FORM;
 use tenure_state::command::{BOUNDED_FORMAT, Write};
 use tenure_state::ids::{MemberId, Nanos};
 
+use crate::cluster::log_loss::{self, LogLoss};
 use crate::effect::{Answer, Effect, Failure, Halt};
 use crate::ids::{ProposalId, Ticket};
 use crate::input::{ClientTimeout, Consistency, Read, Snapshot};
-use crate::log_loss::{self, LogLoss};
+use crate::leases::renewal_delay::{self, Delay};
 use crate::membership::others;
 use crate::message::{Message, Raft, RaftKind, Why};
 use crate::read::Asked;
-use crate::renewal_delay::{self, Delay};
 use crate::{Input, Replica, entry, forwarding, watch};
 
 impl Replica {

@@ -3,7 +3,7 @@
 use tenure_state::ids::Nanos;
 
 use crate::Replica;
-use crate::renewal_delay::DOZE_MAX;
+use crate::leases::renewal_delay::DOZE_MAX;
 
 /// Proposals that Raft dropped are tried again after this.
 const PROPOSE_AGAIN: Nanos = Nanos::from_millis(10);

@@ -3,9 +3,9 @@
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::Replica;
+use crate::cluster::stalls::{Stall, StalledStep};
 use crate::effect::Failure;
 use crate::ids::Ticket;
-use crate::stalls::{Stall, StalledStep};
 
 impl Replica {
     /// Comes after apply, so that requests that this turn completed are answered. Does nothing right after a pause of the process, in which

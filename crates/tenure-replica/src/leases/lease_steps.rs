@@ -14,9 +14,9 @@ use tenure_state::command::{Command, LeaseStep, Stamp};
 use tenure_state::ids::Nanos;
 
 use crate::ids::ProposalId;
-use crate::lease_clock::LeaseClock;
-use crate::lost_time::LostTime;
-use crate::renewals::{Chunk, Renewals};
+use crate::leases::lease_clock::LeaseClock;
+use crate::leases::lost_time::LostTime;
+use crate::leases::renewals::{Chunk, Renewals};
 
 /// The duration of a step if the disk is not slow.
 const FLIGHT_USUAL: Nanos = Nanos::from_millis(10);
@@ -348,7 +348,7 @@ mod tests {
 
     use super::*;
     use crate::ids::Ticket;
-    use crate::renewal_delay::Delay;
+    use crate::leases::renewal_delay::Delay;
 
     const fn ms(ms: u64) -> Nanos {
         Nanos::from_millis(ms)

@@ -6,11 +6,11 @@ use tenure_state::State;
 use tenure_state::command::Alarm;
 use tenure_state::ids::{MemberId, Nanos};
 
+use crate::cluster::liveness::Liveness;
 use crate::config::Config;
 use crate::consensus::{Consensus, Role};
 use crate::effect::{Answer, Failure, PeerProgress};
 use crate::ids::Ticket;
-use crate::liveness::Liveness;
 
 #[derive(Debug)]
 pub(crate) struct LeadershipTransfer {

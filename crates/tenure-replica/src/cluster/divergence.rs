@@ -14,8 +14,8 @@ use tenure_state::command::{Alarm, AlarmAction, Write};
 use tenure_state::ids::{MemberId, Nanos};
 use tenure_state::{FINGERPRINT_FORM, State};
 
+use crate::cluster::liveness::Liveness;
 use crate::config::Config;
-use crate::liveness::Liveness;
 use crate::membership::{others, quorum};
 use crate::message::Message;
 

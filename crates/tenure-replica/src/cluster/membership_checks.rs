@@ -5,10 +5,10 @@ use tenure_state::State;
 use tenure_state::ids::{MemberId, Nanos};
 use tenure_state::members::Member;
 
+use crate::cluster::liveness::Liveness;
 use crate::consensus::Consensus;
 use crate::effect::PeerProgress;
 use crate::entry::Reconfig;
-use crate::liveness::Liveness;
 use crate::membership::quorum;
 use crate::message::Why;
 

@@ -10,8 +10,8 @@ use tenure_state::ids::{LeaseId, MemberId, Nanos};
 
 use crate::effect::Answer;
 use crate::ids::{ProposalId, Ticket};
+use crate::leases::renewal_delay::Delay;
 use crate::message::Message;
-use crate::renewal_delay::Delay;
 
 /// A batch with this many renewals gets no more.
 const BATCH_IDS_MAX: usize = 4096;

@@ -1,0 +1,11 @@
+//! The parts that keep a cluster safe and available. They detect silent, stalled and damaged members, move the leadership, and
+//! check changes of the membership.
+
+pub(crate) mod divergence;
+pub(crate) mod early_election;
+pub(crate) mod leadership_transfer;
+pub(crate) mod liveness;
+pub(crate) mod log_loss;
+pub(crate) mod membership_acks;
+pub(crate) mod membership_checks;
+pub(crate) mod stalls;
