@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tenure_replica::checksum::crc32c;
 use tenure_replica::effect::Checkpoint;
 use tenure_replica::membership::Membership;
-use tenure_replica::recover::{Place, RowReader};
+use tenure_replica::recover::{FileOffset, RowReader};
 use tenure_replica::row::{self, Head, Row, RowKey};
 use tenure_replica::wal::Origin;
 use tenure_state::State;
@@ -26,7 +26,7 @@ use tenure_storage::fuzzing;
 use crate::cursor::Cursor;
 
 pub(crate) const ORIGIN: Origin = Origin { cluster: 7, member: 1 };
-const PLACE: Place<'static> = Place { file: "checkpoint", offset: 0 };
+const PLACE: FileOffset<'static> = FileOffset { file: "checkpoint", offset: 0 };
 
 /// The rows of a state in the format of the checkpoint.
 pub(crate) struct Rows {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tenure_replica::recover::{Place, RowReader};
+use tenure_replica::recover::{FileOffset, RowReader};
 use tenure_replica::snapshot::{Reader, SnapshotError, Writer};
 use tenure_storage::Fresh;
 use tenure_storage::fuzzing::{self, etcd};
@@ -96,7 +96,9 @@ fn restore(path: &Path) {
     let Some((origin, rows)) = fuzzing::restore_backup(path, &root, fresh) else { return };
     let mut reader = RowReader::new(origin, 1);
     for (key, value) in &rows {
-        reader.row(Place { file: "checkpoint", offset: 0 }, key, value).expect("what was restored is sound");
+        reader
+            .row(FileOffset { file: "checkpoint", offset: 0 }, key, value)
+            .expect("what was restored is sound");
     }
     let loaded = reader.finish("checkpoint").expect("what was restored makes a state");
     loaded.state.assert_invariants();

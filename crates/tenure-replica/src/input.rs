@@ -307,7 +307,7 @@ pub struct LeaseQuery {
     /// Must not be 0.
     pub limit: usize,
     /// Continues a read. See [`crate::effect::LeasePage::next`].
-    pub after: Option<Place>,
+    pub after: Option<PageEnd>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -327,16 +327,16 @@ impl LeaseState {
 
 /// Where a page of the lease table ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct PageEnd {
     /// What the leases are sorted by: the ID, the number of an ended lease, or the token of the claim in a queue.
     pub rank: i64,
     /// The last lease of the page, if more leases with its rank follow. Claims that were created together have the same token.
     pub tied: Option<LeaseId>,
 }
 
-impl From<i64> for Place {
-    fn from(rank: i64) -> Place {
-        Place { rank, tied: None }
+impl From<i64> for PageEnd {
+    fn from(rank: i64) -> PageEnd {
+        PageEnd { rank, tied: None }
     }
 }
 

@@ -56,14 +56,14 @@ pub enum RecoverError {
 /// The name of the checkpoint's file in errors.
 pub const CHECKPOINT_FILE: &str = "checkpoint/data.mdb";
 
-/// The place of data that was read.
+/// Where data was read, for errors.
 #[derive(Clone, Copy, Debug)]
-pub struct Place<'a> {
+pub struct FileOffset<'a> {
     pub file: &'a str,
     pub offset: u64,
 }
 
-impl Place<'_> {
+impl FileOffset<'_> {
     fn damaged(self, what: impl Into<String>) -> RecoverError {
         RecoverError::Damaged { file: self.file.to_owned(), offset: self.offset, what: what.into() }
     }
@@ -178,13 +178,13 @@ impl RowReader {
         self.head.as_ref().map(|head| head.row_count)
     }
 
-    pub fn row(&mut self, place: Place<'_>, key: &[u8], value: &[u8]) -> Result<(), RecoverError> {
+    pub fn row(&mut self, place: FileOffset<'_>, key: &[u8], value: &[u8]) -> Result<(), RecoverError> {
         let row = read_row(place, key, value)?;
         self.read(place, row)
     }
 
     /// Adds a row that [`read_row`] has decoded. Another thread can decode rows, which is faster if there are many.
-    pub fn read(&mut self, place: Place<'_>, row: Row) -> Result<(), RecoverError> {
+    pub fn read(&mut self, place: FileOffset<'_>, row: Row) -> Result<(), RecoverError> {
         let row_key = row.key();
         if self.previous.is_some_and(|previous| previous >= row_key) {
             return Err(place.damaged("the rows are not sorted by key"));
@@ -218,13 +218,13 @@ impl RowReader {
         Ok(())
     }
 
-    fn loader(&mut self, place: Place<'_>) -> Result<&mut Loader, RecoverError> {
+    fn loader(&mut self, place: FileOffset<'_>) -> Result<&mut Loader, RecoverError> {
         self.loader.as_mut().ok_or_else(|| place.damaged("the header row is missing"))
     }
 
     /// Without any rows, this returns the state before the first checkpoint: the member has not received the data of its cluster yet.
     pub fn finish(self, file: &str) -> Result<Loaded, RecoverError> {
-        let place = Place { file, offset: self.head_at };
+        let place = FileOffset { file, offset: self.head_at };
         if self.seen == 0 {
             let membership = Membership::default();
             let mut state = State::new();
@@ -248,7 +248,7 @@ impl RowReader {
 }
 
 /// Decodes one row, with errors for a start.
-pub fn read_row(place: Place<'_>, key: &[u8], value: &[u8]) -> Result<Row, RecoverError> {
+pub fn read_row(place: FileOffset<'_>, key: &[u8], value: &[u8]) -> Result<Row, RecoverError> {
     row::decode(key, value).map_err(|error| match error {
         RowError::NewerFormat { found } => {
             RecoverError::NewerFormat { file: place.file.to_owned(), found, known: row::FORMAT }
@@ -304,7 +304,7 @@ pub fn plan(origin: Origin, floor: u64, mut files: Vec<SegmentFile>) -> Result<V
         }
         if header.number != number {
             let what = format!("its header says that it is segment {}; the file was renamed", header.number);
-            return Err(Place { file: &file, offset: 0 }.damaged(what));
+            return Err(FileOffset { file: &file, offset: 0 }.damaged(what));
         }
         let restart = header.restart;
         planned.push(Segment { file, header, end });
@@ -326,7 +326,7 @@ fn read_header(file: &str, head: &[u8]) -> Result<Header, RecoverError> {
         HeaderError::NewerFormat { found } => {
             RecoverError::NewerFormat { file: file.to_owned(), found, known: wal::FORMAT }
         }
-        other => Place { file, offset: 0 }.damaged(other.to_string()),
+        other => FileOffset { file, offset: 0 }.damaged(other.to_string()),
     })
 }
 
@@ -395,7 +395,7 @@ impl LogReader {
     /// `bytes` is the whole file.
     pub fn segment(&mut self, segment: &Segment, bytes: &[u8]) -> Result<(), RecoverError> {
         let Segment { file, header, end } = segment;
-        let place = |offset| Place { file, offset };
+        let place = |offset| FileOffset { file, offset };
         if read_header(file, bytes)? != *header {
             return Err(place(0).damaged("the header changed while it was read"));
         }
@@ -468,7 +468,7 @@ impl LogReader {
         }
     }
 
-    fn entry(&mut self, place: Place<'_>, entry: LogEntry) -> Result<(), RecoverError> {
+    fn entry(&mut self, place: FileOffset<'_>, entry: LogEntry) -> Result<(), RecoverError> {
         let last = self.last.unwrap_or(0);
         if entry.index > last + 1 && entry.index > self.applied + 1 {
             let what = format!("entry {} follows entry {last}", entry.index);
@@ -502,7 +502,7 @@ impl LogReader {
 
     /// `file` is the file of the last segment.
     pub fn finish(self, file: &str) -> Result<Log, RecoverError> {
-        let place = Place { file, offset: 0 };
+        let place = FileOffset { file, offset: 0 };
         if let Some(term) = self.term_at_applied.filter(|term| *term != self.applied_term) {
             let what = format!(
                 "entry {} has term {term}, but in the checkpoint it has term {}",

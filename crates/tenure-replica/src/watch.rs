@@ -88,7 +88,7 @@ struct Watcher {
     stream: StreamId,
     id: i64,
     group: GroupKey,
-    place: Place,
+    sync_state: SyncState,
     /// The requested start. There are no progress notifications before it.
     start: Revision,
     /// All earlier events were sent, or will never be.
@@ -103,7 +103,7 @@ struct Watcher {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum SyncState {
     /// Contains the watcher's position in the `synced` list of its group.
     Synced(u32),
     Behind,
@@ -204,7 +204,7 @@ impl Hub {
         let keys: Vec<WatcherKey> = self.watchers.keys().collect();
         for key in keys {
             let watcher = &mut self.watchers[key];
-            if matches!(watcher.place, Place::Synced(_)) {
+            if matches!(watcher.sync_state, SyncState::Synced(_)) {
                 watcher.next = watcher.next.max(missed);
                 if watcher.next <= self.revision {
                     self.fall_behind(key);
@@ -219,8 +219,8 @@ impl Hub {
     pub fn history_lost(&mut self, compacted: Revision) {
         let keys: Vec<WatcherKey> = self.watchers.keys().collect();
         for key in keys {
-            let Watcher { place, start, .. } = self.watchers[key];
-            if matches!(place, Place::Synced(_)) && start != Revision::ZERO && start < compacted {
+            let Watcher { sync_state, start, .. } = self.watchers[key];
+            if matches!(sync_state, SyncState::Synced(_)) && start != Revision::ZERO && start < compacted {
                 self.fall_behind(key);
             }
         }
@@ -230,7 +230,7 @@ impl Hub {
     fn fall_behind(&mut self, key: WatcherKey) {
         self.leave_synced(key);
         self.count_unsynced(key);
-        self.watchers[key].place = Place::Behind;
+        self.watchers[key].sync_state = SyncState::Behind;
         self.behind.insert((self.watchers[key].next, key));
     }
 
@@ -312,7 +312,7 @@ impl Hub {
             stream,
             id,
             group: self.groups.join(&create.range, wish),
-            place: Place::Behind,
+            sync_state: SyncState::Behind,
             start,
             next: if create.start == 0 { revision.next() } else { start },
             sent_bytes: 0,
@@ -346,13 +346,13 @@ impl Hub {
     }
 
     fn remove(&mut self, key: WatcherKey) {
-        match self.watchers[key].place {
-            Place::Synced(_) => self.leave_synced(key),
-            Place::Behind => {
+        match self.watchers[key].sync_state {
+            SyncState::Synced(_) => self.leave_synced(key),
+            SyncState::Behind => {
                 self.behind.remove(&(self.watchers[key].next, key));
                 self.count_resynced(key);
             }
-            Place::Waiting => {
+            SyncState::Waiting => {
                 self.waiting.remove(&(self.watchers[key].stream, key));
                 self.count_resynced(key);
             }
@@ -463,13 +463,13 @@ impl Hub {
     /// Continues a waiting watcher once half of its credit is free. Earlier, it would read history in tiny parts.
     fn wake(&mut self, key: WatcherKey) {
         let watcher = &mut self.watchers[key];
-        if watcher.place != Place::Waiting {
+        if watcher.sync_state != SyncState::Waiting {
             return;
         }
         let under_way = watcher.sent_bytes + self.streams[&watcher.stream].orphaned;
         let room = self.sent_bytes < self.config.credit_total;
         if under_way == 0 || (room && under_way <= self.config.credit_bytes / 2) {
-            watcher.place = Place::Behind;
+            watcher.sync_state = SyncState::Behind;
             self.waiting.remove(&(watcher.stream, key));
             self.behind.insert((watcher.next, key));
         }
@@ -478,19 +478,19 @@ impl Hub {
     fn join_synced(&mut self, key: WatcherKey) {
         let watcher = &mut self.watchers[key];
         let synced = &mut self.groups[watcher.group].synced;
-        watcher.place = Place::Synced(synced.len() as u32);
+        watcher.sync_state = SyncState::Synced(synced.len() as u32);
         synced.push(key);
         self.synced_count += 1;
     }
 
     fn leave_synced(&mut self, key: WatcherKey) {
-        let Place::Synced(slot) = self.watchers[key].place else {
+        let SyncState::Synced(slot) = self.watchers[key].sync_state else {
             panic!("only a synced watcher has a slot")
         };
         let synced = &mut self.groups[self.watchers[key].group].synced;
         synced.swap_remove(slot as usize);
         if let Some(moved) = synced.get(slot as usize) {
-            self.watchers[*moved].place = Place::Synced(slot);
+            self.watchers[*moved].sync_state = SyncState::Synced(slot);
         }
         self.synced_count -= 1;
     }
@@ -498,7 +498,7 @@ impl Hub {
     /// Makes a watcher wait for credit. Only the next revision is kept for it.
     fn wait(&mut self, key: WatcherKey, next: Revision) {
         let watcher = &mut self.watchers[key];
-        (watcher.place, watcher.next) = (Place::Waiting, next);
+        (watcher.sync_state, watcher.next) = (SyncState::Waiting, next);
         self.waiting.insert((watcher.stream, key));
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use tenure_replica::recover::{
-    LogReader, Place, RecoverError, Recovered, RowReader, Segment, SegmentFile, plan,
+    FileOffset, LogReader, RecoverError, Recovered, RowReader, Segment, SegmentFile, plan,
 };
 use tenure_replica::wal::{HEADER_BYTES, Origin, Restart, WalOp};
 use tenure_state::bugs::Bugs;
@@ -204,7 +204,7 @@ impl Disk {
     pub fn recover(&self, bugs: Bugs) -> Result<Recovered, RecoverError> {
         let mut rows = RowReader::new(self.origin, 0);
         for (key, value) in &self.rows {
-            rows.row(Place { file: "checkpoint", offset: 0 }, key, value)?;
+            rows.row(FileOffset { file: "checkpoint", offset: 0 }, key, value)?;
         }
         let loaded = rows.finish("checkpoint")?;
         let files = self.segments.iter().map(|(number, file)| SegmentFile {

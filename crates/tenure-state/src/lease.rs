@@ -30,7 +30,7 @@ use self::index::Index;
 use self::keys::Keys;
 pub use self::resources::Resources;
 use self::slab::Slab;
-use self::wheel::{Place, Wheel, tick};
+use self::wheel::{Wheel, WheelPosition, tick};
 use crate::applied::LeaseRow;
 use crate::bugs::{Bug, Bugs};
 use crate::claim::claim_key;
@@ -510,7 +510,7 @@ impl LeaseTable {
             lease.bucket = READY;
             self.ready.insert(lease.due(), slot);
         } else {
-            Place { bucket: lease.bucket, index: lease.index } = self.wheel.insert(slot, due_at);
+            WheelPosition { bucket: lease.bucket, index: lease.index } = self.wheel.insert(slot, due_at);
         }
     }
 
@@ -543,8 +543,8 @@ impl Lease {
         resource.is_empty() || self.keys.contains(&claim_key(resource, self.terms.id))
     }
 
-    fn place(&self) -> Place {
-        Place { bucket: self.bucket, index: self.index }
+    fn place(&self) -> WheelPosition {
+        WheelPosition { bucket: self.bucket, index: self.index }
     }
 
     fn row(&self) -> LeaseRow {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tenure_replica::input::Snapshot;
-use tenure_replica::recover::{Loaded, Place, RecoverError, RowReader, read_row};
+use tenure_replica::recover::{FileOffset, Loaded, RecoverError, RowReader, read_row};
 use tenure_replica::row::{Head, Row};
 use tenure_replica::snapshot::{Reader, SnapshotError};
 use tenure_replica::wal::Origin;
@@ -135,7 +135,7 @@ struct Rows {
 
 impl Rows {
     fn row(&mut self, offset: u64, key: &[u8], value: &[u8]) -> Result<(), IncomingError> {
-        let place = Place { file: "the snapshot", offset };
+        let place = FileOffset { file: "the snapshot", offset };
         if self.head.is_none()
             && let Row::Head(head) = read_row(place, key, value)?
         {

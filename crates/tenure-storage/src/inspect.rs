@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use tenure_replica::recover::{CHECKPOINT_FILE, Place, read_row};
+use tenure_replica::recover::{CHECKPOINT_FILE, FileOffset, read_row};
 use tenure_replica::row::Row;
 use tenure_replica::wal::{HEADER_BYTES, Header, Origin};
 use thiserror::Error;
@@ -58,7 +58,7 @@ fn guess_origin(root: &Path) -> Option<Origin> {
     let walked = walk::<io::Error>(&root.join(CHECKPOINT_FILE), |met| {
         if let Met::Row { offset, key, value } = met
             && let Ok(Row::Format { origin, .. }) =
-                read_row(Place { file: CHECKPOINT_FILE, offset }, key, value)
+                read_row(FileOffset { file: CHECKPOINT_FILE, offset }, key, value)
         {
             found = Some(origin);
         }

@@ -7,7 +7,7 @@ use std::thread;
 
 use crossbeam_channel::Sender;
 use tenure_replica::recover::{
-    self, CHECKPOINT_FILE, Loaded, Log, LogReader, Place, RecoverError, Recovered, RowReader,
+    self, CHECKPOINT_FILE, FileOffset, Loaded, Log, LogReader, RecoverError, Recovered, RowReader,
 };
 use tenure_replica::row::Row;
 
@@ -95,7 +95,7 @@ fn load_checkpoint_and<T: Send>(
             done += batch.len() as u64;
             for (offset, row) in batch {
                 // An error here drops the receiver, which ends the reader.
-                rows.read(Place { file, offset }, row)?;
+                rows.read(FileOffset { file, offset }, row)?;
             }
             if done / 65_536 > said {
                 said = done / 65_536;
@@ -128,7 +128,7 @@ fn read_rows(path: &Path, batches: &Sender<RowBatch>) -> Result<LogReader, LoadE
             Err(RecoverError::Damaged { file: file.to_owned(), offset, what }.into())
         }
         Met::Row { offset, key, value } => {
-            let row = recover::read_row(Place { file, offset }, key, value)?;
+            let row = recover::read_row(FileOffset { file, offset }, key, value)?;
             match &row {
                 Row::Head(head) => log = LogReader::new(head.meta.applied, head.term),
                 Row::Installed => log.set_installed(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tenure_state::applied::{EndedLease, LeaseRow};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 
-use crate::input::{LeaseState, Place, QueuePlace};
+use crate::input::{LeaseState, PageEnd, QueuePlace};
 
 /// A page of the lease table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct LeasePage {
     /// The leases of the page that the user may not see. All leases have only the keys and claims that the user may see.
     pub hidden: BTreeSet<LeaseId>,
     /// Where the next page continues, for [`crate::input::LeaseQuery::after`]. `None` on the last page.
-    pub next: Option<Place>,
+    pub next: Option<PageEnd>,
     /// Only if they were requested, and no lease can be hidden from the user.
     pub counts: Option<LiveCounts>,
     /// No entry was applied while the live leases were read, so they agree with `counts`.
@@ -31,7 +31,7 @@ pub struct LeasePage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
     /// The [`LeasePage::next`] of a page that ends with this lease.
-    pub place: Place,
+    pub place: PageEnd,
     pub row: LeaseRow,
     /// Until when its holder can rely on it. For a lease without a TTL, this is that of the lease above it.
     pub usable_until: Nanos,

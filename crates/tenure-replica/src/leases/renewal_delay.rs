@@ -7,9 +7,9 @@ use tenure_state::ids::{LeaseId, Nanos};
 use crate::input::Pace;
 
 /// The interval between steps for renewals whose client may be waiting.
-pub(crate) const COMPANY: Nanos = Nanos::from_millis(2);
+pub(crate) const BATCH_INTERVAL: Nanos = Nanos::from_millis(2);
 /// The interval between steps for clients that continue to send.
-const COMPANY_FLOWING: Nanos = Nanos::from_millis(10);
+const BATCH_INTERVAL_FLOWING: Nanos = Nanos::from_millis(10);
 /// The longest that a periodic renewal waits. Clients rely on this limit and on the next two.
 const WAIT_MAX: Nanos = Nanos::from_millis(200);
 /// A renewal waits at most this part of the TTL.
@@ -32,7 +32,7 @@ pub(crate) const DOZE_MAX: Nanos = Nanos::from_millis(15);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delay {
     /// Until this long after the last step. On a follower: after the last message with renewals.
-    company: Nanos,
+    interval: Nanos,
     /// When the leader must propose them.
     propose_by: Nanos,
     /// When a follower must send them to the leader.
@@ -55,8 +55,8 @@ impl Pace {
     pub fn doze_max(self) -> Nanos {
         match self {
             Pace::Blocked => Nanos::ZERO,
-            Pace::Unknown => COMPANY,
-            Pace::Flowing => COMPANY_FLOWING,
+            Pace::Unknown => BATCH_INTERVAL,
+            Pace::Flowing => BATCH_INTERVAL_FLOWING,
             // A stream is idle for less than the TTL, or its leases would have expired.
             Pace::Periodic { idle } => Nanos(idle.0 / TTL_PARTS).min(DOZE_MAX),
         }
@@ -67,34 +67,34 @@ impl Delay {
     pub(crate) const NONE: Delay = Delay::until(Nanos::ZERO);
 
     const fn until(at: Nanos) -> Delay {
-        Delay { company: Nanos::MAX, propose_by: at, send_by: at }
+        Delay { interval: Nanos::MAX, propose_by: at, send_by: at }
     }
 
-    const fn after_step(company: Nanos) -> Delay {
-        Delay { company, ..Delay::until(Nanos::MAX) }
+    const fn after_step(interval: Nanos) -> Delay {
+        Delay { interval, ..Delay::until(Nanos::MAX) }
     }
 
     /// The delay of a client's request.
     pub(crate) fn of(pace: Pace, ids: &[LeaseId], view: &View<'_>) -> Delay {
-        let company = match pace {
+        let interval = match pace {
             Pace::Blocked => return Delay::NONE,
-            Pace::Flowing => COMPANY_FLOWING,
-            Pace::Unknown | Pace::Periodic { .. } => COMPANY,
+            Pace::Flowing => BATCH_INTERVAL_FLOWING,
+            Pace::Unknown | Pace::Periodic { .. } => BATCH_INTERVAL,
         };
         if ids.len() > LOOKUPS_MAX {
-            return Delay::after_step(company);
+            return Delay::after_step(interval);
         }
         let Leases { wait_max, are_due, is_repeated, is_late } = Leases::look_up(ids, view);
         match pace {
             _ if is_late => Delay::NONE,
             // The client opens a stream for each renewal, and waits for each response.
             Pace::Unknown if is_repeated && ids.len() == 1 => Delay::NONE,
-            Pace::Periodic { idle } if are_due && wait_max > COMPANY => {
+            Pace::Periodic { idle } if are_due && wait_max > BATCH_INTERVAL => {
                 let limit = Nanos((idle.0 / IDLE_PARTS).min(view.election_timeout.0 / ELECTION_PARTS));
                 let wait = wait_max.min(limit);
                 Delay::periodic(wait, view.last_turn.max(view.now.saturating_sub(pace.doze_max())), view)
             }
-            _ => Delay::after_step(company.min(wait_max)),
+            _ => Delay::after_step(interval.min(wait_max)),
         }
     }
 
@@ -111,19 +111,19 @@ impl Delay {
 
     /// The delay of a batch that a follower sent with this [`Delay::wait`].
     pub(crate) fn forwarded(wait: Option<Nanos>, now: Nanos) -> Delay {
-        wait.map_or(Delay::after_step(COMPANY), |wait| Delay::until(now + wait.min(WAIT_MAX)))
+        wait.map_or(Delay::after_step(BATCH_INTERVAL), |wait| Delay::until(now + wait.min(WAIT_MAX)))
     }
 
     /// How long the leader may still delay the renewals of a follower. `None` for the usual interval between steps.
     pub(crate) fn wait(self, now: Nanos) -> Option<Nanos> {
         let left = self.propose_by.saturating_sub(now);
-        (self.company == Nanos::MAX || left <= COMPANY).then_some(left)
+        (self.interval == Nanos::MAX || left <= BATCH_INTERVAL).then_some(left)
     }
 
     /// The delay of renewals that go together.
     pub(crate) fn min(self, other: Delay) -> Delay {
         Delay {
-            company: self.company.min(other.company),
+            interval: self.interval.min(other.interval),
             propose_by: self.propose_by.min(other.propose_by),
             send_by: self.send_by.min(other.send_by),
         }
@@ -131,12 +131,12 @@ impl Delay {
 
     /// When a leader proposes the renewals.
     pub(crate) fn propose_at(self, last_step: Nanos) -> Nanos {
-        self.propose_by.min(last_step + self.company)
+        self.propose_by.min(last_step + self.interval)
     }
 
     /// When a follower sends the renewals. Those that missed the time for the next step do not each get a message.
     pub(crate) fn send_at(self, last_sent: Nanos) -> Nanos {
-        self.send_by.max(last_sent + COMPANY).min(self.propose_at(last_sent))
+        self.send_by.max(last_sent + BATCH_INTERVAL).min(self.propose_at(last_sent))
     }
 }
 
@@ -163,7 +163,7 @@ impl Leases {
             let passed = ttl.saturating_sub(left);
             leases.wait_max = leases.wait_max.min(Nanos(ttl.0 / TTL_PARTS));
             leases.are_due &= passed.0 > ttl.0 / PERIOD_PARTS;
-            leases.is_repeated |= passed <= COMPANY;
+            leases.is_repeated |= passed <= BATCH_INTERVAL;
             leases.is_late |= left.0 <= ttl.0 / 2;
         }
         leases

@@ -14,7 +14,7 @@ use tenure_state::lease::DEPTH_MAX;
 use tenure_state::{Fact, Kept, Sketch, State};
 
 use crate::effect::LeasePage;
-use crate::input::{LeaseQuery, LeaseState, Place};
+use crate::input::{LeaseQuery, LeaseState, PageEnd};
 
 /// This many leases can be skipped in the time that it takes to look at one.
 const SKIPS_PER_LOOK: usize = 8;
@@ -109,7 +109,7 @@ impl EndedRead {
         Some(self.page(state, None))
     }
 
-    fn page(&mut self, state: &State, next: Option<Place>) -> LeasePage {
+    fn page(&mut self, state: &State, next: Option<PageEnd>) -> LeasePage {
         let (ended, hidden) = (std::mem::take(&mut self.found), std::mem::take(&mut self.hidden));
         LeasePage { clock: self.clock.max(state.clock()), ended, hidden, next, ..LeasePage::default() }
     }

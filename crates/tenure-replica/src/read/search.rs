@@ -18,7 +18,7 @@ use tenure_state::refusal::Refusal;
 
 use super::PAGE;
 use super::census::Census;
-use crate::input::{LeaseQuery, LeaseState, Place};
+use crate::input::{LeaseQuery, LeaseState, PageEnd};
 
 /// How many leases a sorted source yields in its turn. Others yield more, because most of their leases are rejected without a lookup.
 const SORTED_STEP: usize = PAGE.records / 4;
@@ -44,12 +44,12 @@ pub(super) struct Found {
 
 impl Found {
     /// The end of a page that has this lease, but not the one that follows it.
-    pub(super) fn place(self, following: Option<&Found>) -> Place {
+    pub(super) fn place(self, following: Option<&Found>) -> PageEnd {
         let is_tied = following.is_some_and(|following| following.rank == self.rank);
-        Place { rank: self.rank, tied: is_tied.then_some(self.id) }
+        PageEnd { rank: self.rank, tied: is_tied.then_some(self.id) }
     }
 
-    fn is_after(self, Place { rank, tied }: Place) -> bool {
+    fn is_after(self, PageEnd { rank, tied }: PageEnd) -> bool {
         tied.map_or(self.rank > rank, |id| self > Found { rank, id })
     }
 }

@@ -20,7 +20,7 @@ use super::PAGE;
 use super::census::Census;
 use super::search::Search;
 use crate::effect::{Claim, LeaseInfo, LeasePage};
-use crate::input::{self, BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX};
+use crate::input::{BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX, PageEnd};
 
 /// The least that a key or claim takes in a response, besides its name.
 const NAME_OVERHEAD_BYTES: usize = 2;
@@ -56,13 +56,13 @@ enum Wait {
 /// The queue for a resource, as far as the page needs it.
 #[derive(Default)]
 struct Queue {
-    places: Vec<Place>,
+    places: Vec<QueuedClaim>,
     /// The key to continue with.
     next: Option<Bytes>,
 }
 
 /// The place of a claim. Keys that were created together are in the order of their names, as for etcd's clients.
-struct Place {
+struct QueuedClaim {
     token: Revision,
     key: Bytes,
     /// How many keys are between the one before it on this page and this one.
@@ -168,7 +168,7 @@ impl TableRead {
     }
 
     /// The next lease that was found, unless the page is full.
-    fn next_lease(&mut self) -> Option<(input::Place, LeaseId)> {
+    fn next_lease(&mut self) -> Option<(PageEnd, LeaseId)> {
         let Search { query, found, .. } = &mut self.search;
         if found.len() > query.limit {
             let following = found.pop_last();
@@ -182,7 +182,7 @@ impl TableRead {
     }
 
     /// Adds a lease to the page.
-    fn describe(&mut self, state: &State, place: input::Place, id: LeaseId, looks: &mut usize) {
+    fn describe(&mut self, state: &State, place: PageEnd, id: LeaseId, looks: &mut usize) {
         *looks = looks.saturating_sub(1);
         // It may have ended since it was found.
         let (Some(mut row), Some(timing)) = (state.lease(id), state.lease_timing(id)) else { return };
@@ -229,7 +229,7 @@ impl TableRead {
             let record =
                 state.key(key).filter(|record| record.lease == row.terms.id && record.create <= self.at);
             let Some(token) = record.map(|record| record.create) else { continue };
-            let place = Place { token, key: key.clone(), between: 0, lease, claim: claims.len() };
+            let place = QueuedClaim { token, key: key.clone(), between: 0, lease, claim: claims.len() };
             self.queues.entry(resource.clone()).or_default().places.push(place);
             self.bytes += NAME_OVERHEAD_BYTES + resource.len();
             claims.push(Claim { resource, token, ahead: 0 });
@@ -247,7 +247,7 @@ impl TableRead {
         let page = state.range_page(&range, next.as_ref(), self.at, PAGE.records)?;
         *looks = looks.saturating_sub(page.looks + 1);
         for record in page.records {
-            let is_ahead = |place: &Place| (place.token, &place.key) <= (record.create, &record.key);
+            let is_ahead = |place: &QueuedClaim| (place.token, &place.key) <= (record.create, &record.key);
             let behind = places.partition_point(is_ahead);
             if let Some(place) = places.get_mut(behind) {
                 place.between += 1;
@@ -256,7 +256,7 @@ impl TableRead {
         *next = page.next;
         if next.is_none() {
             let mut ahead = 0;
-            for Place { between, lease, claim, .. } in entry.remove().places {
+            for QueuedClaim { between, lease, claim, .. } in entry.remove().places {
                 ahead += between;
                 self.page.live[lease].claims[claim].ahead = ahead;
             }

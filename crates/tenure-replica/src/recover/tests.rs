@@ -69,7 +69,7 @@ fn rows() -> Stored {
 fn load(rows: &Stored) -> Result<Loaded, RecoverError> {
     let mut reader = RowReader::new(ORIGIN, 1);
     for (number, (key, value)) in rows.iter().enumerate() {
-        reader.row(Place { file: FILE, offset: number as u64 }, key, value)?;
+        reader.row(FileOffset { file: FILE, offset: number as u64 }, key, value)?;
     }
     reader.finish(FILE)
 }

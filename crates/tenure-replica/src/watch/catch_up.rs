@@ -7,7 +7,7 @@ use tenure_state::bugs::Bug;
 use tenure_state::ids::{Nanos, Revision, RevisionAt};
 
 use super::run::Runs;
-use super::{Hub, Outputs, Place, WATCHERS_PER_TURN, WatcherKey, effort_of_turn};
+use super::{Hub, Outputs, SyncState, WATCHERS_PER_TURN, WatcherKey, effort_of_turn};
 use crate::effect::WatchOutput;
 use crate::ids::StreamId;
 
@@ -171,7 +171,8 @@ impl Hub {
             match self.notes.first().copied() {
                 Some((due, key)) if due <= now => {
                     let watcher = &mut self.watchers[key];
-                    let synced = matches!(watcher.place, Place::Synced(_)) && watcher.start <= self.revision;
+                    let synced =
+                        matches!(watcher.sync_state, SyncState::Synced(_)) && watcher.start <= self.revision;
                     let synced = synced || self.bugs.has(Bug::NoteBeforeEvents);
                     if std::mem::replace(&mut watcher.quiet, true) && synced {
                         let note = WatchOutput::Progress { id: watcher.id, revision: self.revision };

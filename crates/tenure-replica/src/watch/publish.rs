@@ -13,7 +13,7 @@ use tenure_state::record::Event;
 
 use super::index::GroupKey;
 use super::run::{Run, Runs};
-use super::{Hub, Outputs, Place, Watcher, WatcherKey, effort_of_turn};
+use super::{Hub, Outputs, SyncState, Watcher, WatcherKey, effort_of_turn};
 use crate::ids::StreamId;
 
 /// Events that are applied, but not sent to all synced watchers yet.
@@ -90,7 +90,7 @@ impl Hub {
     ) {
         // In an earlier turn, a watcher may have left, and another one may have got its key.
         let is_still_there =
-            |watcher: &Watcher| watcher.group == group && matches!(watcher.place, Place::Synced(_));
+            |watcher: &Watcher| watcher.group == group && matches!(watcher.sync_state, SyncState::Synced(_));
         while !effort.is_spent()
             && let Some(key) = watchers.next()
         {

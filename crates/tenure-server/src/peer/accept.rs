@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::frame::Pieces;
 use super::hello::{HELLO_BYTES_MAX, refuse};
-use super::link::{Link, Place};
+use super::link::{Link, PeerAddress};
 use super::roster::{Admitted, INBOX_BYTES_MAX, Roster};
 use super::{PeerListener, snapshot, socket};
 use crate::etcd_lines;
@@ -132,9 +132,9 @@ async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, told_t
 }
 
 /// Opens a connection to a member that cannot dial this one and has asked for it. After that, it is used as if the other member had dialed.
-pub(super) async fn call_back(roster: Rc<Roster>, member: MemberId, place: Place, number: u64) {
+pub(super) async fn call_back(roster: Rc<Roster>, member: MemberId, peer_address: PeerAddress, number: u64) {
     let wait = roster.me.election_timeout;
-    let mut stream = match place.connect(roster.me.tls.as_deref(), wait).await {
+    let mut stream = match peer_address.connect(roster.me.tls.as_deref(), wait).await {
         Ok(stream) => stream,
         Err(error) => {
             return tracing::warn!(%member, "neither this member nor the other one can connect: {error}");
@@ -146,7 +146,7 @@ pub(super) async fn call_back(roster: Rc<Roster>, member: MemberId, place: Place
     }
     // The connection does not count as one without a hello, so nothing tells it to close.
     let (_, told_to_go) = oneshot::channel();
-    answer(roster, stream, place.address, told_to_go).await;
+    answer(roster, stream, peer_address.address, told_to_go).await;
 }
 
 async fn hello(roster: &Roster, stream: &mut Link, arrived: &mut BytesMut) -> io::Result<Option<pb::Hello>> {

@@ -16,7 +16,7 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 use super::hello::Me;
-use super::link::{Link, Place};
+use super::link::{Link, PeerAddress};
 use super::roster::Roster;
 use super::socket;
 use crate::tls::Tls;
@@ -83,7 +83,7 @@ pub(super) async fn reach(roster: &Roster, to: MemberId, hello: &pb::Hello) -> R
         Err(error) => error,
     };
     let Some(stream) = roster.called_back_by(to).await else { return Err(error) };
-    let url = stream.place().map_or_else(|_| "?".to_owned(), |place| place.url());
+    let url = stream.peer_address().map_or_else(|_| "?".to_owned(), |peer_address| peer_address.url());
     let opened = open_on(&roster.me, stream, &url, &again(roster, hello)).await?;
     tracing::info!(member = %to, "a member that cannot be reached opened the connection itself: {error}");
     Ok(opened)
@@ -169,7 +169,7 @@ pub(super) async fn connect(tls: Option<&Tls>, url: &str, wait: Duration) -> Res
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host(rest).await.map_err(failed)?.collect();
     let mut result = Err(failed(io::Error::new(io::ErrorKind::NotFound, "the host name has no address")));
     for (i, address) in addresses.into_iter().enumerate() {
-        let tried = Place { address, host: host.clone() }.connect(tls, wait).await.map_err(failed);
+        let tried = PeerAddress { address, host: host.clone() }.connect(tls, wait).await.map_err(failed);
         // The error is "refused" only if all addresses refuse.
         if tried.is_ok() || i == 0 || tried.as_ref().is_err_and(|error| !error.is_refused()) {
             result = tried;

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::connect::{DialError, reach};
 use super::hello::entry_format_of;
 use super::lanes::{Lanes, WRITE_BYTES};
-use super::link::{Link, Place};
+use super::link::{Link, PeerAddress};
 use super::roster::{Roster, Target};
 use super::{accept, round_trip, socket};
 use crate::metrics::peer::label;
@@ -136,13 +136,13 @@ async fn send(
     if let Err(error) = socket::limit_unsent(stream.tcp(), WRITE_BYTES as u32) {
         return ended(error);
     }
-    let place = match stream.place() {
-        Ok(place) => place,
+    let peer_address = match stream.peer_address() {
+        Ok(peer_address) => peer_address,
         Err(error) => return ended(error),
     };
     let (read, write) = tokio::io::split(stream);
     tokio::select! {
-        end = listen(roster, to, place, read, arrived) => end,
+        end = listen(roster, to, peer_address, read, arrived) => end,
         end = write_out(roster, &label, write, waiting) => end,
         never = round_trip::measure(roster, to) => match never {},
     }
@@ -152,7 +152,7 @@ async fn send(
 async fn listen(
     roster: &Rc<Roster>,
     to: MemberId,
-    place: Place,
+    peer_address: PeerAddress,
     mut stream: impl AsyncRead + Unpin,
     mut arrived: BytesMut,
 ) -> End {
@@ -163,7 +163,7 @@ async fn listen(
                 tokio::task::spawn_local(accept::call_back(
                     Rc::clone(roster),
                     to,
-                    place.clone(),
+                    peer_address.clone(),
                     asked.number,
                 ));
             }

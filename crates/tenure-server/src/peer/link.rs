@@ -27,13 +27,13 @@ enum Stream {
 
 /// Where a member listens.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct PeerAddress {
     pub(super) address: SocketAddr,
     /// The name that its certificate must have. `None` for a plain connection.
     pub(super) host: Option<Arc<str>>,
 }
 
-impl Place {
+impl PeerAddress {
     /// Connects. Fails with [`io::ErrorKind::TimedOut`] if this takes longer than `wait`.
     pub(super) async fn connect(&self, tls: Option<&Tls>, wait: Duration) -> io::Result<Link> {
         let connecting = async {
@@ -80,8 +80,8 @@ impl Link {
     }
 
     /// Where the other end listens, if this end has connected.
-    pub(super) fn place(&self) -> io::Result<Place> {
-        Ok(Place { address: self.tcp().peer_addr()?, host: self.host.clone() })
+    pub(super) fn peer_address(&self) -> io::Result<PeerAddress> {
+        Ok(PeerAddress { address: self.tcp().peer_addr()?, host: self.host.clone() })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Sends snapshots between members and installs them.
 
 use tenure_replica::input::Snapshot;
-use tenure_replica::recover::{Place, RowReader};
+use tenure_replica::recover::{FileOffset, RowReader};
 use tenure_replica::wal::Restart;
 
 use super::*;
@@ -67,7 +67,9 @@ impl World {
             self.trace.event(h, "snapshot", to);
             let mut reader = RowReader::new(origin, 0);
             for (key, value) in &rows {
-                reader.row(Place { file: "snapshot", offset: 0 }, key, value).expect("it was a checkpoint");
+                reader
+                    .row(FileOffset { file: "snapshot", offset: 0 }, key, value)
+                    .expect("it was a checkpoint");
             }
             let loaded = reader.finish("snapshot").expect("it was a checkpoint");
             let receiver = self.member(to);

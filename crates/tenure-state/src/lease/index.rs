@@ -11,11 +11,11 @@ use crate::ids::LeaseId;
 /// Never iterated, because its order is random.
 pub(super) struct Index {
     hash: Seeded,
-    places: HashTable<Place>,
+    places: HashTable<HashedSlot>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct HashedSlot {
     hash: u32,
     slot: u32,
 }
@@ -33,7 +33,7 @@ impl Index {
     /// The slot of a lease.
     pub fn get(&self, slab: &Slab, id: LeaseId) -> Option<u32> {
         let hash = self.hash.of(id);
-        let is_it = |place: &Place| place.hash == hash && slab.get(place.slot).terms.id == id;
+        let is_it = |place: &HashedSlot| place.hash == hash && slab.get(place.slot).terms.id == id;
         self.places.find(spread(hash), is_it).map(|place| place.slot)
     }
 
@@ -46,7 +46,7 @@ impl Index {
     /// Adds a lease that is not in the index.
     pub fn insert(&mut self, id: LeaseId, slot: u32) {
         let hash = self.hash.of(id);
-        self.places.insert_unique(spread(hash), Place { hash, slot }, |place| spread(place.hash));
+        self.places.insert_unique(spread(hash), HashedSlot { hash, slot }, |place| spread(place.hash));
     }
 
     pub fn remove(&mut self, id: LeaseId, slot: u32) {

@@ -28,7 +28,7 @@ const LEVELS: u32 = (u64::BITS - TICK_BITS - RING.trailing_zeros()) / LEVEL_BITS
 
 /// The bucket of an entry and its position there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct WheelPosition {
     pub bucket: u16,
     pub index: u32,
 }
@@ -57,7 +57,7 @@ impl Wheel {
     }
 
     /// Queues `slot` for `tick` or somewhat earlier, but after `reached`.
-    pub fn insert(&mut self, slot: u32, tick: u64) -> Place {
+    pub fn insert(&mut self, slot: u32, tick: u64) -> WheelPosition {
         assert!(tick > self.reached, "what is due already never enters the wheel");
         let distance_bits = u64::BITS - (tick - self.reached).leading_zeros();
         let mut level = distance_bits.saturating_sub(RING.trailing_zeros()).div_ceil(LEVEL_BITS);
@@ -71,11 +71,11 @@ impl Wheel {
         let index = u32::try_from(entries.len()).expect("there are no more entries than slots of the slab");
         entries.push(slot);
         self.occupied[level as usize] |= 1 << at;
-        Place { bucket: bucket as u16, index }
+        WheelPosition { bucket: bucket as u16, index }
     }
 
     /// Removes an entry. Returns the slot that was moved to its position, if there is one.
-    pub fn remove(&mut self, place: Place) -> Option<u32> {
+    pub fn remove(&mut self, place: WheelPosition) -> Option<u32> {
         let entries = &mut self.buckets[usize::from(place.bucket)];
         entries.swap_remove(place.index as usize);
         if entries.is_empty() {
@@ -90,7 +90,7 @@ impl Wheel {
     }
 
     /// Sets a new slot for the entry at `place`.
-    pub fn replace(&mut self, place: Place, slot: u32) {
+    pub fn replace(&mut self, place: WheelPosition, slot: u32) {
         self.buckets[usize::from(place.bucket)][place.index as usize] = slot;
     }
 
@@ -167,13 +167,13 @@ impl Wheel {
     }
 
     /// Calls `visit` for each entry with its place and the tick at which its bucket starts. For checks.
-    pub fn for_each(&self, mut visit: impl FnMut(u32, Place, u64)) {
+    pub fn for_each(&self, mut visit: impl FnMut(u32, WheelPosition, u64)) {
         for (bucket, entries) in self.buckets.iter().enumerate() {
             let (level, at) = (bucket as u32 / RING as u32, bucket as u64 % RING);
             let occupied = self.occupied[level as usize] & (1 << at) != 0;
             assert_eq!(occupied, !entries.is_empty(), "the map of bucket {bucket} is wrong");
             for (index, &slot) in entries.iter().enumerate() {
-                let place = Place { bucket: bucket as u16, index: index as u32 };
+                let place = WheelPosition { bucket: bucket as u16, index: index as u32 };
                 visit(slot, place, self.start(level, 1 << at));
             }
         }

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
-use tenure_replica::recover::{Loaded, Place, RecoverError, RowReader, read_row};
+use tenure_replica::recover::{FileOffset, Loaded, RecoverError, RowReader, read_row};
 use tenure_replica::row::{Row, RowKey};
 use tenure_replica::snapshot::{BLOCK_BYTES, Reader, SnapshotError};
 use tenure_replica::wal::Origin;
@@ -112,7 +112,7 @@ impl RowsError {
 impl Rows {
     /// Returns whether the row does not depend on the cluster.
     fn row(&mut self, offset: u64, key: &[u8], value: &[u8]) -> Result<bool, RowsError> {
-        let place = Place { file: "the backup", offset };
+        let place = FileOffset { file: "the backup", offset };
         let Some((_, reader)) = &mut self.of else {
             let Row::Format { origin, .. } = read_row(place, key, value)? else {
                 let what = "it does not begin with the row that names the format".to_owned();

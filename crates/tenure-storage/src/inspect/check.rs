@@ -6,7 +6,9 @@ use std::io;
 use std::path::Path;
 
 use serde::Serialize;
-use tenure_replica::recover::{self, CHECKPOINT_FILE, LogReader, Place, RecoverError, RowReader, read_row};
+use tenure_replica::recover::{
+    self, CHECKPOINT_FILE, FileOffset, LogReader, RecoverError, RowReader, read_row,
+};
 use tenure_replica::row::Row;
 use tenure_replica::wal;
 
@@ -120,7 +122,7 @@ fn check_rows(dir: &DataDir, report: &mut Report) -> io::Result<Option<(u64, u64
                 }
                 Met::Row { offset, key, value } => {
                     report.checkpoint.rows += 1;
-                    let place = Place { file: CHECKPOINT_FILE, offset };
+                    let place = FileOffset { file: CHECKPOINT_FILE, offset };
                     if let Err(error) = rows.row(place, key, value) {
                         report.find(error);
                     } else if let Ok(Row::Head(head)) = read_row(place, key, value) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
-use tenure_replica::recover::{self, CHECKPOINT_FILE, LogReader, Place, read_row};
+use tenure_replica::recover::{self, CHECKPOINT_FILE, FileOffset, LogReader, read_row};
 use tenure_replica::row::Row;
 use tenure_state::State;
 use tenure_state::applied::{LeaseRow, Meta, Progress, Role, User};
@@ -178,7 +178,7 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
     let mut keys = BTreeMap::new();
     walk::<io::Error>(&path, |met| {
         let Met::Row { offset, key, value } = met else { return Ok(()) };
-        match read_row(Place { file: CHECKPOINT_FILE, offset }, key, value) {
+        match read_row(FileOffset { file: CHECKPOINT_FILE, offset }, key, value) {
             // Records are sorted by revision, so the last one is the newest.
             Ok(Row::Record(record)) if record.is_tombstone() => {
                 keys.remove(&record.key);

@@ -116,10 +116,11 @@ impl Tree {
     }
 }
 
-type Place = (u64, String);
+/// The offset of damage in the file, and what is wrong there.
+type Damage = (u64, String);
 
 /// Returns the newer of the two heads. Commits write them alternately.
-fn read_head(file: &File, len: u64) -> io::Result<Result<Head, Place>> {
+fn read_head(file: &File, len: u64) -> io::Result<Result<Head, Damage>> {
     let mut first = match read_one_head(file, len, 0)? {
         Ok(head) => head,
         Err(what) => return Ok(Err((0, what))),
@@ -284,7 +285,7 @@ impl Walk {
     }
 
     /// Reads a page of a tree.
-    fn page(&mut self, number: u64, depth_left: u32) -> io::Result<Result<Page, Place>> {
+    fn page(&mut self, number: u64, depth_left: u32) -> io::Result<Result<Page, Damage>> {
         let offset = number.saturating_mul(self.page_bytes as u64);
         if let Err(what) = self.take(number, 1) {
             return Ok(Err((offset, what)));
@@ -328,7 +329,7 @@ impl Walk {
     }
 
     /// Reads a value that has its own pages.
-    fn big(&mut self, page: &[u8], node: &Node) -> io::Result<Result<(u64, Vec<u8>), Place>> {
+    fn big(&mut self, page: &[u8], node: &Node) -> io::Result<Result<(u64, Vec<u8>), Damage>> {
         let number = u64_at(page, node.value_at);
         let offset = number.saturating_mul(self.page_bytes as u64);
         let pages = (PAGE_HEADER + node.value_len).div_ceil(self.page_bytes) as u64;

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::queue::{self, Place};
+use super::queue::{self, Claim};
 use super::to_proto;
 use crate::edge::{Context, errors};
 use crate::handle::WatchStream;
@@ -44,7 +44,7 @@ impl election_server::Election for Election {
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
-        let place = Place::take(&self.ctx, name.clone(), LeaseId(lease), value).await?;
+        let place = Claim::take(&self.ctx, name.clone(), LeaseId(lease), value).await?;
         let (place, header) = place.wait().await?;
         let leader = pb::LeaderKey { name, key: place.key.clone(), rev: place.token.0, lease: place.lease.0 };
         Ok(Response::new(pb::CampaignResponse {

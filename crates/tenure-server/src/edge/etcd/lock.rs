@@ -8,7 +8,7 @@ use tenure_state::key::KeyRange;
 use tonic::{Request, Response, Status};
 
 use super::call_lease;
-use super::queue::{Place, failed, uncoded};
+use super::queue::{Claim, failed, uncoded};
 use crate::edge::Context;
 use crate::edge::errors::Invalid;
 
@@ -27,9 +27,9 @@ impl lock_server::Lock for Lock {
     /// Not timed: a client may wait for a lock as long as it likes.
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let LockRequest { name, lease } = request.into_inner();
-        let place = Place::take(&self.ctx, name, LeaseId(lease), Bytes::new()).await?;
-        let (place, header) = place.wait().await?;
-        Ok(Response::new(LockResponse { header: Some(self.ctx.header(header)), key: place.key.clone() }))
+        let claim = Claim::take(&self.ctx, name, LeaseId(lease), Bytes::new()).await?;
+        let (claim, header) = claim.wait().await?;
+        Ok(Response::new(LockResponse { header: Some(self.ctx.header(header)), key: claim.key.clone() }))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {

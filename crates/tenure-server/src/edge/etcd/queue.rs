@@ -27,8 +27,8 @@ use crate::handle::{self, Handle};
 /// Pause before a request is repeated that failed because there was no leader.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A place in a queue. If it is dropped before [`Place::wait`] has returned, it is given up.
-pub(super) struct Place {
+/// A place in a queue. If it is dropped before [`Claim::wait`] has returned, it is given up.
+pub(super) struct Claim {
     ctx: Context,
     queue: KeyRange,
     pub(super) key: Bytes,
@@ -40,21 +40,21 @@ pub(super) struct Place {
     header: Header,
 }
 
-impl Place {
+impl Claim {
     /// Queues for `resource`. A lease that queues already keeps its place, and gets the new value.
     pub(super) async fn take(
         ctx: &Context,
         resource: Bytes,
         lease: LeaseId,
         value: Bytes,
-    ) -> Result<Place, Status> {
+    ) -> Result<Claim, Status> {
         // In a task, because the client can cancel the call before it is known what there is to remove.
         let taken =
-            tokio::spawn(handle::within_call(Place::enter(ctx.clone(), resource, lease, value))).await;
+            tokio::spawn(handle::within_call(Claim::enter(ctx.clone(), resource, lease, value))).await;
         taken.unwrap_or_else(|_| Err(errors::stopped()))
     }
 
-    async fn enter(ctx: Context, resource: Bytes, lease: LeaseId, value: Bytes) -> Result<Place, Status> {
+    async fn enter(ctx: Context, resource: Bytes, lease: LeaseId, value: Bytes) -> Result<Claim, Status> {
         let is_own = lease.is_none();
         let lease = if is_own { call_lease::grant(&ctx.handle).await.map_err(failed)? } else { lease };
         let (key, queue) = (claim_key(&resource, lease), queue_of(&resource));
@@ -78,7 +78,7 @@ impl Place {
             (false, false) => None,
         };
         let is_alone = is_alone(&reply);
-        let place = Place { ctx, queue, key, lease, token, undo, is_alone, header };
+        let place = Claim { ctx, queue, key, lease, token, undo, is_alone, header };
         if known.is_some_and(|known| known != value) {
             put_if(&place.ctx, &place.key, token, lease, value).await?.ok_or_else(expired)?;
         }
@@ -86,7 +86,7 @@ impl Place {
     }
 
     /// Returns once nobody is ahead. Fails as soon as the lease has ended.
-    pub(super) async fn wait(mut self) -> Result<(Place, Header), Status> {
+    pub(super) async fn wait(mut self) -> Result<(Claim, Header), Status> {
         let header = match self.undo {
             _ if self.is_alone => self.header,
             Some(Undo::Lease(own)) => call_lease::renew_during(&self.ctx.handle, own, self.first()).await?,
@@ -173,7 +173,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Claim {
     fn drop(&mut self) {
         // There is no runtime while the process ends.
         if let (Some(undo), Ok(runtime)) = (self.undo.take(), tokio::runtime::Handle::try_current()) {

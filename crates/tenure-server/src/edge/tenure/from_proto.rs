@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_proto::leases as pb;
-use tenure_replica::input::{LeaseQuery, LeaseState, Place, QueuePlace, QueueQuery};
+use tenure_replica::input::{LeaseQuery, LeaseState, PageEnd, QueuePlace, QueueQuery};
 use tenure_state::command::{Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
 use tenure_state::ids::{LeaseId, Nanos};
 use tonic::{Code, Status};
@@ -210,11 +210,11 @@ fn page_limit(limit: u32) -> Result<usize, Status> {
     }
 }
 
-fn place(page: &[u8]) -> Result<Option<Place>, Status> {
+fn place(page: &[u8]) -> Result<Option<PageEnd>, Status> {
     match page.as_chunks() {
         ([], []) => Ok(None),
         ([rank], []) => Ok(Some(i64::from_be_bytes(*rank).into())),
-        ([rank, tied], []) => Ok(Some(Place {
+        ([rank, tied], []) => Ok(Some(PageEnd {
             rank: i64::from_be_bytes(*rank),
             tied: Some(LeaseId(i64::from_be_bytes(*tied))),
         })),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::encoding::message;
 use tenure_proto::leases as pb;
 use tenure_replica::effect::{Claim, Counters, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
-use tenure_replica::input::{LeaseState, PAGE_BYTES_MAX, Place, QueuePlace};
+use tenure_replica::input::{LeaseState, PAGE_BYTES_MAX, PageEnd, QueuePlace};
 use tenure_state::applied::{EndCause, EndedKey, EndedLease};
 use tenure_state::claim::{claim_key, resource_of};
 use tenure_state::command::{LeaseTerms, NewLease};
@@ -35,7 +35,7 @@ pub(super) fn fitting_count(leases: &[pb::Lease]) -> usize {
 }
 
 /// The next page continues here. Older members accept only a rank, so the lease is left out if possible.
-pub(super) fn page(Place { rank, tied }: Place) -> Bytes {
+pub(super) fn page(PageEnd { rank, tied }: PageEnd) -> Bytes {
     [rank].into_iter().chain(tied.map(|id| id.0)).flat_map(i64::to_be_bytes).collect()
 }
 

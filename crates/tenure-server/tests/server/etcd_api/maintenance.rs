@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use tenure_proto::etcdserverpb as pb;
-use tenure_replica::recover::{Place, RowReader};
+use tenure_replica::recover::{FileOffset, RowReader};
 use tenure_replica::wal::Origin;
 use tokio_stream::StreamExt;
 use tonic::Code;
@@ -177,7 +177,7 @@ fn restored(snapshot: &[u8], origin: Origin) -> tenure_state::State {
         let key_bytes = usize::from(rest[at]);
         let value_bytes = u32::from_le_bytes(rest[at + 1..at + 5].try_into().expect("four bytes")) as usize;
         let (key, value) = rest[at + 5..at + 5 + key_bytes + value_bytes].split_at(key_bytes);
-        rows.row(Place { file: "snapshot", offset: at as u64 }, key, value).expect("a row");
+        rows.row(FileOffset { file: "snapshot", offset: at as u64 }, key, value).expect("a row");
         at += 5 + key_bytes + value_bytes;
     }
     rows.finish("snapshot").expect("all rows").state

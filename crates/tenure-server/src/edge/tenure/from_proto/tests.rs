@@ -174,8 +174,8 @@ fn a_list_continues_only_where_an_earlier_one_ended() {
 
     let after = |page: Bytes| list(pb::ListRequest { page, ..pb::ListRequest::default() });
     assert_eq!(after(Bytes::new()).expect("it is valid").after, None);
-    let tied = Place { rank: 7, tied: Some(LeaseId(-3)) };
-    for next in [i64::MIN, -1, 0, 5, i64::MAX].map(Place::from).into_iter().chain([tied]) {
+    let tied = PageEnd { rank: 7, tied: Some(LeaseId(-3)) };
+    for next in [i64::MIN, -1, 0, 5, i64::MAX].map(PageEnd::from).into_iter().chain([tied]) {
         assert_eq!(after(super::super::to_proto::page(next)).expect("it is ours").after, Some(next));
     }
     for page in ["1", "1234567", "123456789"] {
