@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tenure_state::applied::{AuthRow, Change, EndedLease, LeaseRow, Meta};
-use tenure_state::command::{LeaseDetails, LeaseTerms};
+use tenure_state::command::LeaseTerms;
 use tenure_state::ids::{MemberId, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
@@ -162,10 +162,7 @@ fn lease_weight(row: &LeaseRow) -> u64 {
 
 fn terms_weight(terms: &LeaseTerms) -> u64 {
     let LeaseTerms { id: _, ttl: _, parent: _, details } = terms;
-    details.as_deref().map_or(0, |details| {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = details;
-        ROW_BYTES + (holder.len() + user.len() + resource.len()) as u64
-    })
+    details.as_deref().map_or(0, |details| ROW_BYTES + details.text_bytes() as u64)
 }
 
 fn ended_weight(lease: &EndedLease) -> u64 {

@@ -451,10 +451,7 @@ fn weight(write: &Write) -> usize {
 
 fn terms_weight(terms: &LeaseTerms) -> usize {
     let LeaseTerms { id: _, ttl: _, parent: _, details } = terms;
-    details.as_deref().map_or(0, |details| {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = details;
-        holder.len() + user.len() + resource.len()
-    })
+    details.as_deref().map_or(0, LeaseDetails::text_bytes)
 }
 
 fn new_lease_weight(lease: &NewLease) -> usize {

@@ -300,6 +300,14 @@ pub struct LeaseDetails {
     pub reserved: bool,
 }
 
+impl LeaseDetails {
+    /// The size of all texts. It counts against the quota, and in the limits for waiting requests and rows.
+    pub fn text_bytes(&self) -> usize {
+        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = self;
+        holder.len() + user.len() + resource.len()
+    }
+}
+
 static NO_DETAILS: LeaseDetails = LeaseDetails {
     holder: String::new(),
     user: String::new(),

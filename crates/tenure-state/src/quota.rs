@@ -8,9 +8,7 @@ use alloc::vec::Vec;
 
 use crate::State;
 use crate::claim::NAME_LEN_MAX;
-use crate::command::{
-    Alarm, AlarmAction, AuthChange, Command, Entry, LeaseDetails, LeaseTerms, NewLease, Op, Txn, Write,
-};
+use crate::command::{Alarm, AlarmAction, AuthChange, Command, Entry, LeaseTerms, NewLease, Op, Txn, Write};
 use crate::ids::MemberId;
 use crate::key::KeyRange;
 use crate::record::Record;
@@ -26,10 +24,7 @@ const AUTH_OVERHEAD_BYTES: u64 = 192;
 /// What a lease costs. Its keys count as records. Ended leases cost nothing: their number is limited.
 pub(crate) fn lease_bytes(terms: &LeaseTerms) -> u64 {
     let LeaseTerms { id: _, ttl: _, parent: _, details } = terms;
-    150 + details.as_deref().map_or(0, |details| {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = details;
-        100 + (holder.len() + user.len() + resource.len()) as u64
-    })
+    150 + details.as_deref().map_or(0, |details| 100 + details.text_bytes() as u64)
 }
 
 /// What a new lease costs with its keys.
