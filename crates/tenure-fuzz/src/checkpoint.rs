@@ -88,13 +88,7 @@ impl Rows {
 
 /// Applies a whole entry and updates the rows. Returns whether it was refused.
 pub(crate) fn apply(state: &mut State, rows: &mut Rows, entry: &Entry) -> bool {
-    let mut progress = state.apply(entry);
-    let applied = loop {
-        match progress {
-            Progress::Done(applied) => break applied,
-            Progress::Unfinished => progress = state.resume(),
-        }
-    };
+    let applied = state.apply_whole(entry);
     rows.change(&applied.changes, entry.term);
     applied.reply.is_err()
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use tenure_state::State;
 use tenure_state::applied::{Applied, Change, Progress};
-use tenure_state::command::{Command, MemberChange, Write};
+use tenure_state::command::{Command, Entry, MemberChange, Write};
 use tenure_state::ids::Revision;
 use tenure_state::record::Event;
 
@@ -106,8 +106,8 @@ impl Commits {
                 total = TURN_WEIGHT_MAX;
                 (entry, running, state.resume())
             } else if let Some(entry) = self.queue.pop_front() {
-                let (running, progress) = begin(state, entry.clone());
-                (entry, running, progress)
+                let (running, decoded) = decode(state, entry.clone());
+                (entry, running, state.apply(&decoded))
             } else {
                 return;
             };
@@ -130,7 +130,7 @@ fn weight(entry: &LogEntry, applied: &Applied) -> usize {
     1 + entry.data.len() / 512 + applied.events.len().max(applied.effort / 4) + applied.changes.len() / 16
 }
 
-fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
+fn decode(state: &State, entry: LogEntry) -> (Running, Entry) {
     let LogEntry { term, index, kind, data } = entry;
     let proposal = match Proposal::decode(data) {
         Ok(proposal) => proposal,
@@ -149,7 +149,7 @@ fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
         },
         before: state.revision(),
     };
-    (running, state.apply(&proposal.into_entry(index, term)))
+    (running, proposal.into_entry(index, term))
 }
 
 /// Applies an entry as a member does, but in one go.
@@ -158,13 +158,8 @@ fn begin(state: &mut State, entry: LogEntry) -> (Running, Progress) {
 ///
 /// Where a member would.
 pub fn apply_whole(state: &mut State, entry: LogEntry) -> Applied {
-    let (_, mut progress) = begin(state, entry);
-    loop {
-        match progress {
-            Progress::Done(applied) => return applied,
-            Progress::Unfinished => progress = state.resume(),
-        }
-    }
+    let (_, decoded) = decode(state, entry);
+    state.apply_whole(&decoded)
 }
 
 fn kind_of(proposal: &Proposal) -> Kind {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
 use rustix::time::{ClockId, clock_gettime};
 use tenure_state::State;
-use tenure_state::applied::{Applied, Progress, Reply};
+use tenure_state::applied::{Applied, Reply};
 use tenure_state::command::{
     Command, Compare, CompareResult, CompareTarget, DeleteRange, Entry, LeaseStep, Op, Put, PutLease, Range,
     Stamp, Txn, Write,
@@ -49,13 +49,7 @@ impl Log {
     fn apply(&mut self, command: impl Into<Command>) -> Applied {
         self.index += 1;
         let stamp = Some(Stamp { term: TERM, clock: self.clock });
-        let mut progress = self.state.apply(&Entry { stamp, ..Entry::new(self.index, TERM, command) });
-        loop {
-            match progress {
-                Progress::Done(applied) => return applied,
-                Progress::Unfinished => progress = self.state.resume(),
-            }
-        }
+        self.state.apply_whole(&Entry { stamp, ..Entry::new(self.index, TERM, command) })
     }
 
     fn grant(&self, number: u64) -> Write {

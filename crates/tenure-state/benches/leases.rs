@@ -7,7 +7,7 @@ use std::time::Duration;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use rustix::time::{ClockId, clock_gettime};
 use tenure_state::State;
-use tenure_state::applied::{Applied, Progress, Reply};
+use tenure_state::applied::{Applied, Reply};
 use tenure_state::command::{Command, Entry, LeaseStep, Stamp, Write};
 use tenure_state::ids::{LeaseId, Nanos};
 
@@ -44,13 +44,7 @@ impl Log {
     fn apply(&mut self, command: impl Into<Command>) -> Applied {
         self.index += 1;
         let stamp = Some(Stamp { term: TERM, clock: self.clock });
-        let mut progress = self.state.apply(&Entry { stamp, ..Entry::new(self.index, TERM, command) });
-        loop {
-            match progress {
-                Progress::Done(applied) => return applied,
-                Progress::Unfinished => progress = self.state.resume(),
-            }
-        }
+        self.state.apply_whole(&Entry { stamp, ..Entry::new(self.index, TERM, command) })
     }
 
     fn grant(&mut self, number: u64) {

@@ -113,6 +113,17 @@ impl State {
         self.end_turn(index, turn, draft, stats)
     }
 
+    /// Applies an entry with all its turns, for tools and tests. A member must not, because renewals would wait.
+    pub fn apply_whole(&mut self, entry: &Entry) -> Applied {
+        let mut progress = self.apply(entry);
+        loop {
+            match progress {
+                Progress::Done(applied) => return applied,
+                Progress::Unfinished => progress = self.resume(),
+            }
+        }
+    }
+
     /// After the last turn, makes all changes visible at once.
     fn end_turn(
         &mut self,

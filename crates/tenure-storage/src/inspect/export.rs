@@ -13,7 +13,7 @@ use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
 use tenure_replica::recover::{self, CHECKPOINT_FILE, FileOffset, LogReader, read_row};
 use tenure_replica::row::Row;
 use tenure_state::State;
-use tenure_state::applied::{LeaseRow, Meta, Progress, Role, User};
+use tenure_state::applied::{LeaseRow, Meta, Role, User};
 use tenure_state::command::{Command, Entry};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
@@ -143,10 +143,7 @@ fn apply(state: &mut State, entries: Vec<LogEntry>) -> bool {
                 Err(_) => return false,
             },
         };
-        let mut progress = state.apply(&entry);
-        while let Progress::Unfinished = progress {
-            progress = state.resume();
-        }
+        state.apply_whole(&entry);
     }
     true
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use tenure_state::applied::{OpReply, Progress, RangeReply, TxnReply};
+use tenure_state::applied::{OpReply, RangeReply, TxnReply};
 use tenure_state::command::{
     Command, Compare, CompareResult, CompareTarget, DeleteRange, Entry, Put, PutLease, Range, Sort,
     SortOrder, SortTarget, Write,
@@ -17,10 +17,7 @@ use super::*;
 
 fn apply(state: &mut State, command: impl Into<Command>) {
     let entry = Entry::new(state.applied() + 1, 1, command);
-    let mut progress = state.apply(&entry);
-    while let Progress::Unfinished = progress {
-        progress = state.resume();
-    }
+    state.apply_whole(&entry);
 }
 
 /// Reads all pages of a transaction and finishes its ranges. If `moving` is set, the state changes between the turns.

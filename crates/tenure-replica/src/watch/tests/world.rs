@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::applied::Progress;
 use tenure_state::command::{AuthChange, Command, DeleteRange, Entry, Op, Put, PutLease, Txn, Write};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
@@ -101,13 +100,7 @@ impl World {
     fn apply(&mut self, command: impl Into<Command>) -> Vec<Event> {
         self.index += 1;
         let entry = Entry { user: Some("root".into()), ..Entry::new(self.index, 1, command) };
-        let mut progress = self.state.apply(&entry);
-        let applied = loop {
-            match progress {
-                Progress::Done(applied) => break applied,
-                Progress::Unfinished => progress = self.state.resume(),
-            }
-        };
+        let applied = self.state.apply_whole(&entry);
         for event in &applied.events {
             // The previous version according to earlier events.
             let before = self.living.remove(&event.record.key);

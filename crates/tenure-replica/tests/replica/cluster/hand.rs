@@ -10,7 +10,7 @@ use tenure_replica::input::{Consistency, Input, Pace, Read, Snapshot};
 use tenure_replica::membership::Membership;
 use tenure_replica::message::Message;
 use tenure_replica::{Config, Replica, Start};
-use tenure_state::applied::{Meta, Progress, Renewed, Reply};
+use tenure_state::applied::{Meta, Renewed, Reply};
 use tenure_state::command::{MemberChange, Put, PutLease, Range, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::jump::Jump;
@@ -504,10 +504,7 @@ impl Cluster {
         let Start { mut state, mut applied_term, entries, .. } = node.disk.start();
         for entry in entries.into_iter().filter(|entry| entry.index <= applied) {
             let proposal = Proposal::decode(entry.data).expect("it was applied");
-            let mut progress = state.apply(&proposal.into_entry(entry.index, entry.term));
-            while let Progress::Unfinished = progress {
-                progress = state.resume();
-            }
+            state.apply_whole(&proposal.into_entry(entry.index, entry.term));
             applied_term = entry.term;
         }
         Snapshot { membership: Membership::of(state.members()), state, applied_term }
