@@ -198,7 +198,8 @@ pub(crate) struct Outcome {
     pub(crate) changes: Vec<Change>,
     /// The term of the last applied entry, if there was one.
     pub(crate) term: Option<u64>,
-    /// Then the checkpoint is committed at once. Members that join later start from it, and may be too old to apply a jump.
+    /// Whether an entry was a jump. The checkpoint is then committed at once: members that join later start from it, and may be too old to
+    /// apply a jump.
     pub(crate) has_jump: bool,
 }
 

@@ -195,7 +195,7 @@ pub struct RangePage {
     pub records: Vec<Arc<Record>>,
     /// The revision of the read, which is the same on every page.
     pub at: Revision,
-    /// Only on the last page: the number of keys in the range, including those after the limit.
+    /// The number of keys in the range, including those after the limit. Only the last page has it.
     pub count: Option<i64>,
 }
 
@@ -305,7 +305,7 @@ pub struct PeerProgress {
     /// The last log index that it acknowledged.
     pub matched: u64,
     pub is_voter: bool,
-    /// It waits for a snapshot.
+    /// Whether the member waits for a snapshot.
     pub needs_snapshot: bool,
 }
 

@@ -74,9 +74,10 @@ pub(crate) enum Reconfig {
 pub struct Proposal {
     pub origin: ProposalId,
     pub quota_bytes: u64,
-    /// Only grants, changes of users, lease steps and take-overs keep it. A grant that was forwarded gets the leader's stamp.
+    /// The leader's stamp. Only grants, changes of users, lease steps and take-overs keep it. A grant that was forwarded gets it from the
+    /// leader.
     pub stamp: Option<Stamp>,
-    /// Only some kinds of entries keep it. 0 if it is unknown.
+    /// The wall-clock time, or 0 if it is unknown. Only some kinds of entries keep it.
     pub unix_ms: u64,
     /// The user who asked for it. See [`Entry::user`]. Never an empty name.
     pub user: Option<Arc<str>>,

@@ -215,7 +215,7 @@ pub enum Read {
     /// Waits until leases change their state. Any member answers from its own state.
     LeaseChanges {
         cursor: LeaseCursor,
-        /// Only these leases count. If there are none, all do.
+        /// The leases to wait for. If it is empty, all leases count.
         ids: Arc<BTreeSet<LeaseId>>,
     },
     HashKv {
@@ -225,7 +225,7 @@ pub enum Read {
     Fingerprint,
     /// Users, roles and tokens.
     Auth(AuthRead),
-    /// Only confirms that this member can serve requests.
+    /// Reads nothing, but confirms that this member can serve requests.
     Barrier,
     /// The status of the member and the cluster. Never waits.
     Status,
@@ -345,7 +345,7 @@ impl From<i64> for PageEnd {
 pub struct QueueQuery {
     /// Of the resource.
     pub prefix: Bytes,
-    /// Only queues with several claims, the longest first. Otherwise, queues are sorted by resource.
+    /// Whether to list only queues with several claims, the longest first. Otherwise, queues are sorted by resource.
     pub contended: bool,
     /// Must not be 0.
     pub limit: usize,
@@ -355,7 +355,7 @@ pub struct QueueQuery {
 /// Where a page of queues starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuePlace {
-    /// Only set for contended queues.
+    /// The number of claims in the queue. It is set only for a list of contended queues.
     pub claim_count: usize,
     pub resource: Bytes,
 }

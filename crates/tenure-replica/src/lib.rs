@@ -430,7 +430,7 @@ impl Replica {
         }
     }
 
-    /// Also to be called when the voters change.
+    /// Decides whether slow checkpoints make this member refuse writes. Also call it when the voters change.
     fn check_slow_checkpoints(&mut self) {
         self.proposals.checkpoint_behind(self.slow_checkpoints.refuses_writes(&self.state));
     }

@@ -14,7 +14,7 @@ type Waiting = (Ticket, Result<Reply, Refusal>);
 
 #[derive(Default)]
 pub(crate) struct OldVersions {
-    /// There may be some to delete.
+    /// Whether there may be old versions to delete.
     left: bool,
     in_flight: bool,
     /// Until the versions are gone.
@@ -71,7 +71,7 @@ impl OldVersions {
         waiting.into_iter().chain(flushing).map(|(ticket, _)| ticket).collect()
     }
 
-    /// There is no leader that proposes entries.
+    /// Removes and returns the waiting requests, because there is no leader that proposes entries.
     pub(crate) fn give_up(&mut self) -> impl Iterator<Item = Ticket> {
         std::mem::take(&mut self.waiting).into_iter().map(|(ticket, _)| ticket)
     }

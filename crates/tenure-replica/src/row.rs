@@ -179,7 +179,7 @@ const KIND_ROLE: u8 = 9;
 const KIND_TOKEN: u8 = 10;
 
 impl RowKey {
-    /// There are as many places as leases are kept, so none has to be deleted.
+    /// The key of an ended lease. There are as many keys as leases are kept, so no row has to be deleted.
     pub(crate) fn of_ended(lease: &EndedLease) -> RowKey {
         RowKey::LeaseEnded((lease.number % tenure_state::KEPT_MAX as u64) as u32)
     }

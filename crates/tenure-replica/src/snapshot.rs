@@ -53,7 +53,7 @@ impl Writer {
     }
 }
 
-/// Longer than any value. The key and value of a user come in one request, which has at most 1 GiB.
+/// A limit above the size of any value. The key and value of a user come in one request, which has at most 1 GiB.
 pub const VALUE_BYTES_MAX: usize = (1 << 30) + 4096;
 
 /// Why a stream is not a complete snapshot.

@@ -98,7 +98,7 @@ struct Watcher {
     sent_events: u32,
     /// The time of the next progress notification, if the watch has them.
     due: Option<Nanos>,
-    /// There were no events since the last progress notification was due.
+    /// Whether there were no events since the last progress notification was due.
     quiet: bool,
 }
 

@@ -51,7 +51,7 @@ pub struct Config {
     pub peer_tls: Option<TlsConfig>,
     /// Where members connect.
     pub listen_peer_urls: Vec<ListenUrl>,
-    /// Not set by the user. If the port is in use, a single member runs without it.
+    /// Whether the user has set no peer URLs. If the default port is in use, a single member then runs without it.
     pub listen_peer_urls_are_default: bool,
     /// The member ID depends on them.
     pub advertise_peer_urls: Vec<String>,

@@ -96,7 +96,7 @@ pub(crate) struct Limits {
     pub(crate) reply_bytes_max: usize,
     /// Unary requests that take longer are logged.
     pub(crate) warning_unary: Duration,
-    /// Only shown in the response to `Status`. The replica enforces it.
+    /// The quota, for the response to `Status`. The replica enforces it.
     pub(crate) quota_bytes: u64,
     pub(crate) max_learners: u32,
     /// The least `dbSizeInUse` that `Status` reports. JSON omits 0, but on etcd even an empty store has this field.

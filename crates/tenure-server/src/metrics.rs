@@ -267,7 +267,7 @@ impl Register {
         self.add(IntGauge::new(name, help))
     }
 
-    /// It starts at infinity, because 0 would raise alerts.
+    /// Registers a gauge for a remaining time. It starts at infinity, because 0 would raise alerts.
     fn time_left(&self, name: &str, help: &str) -> Gauge {
         let gauge = self.add(Gauge::new(name, help));
         gauge.set(f64::INFINITY);

@@ -14,7 +14,7 @@ pub enum ListenUrl {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
     Ip(IpAddr),
-    /// Both 127.0.0.1 and ::1, whichever the system has.
+    /// The name for both 127.0.0.1 and ::1, whichever the system has.
     Localhost,
 }
 

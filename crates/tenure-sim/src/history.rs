@@ -261,7 +261,7 @@ pub struct History {
     pub grace: Nanos,
     pub election_timeout: u64,
     pub request_timeout: u64,
-    /// There are several members, or others may join.
+    /// Whether there are several members, or others may join.
     pub is_cluster: bool,
     /// The only faults are transfers of leadership.
     pub transfers_only: bool,

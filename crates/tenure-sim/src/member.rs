@@ -17,7 +17,8 @@ use crate::disk::{Disk, Rows};
 use crate::rng::Rng;
 use crate::store;
 
-/// Longer syncs are a stall, which is a separate fault. Two writes of this duration are still within the cap of the lease clock.
+/// The longest sync. Longer ones are a stall, which is a separate fault. Two writes of this duration are still within the cap of the lease
+/// clock.
 const SYNC_MAX: u64 = 40 * MS;
 
 /// The settings of a run.

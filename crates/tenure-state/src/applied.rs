@@ -119,7 +119,7 @@ pub struct EndedKey {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndCause {
-    /// It was not renewed in time.
+    /// The lease was not renewed in time.
     NotRenewed,
     LifetimeOver,
     /// A client revoked it, and may have said why.
@@ -172,7 +172,7 @@ pub struct AuthSettings {
     pub revision: u64,
 }
 
-/// As in an etcd whose users and roles were never changed.
+/// The settings of an etcd whose users and roles were never changed.
 impl Default for AuthSettings {
     fn default() -> AuthSettings {
         AuthSettings { enabled: false, revision: 1 }

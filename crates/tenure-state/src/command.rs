@@ -292,11 +292,11 @@ pub struct LeaseDetails {
     pub resource: Bytes,
     /// How much longer than its TTL it keeps its keys.
     pub grace: Nanos,
-    /// It ends this long after the grant, even if it is renewed. Zero is no limit.
+    /// The lease ends this long after the grant, even if it is renewed. Zero is no limit.
     pub lifetime: Nanos,
-    /// It is not kept after its end.
+    /// Whether the lease is not kept after its end.
     pub forget: bool,
-    /// Only `user` and the role `root` may renew it, revoke it, and attach keys.
+    /// Whether only `user` and the role `root` may renew the lease, revoke it, and attach keys.
     pub reserved: bool,
 }
 

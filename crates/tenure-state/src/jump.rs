@@ -20,7 +20,7 @@ const PLAUSIBLE_MS: Range<u64> = 1_577_836_800_000..7_258_118_400_000;
 /// The jump that a restored cluster must make before its first write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Jump {
-    /// Also compact all history, so that watches of the lost history fail instead of missing events.
+    /// Whether to compact all history, so that watches of the lost history fail instead of missing events.
     pub compact: bool,
 }
 

@@ -5,7 +5,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-/// Longer keys are cut off when they are shown.
+/// The length at which keys are cut off when they are shown.
 const SHOWN_BYTES_MAX: usize = 128;
 
 /// A range of keys. Built once from etcd's pair `(key, range_end)`, so that the store, watches and permissions cannot interpret a pair

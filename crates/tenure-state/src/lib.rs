@@ -86,7 +86,7 @@ pub struct State {
     /// The unfinished entry, if there is one.
     job: Option<Job>,
     slice_max: usize,
-    /// Not replicated. See [`State::take_denial`].
+    /// The last denial, which is not replicated. See [`State::take_denial`].
     denial: Cell<Option<Denial>>,
     bugs: Bugs,
 }

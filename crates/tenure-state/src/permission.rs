@@ -50,7 +50,7 @@ pub enum Need {
     /// A new key blocks the renewals of all who may not write it. So all but the user of the lease need [`Need::Tree`]. Otherwise, each put
     /// of that user would look at all children.
     Attach(LeaseId),
-    /// Only the user who was granted a lease may add children.
+    /// To add children to this lease. Only the user who was granted it may do so.
     Parent(LeaseId),
     /// Being granted a lease, or read permission for all its keys.
     See(LeaseId),
@@ -118,7 +118,7 @@ fn add_delete(delete: &DeleteRange, needs: &mut Vec<Need>) {
     }
 }
 
-/// Both branches count, as in etcd. Otherwise the result would tell which branch was chosen.
+/// Adds what a transaction needs. Both branches count, as in etcd. Otherwise the result would tell which branch was chosen.
 fn add_txn(txn: &Txn, needs: &mut Vec<Need>) {
     let Txn { compare, success, failure } = txn;
     needs.extend(compare.iter().map(|compare| Need::Read(compare.range.clone())));

@@ -44,7 +44,7 @@ const MAP_BYTES: usize = 1 << 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HashCheck {
     Required,
-    /// It may be missing, but not wrong.
+    /// The hash may be missing, but not wrong.
     IfPresent,
     Skip,
 }

@@ -149,7 +149,7 @@ pub(crate) struct Lease {
     pub terms: LeaseTerms,
     /// The time of the export.
     pub age: Nanos,
-    /// As in [`LeaseRow`].
+    /// The base time, as in [`LeaseRow`].
     pub base: Nanos,
     pub deadline: Nanos,
 }
@@ -252,7 +252,7 @@ impl UserLine {
         UserLine { name: name.clone(), has_password: password.is_some(), roles: roles.clone() }
     }
 
-    /// Also returns whether the user had a password. The caller sets the ID.
+    /// Returns the user, and whether it had a password. The caller sets the ID.
     pub fn into_user(self) -> Result<(User, bool), String> {
         let UserLine { name, has_password, roles } = self;
         Ok((User { id: 0, name: not_empty("name", name)?, password: None, roles }, has_password))
@@ -266,7 +266,7 @@ pub(crate) struct RoleLine {
     permissions: Vec<Permission>,
 }
 
-/// As in etcd's API.
+/// A permission, as in etcd's API.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Permission {

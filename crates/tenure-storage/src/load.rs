@@ -115,7 +115,7 @@ fn load_checkpoint_and<T: Send>(
 type RowBatch = Vec<(u64, Row)>;
 
 const BATCH_ROWS: usize = 256;
-/// Enough that neither thread waits for the other at each batch.
+/// How many batches are read ahead: enough that neither thread waits for the other at each batch.
 const READ_AHEAD_BATCHES: usize = 16;
 
 /// Reads and checks all rows, until the receiver is gone. Returns the reader for the log after them.

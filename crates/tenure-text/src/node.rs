@@ -9,7 +9,7 @@ pub const DEPTH_MAX: usize = 128;
 #[derive(Debug, Clone)]
 pub struct Node {
     pub line: usize,
-    /// Such as `!!int` or `!vault`.
+    /// The YAML tag, such as `!!int` or `!vault`.
     pub tag: Option<Rc<str>>,
     pub has_anchor: bool,
     pub content: Content,
@@ -38,7 +38,7 @@ pub struct Entry<'a> {
 pub enum Precedence {
     /// As YAML defines it.
     Own,
-    /// As in etcd's YAML library.
+    /// The last value counts, as in etcd's YAML library.
     Last,
 }
 

@@ -132,7 +132,7 @@ impl<'a> Certificate<'a> {
         if is_listed || usage.value.any { Ok(()) } else { Err(Cause::NotFor(role)) }
     }
 
-    /// Otherwise, signatures of this key would only be called invalid.
+    /// Refuses a kind or size of key that is not supported. Otherwise, its signatures would only be called invalid.
     pub(crate) fn check_key(&self) -> Result<(), Cause> {
         let key = self.0.public_key();
         let is_supported = match key.parsed() {

@@ -33,7 +33,7 @@ impl EarlyElection {
         self.at = Some(now + self.delay(term));
     }
 
-    /// There is a leader.
+    /// Cancels the election, because there is a leader.
     pub(crate) fn cancel(&mut self) {
         self.at = None;
     }

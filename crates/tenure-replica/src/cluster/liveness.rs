@@ -33,7 +33,7 @@ impl Liveness {
         self.heard.insert(member, now);
     }
 
-    /// Also to be called each turn while this member leads.
+    /// Notes that the leader is alive. Also call it each turn while this member leads.
     pub(crate) fn leader_heard(&mut self, now: Nanos) {
         self.leader_heard = now;
     }

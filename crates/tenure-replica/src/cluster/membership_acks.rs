@@ -77,7 +77,7 @@ impl MembershipAcks {
         self.waiting.extract_if(.., move |waiting| waiting.until <= now).map(|waiting| waiting.ticket)
     }
 
-    /// There may be no leader that proposes the seal.
+    /// Removes and returns the waiting requests, because there may be no leader that proposes the seal.
     pub(crate) fn give_up(&mut self) -> impl Iterator<Item = Ticket> + use<> {
         std::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.ticket)
     }

@@ -78,9 +78,9 @@ struct StalledLeader {
 /// What a stalled leader does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StalledStep {
-    /// It hands the leadership over to the member with the longest log.
+    /// The leader hands the leadership over to the member with the longest log.
     HandOver,
-    /// It steps down, with no successor.
+    /// The leader steps down, with no successor.
     StepDown,
 }
 

@@ -152,7 +152,7 @@ impl Storage for Log {
         Ok(self.last())
     }
 
-    /// Only tells Raft the index at which a snapshot would start. The snapshot that is sent is the checkpoint at the time of sending.
+    /// Tells Raft only the index at which a snapshot would start. The snapshot that is sent is the checkpoint at the time of sending.
     fn snapshot(&self, _request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();

@@ -21,7 +21,7 @@ pub struct LeasePage {
     pub hidden: BTreeSet<LeaseId>,
     /// Where the next page continues, for [`crate::input::LeaseQuery::after`]. `None` on the last page.
     pub next: Option<PageEnd>,
-    /// Only if they were requested, and no lease can be hidden from the user.
+    /// The counts of live leases, if they were requested and no lease can be hidden from the user.
     pub counts: Option<LiveCounts>,
     /// No entry was applied while the live leases were read, so they agree with `counts`.
     pub is_atomic: bool,

@@ -234,7 +234,7 @@ fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     }
 }
 
-/// Only writes have one.
+/// The user of an entry. Only writes have one.
 fn user() -> impl Strategy<Value = Option<Arc<str>>> {
     prop::option::of(any::<String>().prop_filter("it is empty", |name| !name.is_empty()).prop_map(Into::into))
 }

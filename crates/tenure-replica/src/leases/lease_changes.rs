@@ -71,7 +71,7 @@ enum Changed {
     Live(LeaseId),
     /// This resource has passed to it.
     Holds(LeaseId, Bytes),
-    /// It ended, and is not kept in the table.
+    /// The lease ended, and is not kept in the table.
     Forgotten(Arc<EndedLease>),
 }
 

@@ -17,7 +17,7 @@ const TTL_PARTS: u64 = 50;
 /// A periodic renewal waits at most this part of the time for which its stream was idle. So a client that renews leases one by one is
 /// never much slower than its network.
 const IDLE_PARTS: u64 = 10;
-/// It also waits at most this part of the election timeout. A longer wait could look like a stalled leader.
+/// A periodic renewal waits at most this part of the election timeout. A longer wait could look like a stalled leader.
 const ELECTION_PARTS: u64 = 5;
 /// A renewal is only periodic if more than this part of the TTL has passed since the last one.
 const PERIOD_PARTS: u64 = 10;

@@ -230,7 +230,7 @@ impl Renewals {
         self.limit(Delay::NONE);
     }
 
-    /// There is a new leader or term. Sends all unanswered batches of this member again. Other members do the same with theirs.
+    /// Sends all unanswered batches of this member again, for a new leader or term. Other members do the same with theirs.
     pub(crate) fn requeue_all(&mut self) {
         self.foreign.clear();
         for own in self.own.values_mut() {

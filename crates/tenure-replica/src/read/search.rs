@@ -90,7 +90,7 @@ enum Sorted {
 }
 
 impl Search {
-    /// It starts with [`Search::restart`].
+    /// Creates a search. [`Search::restart`] starts it.
     pub(super) fn new(query: LeaseQuery, user: Option<Arc<str>>) -> Search {
         let ids = query.ids.iter().copied().collect();
         Search { query, user, ids, sources: VecDeque::new(), found: BTreeSet::new() }

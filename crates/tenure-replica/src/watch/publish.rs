@@ -20,7 +20,7 @@ use crate::ids::StreamId;
 pub(super) struct Publishing {
     /// Their first revision.
     pub from: Revision,
-    /// Those that are in no run yet.
+    /// The events that are in no run yet.
     events: vec::IntoIter<Event>,
     runs: Runs,
     /// The group that is being served, and its remaining watchers.

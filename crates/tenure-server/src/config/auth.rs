@@ -19,7 +19,7 @@ pub struct AuthConfig {
 /// The options of `--auth-token=jwt`. The files are read when the server starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtConfig {
-    /// As in the header of tokens: `RS256`.
+    /// The signing method, as in the header of tokens: `RS256`.
     pub sign_method: String,
     /// Without a private key, the server accepts tokens, but does not issue any.
     pub public_key: Option<PathBuf>,

@@ -22,7 +22,8 @@ use crate::url::{listen_url, peer_url, public_url};
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
 /// Above this, there is a warning, as in etcd: one such request delays all others.
 const REQUEST_WARN_BYTES: i64 = 10 << 20;
-/// More runtimes would wait for the one thread of the replica. It can keep 10 of them busy with reads, 5 with puts, and 2 with renewals.
+/// The largest default number of runtimes. More would wait for the one thread of the replica. It can keep 10 of them busy with reads, 5
+/// with puts, and 2 with renewals.
 const RUNTIMES_MAX: usize = 8;
 
 pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec<String>), ConfigError> {

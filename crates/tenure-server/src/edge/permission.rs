@@ -16,7 +16,7 @@ const AGENT_BYTES_MAX: usize = 100;
 /// What a call needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
-    /// Not even a valid token: etcd's clients send their old one when they log in again.
+    /// The call needs nothing, not even a valid token: etcd's clients send their old one when they log in again.
     Nothing,
     /// No login. But if there is a token, it must be valid.
     ValidToken,

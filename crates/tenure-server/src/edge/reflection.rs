@@ -8,7 +8,7 @@ use crate::calls::services::{Named, named};
 const REQUEST_BYTES_MAX: usize = 4 << 10;
 const VALID: &str = "the build made the descriptors";
 
-/// Both versions of the service, because older tools know only the first.
+/// Returns both versions of the service, because older tools know only the first.
 pub(super) fn services() -> [Named; 2] {
     let schema =
         || Builder::configure().register_encoded_file_descriptor_set(tenure_proto::FILE_DESCRIPTOR_SET);

@@ -83,7 +83,7 @@ pub struct PortInUse {
     pub flag: &'static str,
 }
 
-/// Also returns the URL. If its port was 0, it has the port that the system chose.
+/// Binds a URL, and returns it with its listeners. If its port was 0, it then has the port that the system chose.
 pub(super) fn bind(
     url: &ListenUrl,
     flag: &'static str,

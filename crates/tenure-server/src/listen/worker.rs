@@ -47,7 +47,7 @@ struct Secured {
 
 enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
-    /// Only if the port also has a URL without TLS.
+    /// A connection without TLS. The port accepts it only if it also has a URL without TLS.
     Plain(TcpStream),
 }
 

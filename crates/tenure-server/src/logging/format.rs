@@ -9,7 +9,8 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-/// Longer messages and values are truncated. Truncating the line instead would drop its other fields, and make it invalid JSON.
+/// The length at which messages and values are truncated. Truncating the line instead would drop its other fields, and make it invalid
+/// JSON.
 pub(super) const TEXT_BYTES_MAX: usize = 4 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

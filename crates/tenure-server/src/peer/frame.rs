@@ -11,7 +11,7 @@ use thiserror::Error;
 const HEAD_BYTES: usize = 8;
 /// The body is a piece of a longer one.
 const PIECE: u32 = 1 << 31;
-/// More pieces follow.
+/// The flag of a piece that more pieces follow.
 const MORE: u32 = 1 << 30;
 /// Smaller bodies are copied out of the read buffer. Log entries are kept for long, and must not keep a whole buffer of heartbeats in
 /// memory.

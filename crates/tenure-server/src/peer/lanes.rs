@@ -14,7 +14,7 @@ use crate::outgoing::{Queued, Room};
 
 /// Size of a write. An urgent message may have to wait for one, which takes 64 ms on a link of 16 Mbit/s.
 pub(super) const WRITE_BYTES: usize = 128 << 10;
-/// Longer messages are sent in pieces of this size.
+/// The size of the pieces in which long messages are sent.
 const PIECE_BYTES: usize = 64 << 10;
 
 #[derive(Default)]

@@ -77,7 +77,7 @@ struct Dialed {
     target: Rc<Target>,
     /// `None` until the task has started.
     task: Option<JoinHandle<()>>,
-    /// Not a known member. It is dialed only while it is connected to this one.
+    /// Whether it is not a known member. Such a peer is dialed only while it is connected to this one.
     is_guest: bool,
 }
 

@@ -16,7 +16,7 @@ use crate::metrics::peer::label;
 
 /// Each measurement costs a connection, perhaps with a TLS handshake. etcd's alert looks at the last five minutes.
 pub(crate) const ROUND_TRIP_EVERY: Duration = Duration::from_secs(10);
-/// Longer than the last bucket of the histogram.
+/// How long a measurement waits: longer than the last bucket of the histogram.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Measures until it is dropped.

@@ -73,7 +73,7 @@ pub(crate) fn source(storage: &Arc<Storage>) -> Source {
     })
 }
 
-/// Only the two closures of this snapshot use the lock, one at a time, so a panic elsewhere cannot poison it.
+/// Locks the pieces. Only the two closures of this snapshot do so, one at a time, so a panic elsewhere cannot poison the lock.
 fn lock(pieces: &Mutex<Pieces>) -> MutexGuard<'_, Pieces> {
     pieces.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,7 +5,7 @@ use tokio::net::TcpStream;
 
 use crate::served::{Served, get, within};
 
-/// As in docs/reference/http.md.
+/// The limit for bodies, as in docs/reference/http.md.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// Sends the head of a request, with `headers` as its last lines.

@@ -16,7 +16,7 @@ const CHANGES_MAX: u64 = 1_000;
 
 /// What a watch received since the last time when it knew everything.
 struct Watch {
-    /// It knows all changes up to this revision.
+    /// The watch knows all changes up to this revision.
     revision: i64,
     live: BTreeSet<LeaseId>,
 }

@@ -29,7 +29,7 @@ fn increments(evidence: &Evidence<'_>, report: &mut Report) {
     }
 }
 
-/// Only the claim that holds the lock can write the counter, and it is not refused.
+/// Checks that only the claim that holds the lock can write the counter, and that it is not refused.
 fn refusals(evidence: &Evidence<'_>, report: &mut Report) {
     for op in evidence.history.ops.iter().filter(|op| op.writes_counter()) {
         let (Ask::Write(Write::Txn(txn)), Some((_, Answer::Applied(Reply::Txn(reply))))) = (&op.ask, op.ok())

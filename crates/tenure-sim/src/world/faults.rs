@@ -85,7 +85,7 @@ const AMONG_SEVERAL: [Fault; 12] = [
 
 const OF_MANY: [Fault; 3] = [Fault::TakeTurns, Fault::KillAll, Fault::PowerLossAll];
 
-/// Only the holders of locks have these.
+/// The faults that only the holders of locks have.
 pub const OF_CLIENTS: [Fault; 2] = [Fault::CutOffClient, Fault::PauseClient];
 
 /// All kinds that a cluster or a single member can have.
@@ -98,7 +98,7 @@ pub fn all(cluster: bool) -> Vec<Fault> {
 pub struct Faults {
     /// Each kind with its mean interval.
     pub kinds: Vec<(Fault, u64)>,
-    /// There are several members, or others may join.
+    /// Whether there are several members, or others may join.
     pub cluster: bool,
     pub network: Network,
     /// The two kinds strike together, instead of each at its own interval.

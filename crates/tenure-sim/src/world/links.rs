@@ -53,7 +53,8 @@ enum LinkState {
 }
 
 const PAUSE_MIN: u64 = 50 * MS;
-/// Longer delays would break the connection, which is a separate fault. Also limits how long slow messages arrive after the fault.
+/// The longest delay. Longer ones would break the connection, which is a separate fault. It also limits how long slow messages arrive after
+/// the fault.
 const DELAY_MAX: u64 = SEC;
 
 impl Links {

@@ -16,7 +16,7 @@ pub enum Fact<'a> {
     HasClaim,
     Expired,
     Revoked,
-    /// It was granted with this resource, or one of its keys starts with it and a slash.
+    /// The lease was granted with this resource, or one of its keys starts with the resource and a slash.
     Below(&'a [u8]),
 }
 

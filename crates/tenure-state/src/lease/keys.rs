@@ -7,7 +7,7 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-/// They are not stored in the lease itself, which would make those without keys larger.
+/// The keys of a lease. They are not stored in the lease itself, which would make leases without keys larger.
 #[derive(Default)]
 pub(super) struct Keys(Option<Box<Stored>>);
 

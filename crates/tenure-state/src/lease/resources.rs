@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub struct Resources {
     /// How many claims each has. Never 0.
     counts: BTreeMap<Bytes, usize>,
-    /// Those with several claims.
+    /// The resources with several claims.
     contended: BTreeSet<(Reverse<usize>, Bytes)>,
 }
 

@@ -23,7 +23,7 @@ const LEVEL_BITS: u32 = 2;
 const RING: u64 = 64;
 /// How many buckets ahead [`Wheel::take_early`] looks. A lower level reaches 16 buckets of this one ahead.
 const EARLY_BUCKETS: u64 = 3;
-/// Enough for every possible tick: the ring of the top level holds all of them without turning.
+/// The number of levels. It is enough for every possible tick: the ring of the top level holds all of them without turning.
 const LEVELS: u32 = (u64::BITS - TICK_BITS - RING.trailing_zeros()) / LEVEL_BITS + 1;
 
 /// The bucket of an entry and its position there.

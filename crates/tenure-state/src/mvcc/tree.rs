@@ -50,7 +50,7 @@ struct Branch {
     node: Node,
 }
 
-/// Only the root may be empty.
+/// A node of the tree. Only the root may be empty.
 enum Node {
     Keys(Vec<Key>),
     Branches(Vec<Branch>),
@@ -64,7 +64,7 @@ impl Default for Node {
 
 /// What a [`Walk`] finds.
 pub(super) enum Found<'a> {
-    /// It may live at the revision.
+    /// A key that may live at the revision.
     Key(&'a Key),
     /// This many keys live at the revision. Only if the walk counts.
     Count(u64),
@@ -166,7 +166,8 @@ impl Branch {
         }
     }
 
-    /// Also returns whether a key was created (1) or deleted (-1), and when. The caller splits or merges this branch if necessary.
+    /// Changes the versions of a key. Also returns whether it was created (1) or deleted (-1), and when. The caller splits or merges this
+    /// branch if necessary.
     fn change<T>(
         &mut self,
         name: &[u8],
@@ -316,7 +317,7 @@ fn insert<T>(elements: &mut Vec<T>, place: usize, element: T) {
     elements.insert(place, element);
 }
 
-/// Both halves get new memory, because allocators may not shrink a block.
+/// Splits off the upper half. Both halves get new memory, because allocators may not shrink a block.
 fn upper_half<T>(elements: &mut Vec<T>) -> Vec<T> {
     let upper = elements.split_off(elements.len() / 2);
     *elements = elements.split_off(0);

@@ -150,8 +150,8 @@ impl Planning {
         Ok(())
     }
 
-    /// As in a plain put, a missing lease is reported before a missing key. If the transaction itself deletes the key first, there is no
-    /// value or lease to keep. (etcd notices this too late and crashes.)
+    /// Checks a put. As in a plain put, a missing lease is reported before a missing key. If the transaction itself deletes the key first,
+    /// there is no value or lease to keep. (etcd notices this too late and crashes.)
     fn check_put(&self, state: &State, put: &Put) -> Result<(), Refusal> {
         if let PutLease::Set(id) = put.lease
             && !id.is_none()

@@ -182,11 +182,11 @@ enum Step {
     Detach {
         key: Bytes,
     },
-    /// Only for the second table: looks this far ahead.
+    /// Makes only the second table look this far ahead.
     Look {
         ahead: u64,
     },
-    /// Only for the second table: loads its rows in another order.
+    /// Makes only the second table load its rows in another order.
     Reload {
         rotation: usize,
     },

@@ -35,7 +35,7 @@ use self::naive::Model;
 use self::naive::leases::{claim_of, lease_cost};
 use self::naive::permission::Permissions;
 
-/// Enough to grant, use, renew and end leases in one run.
+/// The length of a run: enough to grant, use, renew and end leases.
 const COMMANDS_MAX: usize = 60;
 
 /// Compact revisions near this one are relative to the current revision.
@@ -221,7 +221,7 @@ fn entry(step: &Step, model: &Model, index: u64, term: u64) -> Entry {
 /// Who may do what in a run, and who asks.
 #[derive(Clone, Debug)]
 struct Login {
-    /// Those of `ann`.
+    /// The permissions of `ann`.
     permissions: Permissions,
     /// The user of each step, in turn.
     users: Vec<Option<&'static str>>,

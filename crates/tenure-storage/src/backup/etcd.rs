@@ -28,7 +28,7 @@ mod bucket {
     pub const USERS: &str = "authUsers";
     pub const ROLES: &str = "authRoles";
     pub const ALARM: &str = "alarm";
-    /// These are about the old cluster, so a restore does not keep their rows. But etcd needs them to exist.
+    /// The buckets about the old cluster. A restore does not keep their rows, but etcd needs them to exist.
     pub const OF_CLUSTER: [&str; 4] = [ALARM, "cluster", "members", "members_removed"];
 }
 

@@ -12,7 +12,7 @@ use super::error::BackupError;
 use super::meter::Meter;
 use crate::datadir::refuse_other_data;
 
-/// Both formats end with a SHA-256 of all bytes before it.
+/// The size of the SHA-256 at the end of both formats. It covers all bytes before it.
 pub(super) const HASH_BYTES: u64 = 32;
 pub(super) type Hash = [u8; HASH_BYTES as usize];
 const BEGIN_BYTES: u64 = 8 << 10;

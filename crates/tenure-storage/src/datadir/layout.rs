@@ -58,7 +58,7 @@ fn has_ours(dir: &Path) -> bool {
     ["identity", "log", "checkpoint"].iter().any(|name| dir.join(name).exists())
 }
 
-/// There is no `member/wal` if etcd runs with `--wal-dir`.
+/// Whether a directory has the files of etcd. There is no `member/wal` if etcd runs with `--wal-dir`.
 fn has_etcds(root: &Path) -> bool {
     [ETCD_DATABASE, "member/wal"].iter().any(|name| root.join(name).exists())
 }

@@ -36,7 +36,7 @@ pub(super) fn rows(
     Ok(rows)
 }
 
-/// As in a grant, the leases above it and its lifetime limit its times.
+/// Builds the row of a lease. As in a grant, the leases above it and its lifetime limit its times.
 fn row(lease: Lease, clock: Nanos, depth: u32, end_above: Nanos) -> LeaseRow {
     let Lease { terms, age, base, deadline } = lease;
     let granted_at = clock - age;

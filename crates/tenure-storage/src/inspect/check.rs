@@ -17,7 +17,7 @@ use crate::datadir::{DataDir, DirError};
 use crate::segments;
 use crate::store::pages::{Met, walk};
 
-/// Further findings are not reported.
+/// How many findings are reported at most.
 const FINDINGS_MAX: usize = 1_000;
 
 /// The result of a check.
@@ -31,7 +31,7 @@ pub struct Report {
     pub log: LogReport,
     /// In the order in which they were found. Empty if a member would start.
     pub findings: Vec<Finding>,
-    /// It is among the findings too.
+    /// The bad entry, if there is one. It is also among the findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bad_entry: Option<BadEntry>,
 }

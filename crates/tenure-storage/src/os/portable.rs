@@ -7,7 +7,7 @@ use std::path::Path;
 /// On macOS, a write with `O_DSYNC` may stay in the cache of the drive.
 pub(crate) const IS_DSYNC_DURABLE: bool = false;
 
-/// Only Linux can allocate space without writing it or changing the size of a larger file.
+/// Always fails, because only Linux can allocate space without writing it or changing the size of a larger file.
 pub(crate) fn allocate(_: &File, _: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }

@@ -49,7 +49,7 @@ static P384: Kind = Kind { id: alg_id::ECDSA_P384, name: "a P-384 key" };
 static P521: Kind = Kind { id: alg_id::ECDSA_P521, name: "a P-521 key" };
 static ED25519: Kind = Kind { id: alg_id::ED25519, name: "an Ed25519 key" };
 
-/// Those of etcd.
+/// The signing methods, which are those of etcd.
 static METHODS: [(&str, Method); 13] = {
     use Method::{Pair, Secret};
     [

@@ -24,7 +24,7 @@ impl Lock {
 
 #[tonic::async_trait]
 impl lock_server::Lock for Lock {
-    /// Not timed: a client may wait for a lock as long as it likes.
+    /// Acquires a lock. The call is not timed: a client may wait for a lock as long as it likes.
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let LockRequest { name, lease } = request.into_inner();
         let claim = Claim::take(&self.ctx, name, LeaseId(lease), Bytes::new()).await?;

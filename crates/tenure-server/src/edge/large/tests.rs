@@ -17,7 +17,7 @@ use super::*;
 use crate::edge::etcd::{kv::Kv, lease::Lease};
 use crate::edge::fake::{Fake, PATIENCE, header};
 
-/// Enough to make every response large.
+/// A number of records that makes every response large.
 const COUNT: i64 = 20_000;
 
 #[test]

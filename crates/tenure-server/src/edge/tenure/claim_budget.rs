@@ -4,7 +4,7 @@
 use tenure_proto::leases as pb;
 use tonic::Status;
 
-/// Enough for 10,000 leases with dozens of claims each.
+/// The limit for the claims in one response: enough for 10,000 leases with dozens of claims each.
 const BYTES_MAX: usize = 32 << 20;
 /// Approximate memory for a claim, without the name of its resource.
 const CLAIM_BYTES: usize = 48;

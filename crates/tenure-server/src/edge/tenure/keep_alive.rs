@@ -61,7 +61,7 @@ pub(super) fn responses(
     requests.chain(end).map(renew).buffered(MESSAGES_MAX)
 }
 
-/// Only the task of the stream takes this lock.
+/// Locks the pacer. Only the task of the stream does so.
 fn lock(pacer: &Mutex<Pacer>) -> MutexGuard<'_, Pacer> {
     pacer.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -21,7 +21,7 @@ use crate::denied_renewals::DeniedRenewals;
 use crate::edge::Context;
 use crate::edge::renewers::Renewers;
 
-/// More than all fields of a response take besides its leases.
+/// An upper bound for the size of a response without its leases.
 const ENVELOPE_BYTES: usize = 160;
 
 /// How many of these leases fit into one response. At least one, because a lease cannot be split.
@@ -153,7 +153,7 @@ impl Describer {
         Describer { clock, unix_ms: unix_ms(), renewers: Arc::clone(&ctx.renewers), denied }
     }
 
-    /// As much of a page as fits into one response. The caller adds the header and the totals.
+    /// Converts as much of a page as fits into one response. The caller adds the header and the totals.
     pub(super) fn list(&self, whole: &LeasePage) -> pb::ListResponse {
         let mut leases = self.leases(whole);
         let (count, mut next) = (fitting_count(&leases), whole.next);

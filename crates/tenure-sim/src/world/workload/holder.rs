@@ -53,7 +53,7 @@ impl Holder {
         }
     }
 
-    /// Only the newest wake-up counts.
+    /// Schedules a wake-up, which replaces all earlier ones.
     fn alarm(&mut self, cx: &mut Cx<'_>, span: u64) {
         self.step += 1;
         cx.sleep_as(span, self.step);

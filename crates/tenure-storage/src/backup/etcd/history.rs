@@ -148,8 +148,8 @@ fn for_each_row(
     })
 }
 
-/// Also returns whether its numbers were corrected. etcd serves any numbers, and `etcdctl migrate --transformer` wrote those that the
-/// user's program gave it.
+/// Returns the record, and whether its numbers were corrected. etcd serves any numbers, and `etcdctl migrate --transformer` wrote those
+/// that the user's program gave it.
 fn decode_record(row: &Row) -> Option<(Record, bool)> {
     let (at, is_tombstone) = decode_position(&row.key)?;
     let stored = KeyValue::decode(row.value.clone()).ok()?;
@@ -164,7 +164,7 @@ fn decode_record(row: &Row) -> Option<(Record, bool)> {
     Some((Record { key, value, create, at, version: possible, lease: LeaseId(lease) }, is_corrected))
 }
 
-/// Also returns whether it is marked as a deletion.
+/// Returns the position, and whether it is marked as a deletion.
 fn decode_position(bytes: &[u8]) -> Option<(RevisionAt, bool)> {
     let (main, rest) = bytes.split_first_chunk()?;
     let (sub, mark) = rest.strip_prefix(b"_")?.split_first_chunk()?;

@@ -31,7 +31,7 @@ impl Downgrade {
         Ok(Some(Downgrade { target, is_enabling }))
     }
 
-    /// Only the previous minor version is a valid target.
+    /// Checks the request. Only the previous minor version is a valid target.
     pub(super) fn check(&self) -> Result<(), Status> {
         let (major, minor) = major_minor(ETCD_CLUSTER_VERSION).expect("our own version is valid");
         if self.target != (major, minor - 1) {

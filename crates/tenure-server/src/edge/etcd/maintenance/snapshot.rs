@@ -196,7 +196,7 @@ impl Snapshot {
     }
 }
 
-/// Only the two closures of this snapshot use the lock, one at a time, so a panic elsewhere cannot poison it.
+/// Locks the blobs. Only the two closures of this snapshot do so, one at a time, so a panic elsewhere cannot poison the lock.
 fn lock(blobs: &Mutex<Blobs>) -> std::sync::MutexGuard<'_, Blobs> {
     blobs.lock().unwrap_or_else(PoisonError::into_inner)
 }

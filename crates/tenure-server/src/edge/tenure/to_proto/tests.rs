@@ -26,7 +26,7 @@ fn terms() -> LeaseTerms {
     LeaseTerms::new(LeaseId(0x2a), secs(10)).with(details)
 }
 
-/// It was granted at 900 s, and its TTL runs out at `usable_until`.
+/// A lease that was granted at 900 s, and whose TTL runs out at `usable_until`.
 fn live(usable_until: Nanos, ahead: usize) -> LeaseInfo {
     let (base, deadline) = (usable_until, usable_until + secs(30));
     LeaseInfo {
@@ -80,7 +80,7 @@ fn a_lease_names_the_connection_that_renews_it_while_it_is_open() {
     assert_eq!(describer.live(&live(secs(1007), 0)).renewed_from, "");
 }
 
-/// It ended at 990 s.
+/// A lease that ended at 990 s.
 fn ended(cause: EndCause) -> EndedLease {
     let row =
         LeaseRow { terms: terms(), deadline: secs(990), base: secs(960), granted_at: secs(900), depth: 0 };
