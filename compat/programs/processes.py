@@ -71,9 +71,7 @@ class Processes:
         self.directory = directory
         self._started: list[Process] = []
 
-    def start(
-        self, name: str, *command: Word, env: Mapping[str, str] = {}, user: pwd.struct_passwd | None = None
-    ) -> Process:
+    def start(self, name: str, *command: Word, env: Mapping[str, str] = {}, user: pwd.struct_passwd | None = None) -> Process:
         stdout, stderr = (self.directory / f"{len(self._started)}-{name}.{end}" for end in ("out", "err"))
         with stdout.open("w") as out, stderr.open("w") as err:
             child = subprocess.Popen(

@@ -63,9 +63,7 @@ def test_prometheus_scrapes_instances_until_they_are_deregistered(processes, age
     port, config = free_port(), processes.directory / "prometheus.yaml"
     config.write_text(snippet("Prometheus", {"8500": agent.port, "15s": "1s"}))
     first = Website(processes).register(agent)
-    prometheus = processes.start(
-        "prometheus", "prometheus", f"--config.file={config}", f"--web.listen-address=127.0.0.1:{port}"
-    )
+    prometheus = processes.start("prometheus", "prometheus", f"--config.file={config}", f"--web.listen-address=127.0.0.1:{port}")
 
     def api(path):
         response = requests.get(f"http://127.0.0.1:{port}/api/v1/{path}", timeout=DEADLINE_SECONDS)

@@ -97,6 +97,4 @@ def comparable(outputs):
         line = LEASE_OR_MEMBER.sub(lambda found: f"<{numbers.setdefault(found[0], len(numbers))}>", line)
         return " ".join(NUMBER.sub("<number>", TIME.sub("<time>", line)).split())
 
-    return [
-        [masked(line) for line in output.splitlines() if line.strip() and not JOB_MESSAGE.fullmatch(line)] for output in outputs
-    ]
+    return [[masked(line) for line in output.splitlines() if line.strip() and not JOB_MESSAGE.fullmatch(line)] for output in outputs]

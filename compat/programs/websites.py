@@ -35,10 +35,7 @@ def start_nginx(processes: Processes, http_block: str, port: int) -> None:
     paths = "".join(f"{kind}_temp_path {kind};\n" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     config = directory / "nginx.conf"
     # Without workers, nginx keeps our user. As root it still looks up their group, and its default may not exist.
-    config.write_text(
-        "daemon off; master_process off; user root; pid pid; events {}\n"
-        f"http {{\naccess_log off;\n{paths}{http_block}}}\n"
-    )
+    config.write_text(f"daemon off; master_process off; user root; pid pid; events {{}}\nhttp {{\naccess_log off;\n{paths}{http_block}}}\n")
     wait_for_port(processes.start("nginx", "nginx", "-p", directory, "-c", config, "-e", "stderr"), port)
 
 
