@@ -16,8 +16,8 @@ const matches = (text, pattern) => [...text.matchAll(pattern)].map((match) => ma
 
 test('each text has a translation with the same placeholders, and each translation is used', () => {
   const sources = files('../src/', '.js').join('\n');
-  assert.deepEqual(matches(sources, /(?<!function )\bt\(([^'].*)/g), [], 'the argument of t must be a literal in single quotes');
-  const texts = new Set(matches(sources, /\bt\('((?:[^'\\]|\\.)*)'/g).map((literal) => literal.replace(/\\(.)/g, '$1')));
+  assert.deepEqual(matches(sources, /(?<!function )\bt\(\s*([^'\s].*)/g), [], 'the argument of t must be a literal in single quotes');
+  const texts = new Set(matches(sources, /\bt\(\s*'((?:[^'\\]|\\.)*)'/g).map((literal) => literal.replace(/\\(.)/g, '$1')));
   assert.deepEqual([...texts].sort(), Object.keys(CHINESE).sort());
   const placeholders = (text) => matches(text, /\{(\w+)\}/g).sort();
   for (const [english, chinese] of Object.entries(CHINESE)) assert.deepEqual(placeholders(chinese), placeholders(english), english);
