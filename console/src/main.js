@@ -28,7 +28,24 @@ import { loaded } from './ui/table.js';
 
 /** @type {Map<string, (view: View) => Page>} */
 const PAGES = new Map(
-  Object.entries({ '': overview, search, leases, lease, locks, lock, services, service, config: sets, set, jobs, job, sessions, keys: tree, key, cluster }),
+  Object.entries({
+    '': overview,
+    search,
+    leases,
+    lease,
+    locks,
+    lock,
+    services,
+    service,
+    config: sets,
+    set,
+    jobs,
+    job,
+    sessions,
+    keys: tree,
+    key,
+    cluster,
+  }),
 );
 
 const root = /** @type {HTMLElement} */ (document.getElementById('app'));
@@ -38,7 +55,15 @@ let isScheduled = false;
 /** @returns {Page} */
 function page() {
   const who = agent();
-  if (!who.data) return { title: 'Tenure', command: '', body: panel(null, loaded(who, () => null)) };
+  if (!who.data)
+    return {
+      title: 'Tenure',
+      command: '',
+      body: panel(
+        null,
+        loaded(who, () => null),
+      ),
+    };
   if (!who.data.role) return signIn();
   sample(summary());
   return PAGES.get(view.page)?.(view) ?? { title: t('Not found'), command: '', body: panel(null, empty(t('There is no such page.'))) };

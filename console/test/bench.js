@@ -58,7 +58,11 @@ const hex = (id) => id.toString(16).padStart(16, '0');
 async function fill() {
   await times(leases, 64, (number) => cluster.gateway('lease/grant', { TTL: 86_400, ID: FIRST_ID + number }));
   const put = (number) => ({
-    request_put: { key: base64(`data/${number % 1000}/${number}`), value: base64('x'.repeat(100)), lease: number < leases ? FIRST_ID + number : 0 },
+    request_put: {
+      key: base64(`data/${number % 1000}/${number}`),
+      value: base64('x'.repeat(100)),
+      lease: number < leases ? FIRST_ID + number : 0,
+    },
   });
   const batch = (start) => Array.from({ length: Math.min(1000, keys - start) }, (_, place) => put(start + place));
   await times(Math.ceil(keys / 1000), 4, (number) => cluster.gateway('kv/txn', { success: batch(number * 1000) }));
@@ -82,7 +86,17 @@ const instance = (service) => async (mark) => {
   await cluster.put(`/services/${service(mark)}/${mark}`, value);
 };
 const command = (args) => (mark, number) => cluster.spawn('-o', 'json', ...args(mark, number)).prints(/\}/);
-const grant = (...flags) => command((mark, number) => ['lease', 'grant', '1h', '--id', hex(number), '--holder', mark, ...flags.map((flag) => flag.replace('*', mark))]);
+const grant = (...flags) =>
+  command((mark, number) => [
+    'lease',
+    'grant',
+    '1h',
+    '--id',
+    hex(number),
+    '--holder',
+    mark,
+    ...flags.map((flag) => flag.replace('*', mark)),
+  ]);
 const job = (mark) => cluster.spawn('cron', 'run', mark, '--every', '0 3 * * *', '--', 'true').prints(/runs next/);
 
 async function queue(mark) {
@@ -105,7 +119,11 @@ const PAGES = [
   ['config', 'tbody tr', command((mark) => ['config', 'set', mark, 'a', '1'])],
   ['set?name=shop', 'tbody tr', command((mark) => ['config', 'set', 'shop', 'workers', mark])],
   ['jobs', 'tbody tr', job],
-  ['job?name=report', '.facts', (mark) => cluster.spawn('cron', 'run', 'report', '--every', '0 3 * * *', '--host', mark, '--', 'true').prints(/runs next/)],
+  [
+    'job?name=report',
+    '.facts',
+    (mark) => cluster.spawn('cron', 'run', 'report', '--every', '0 3 * * *', '--host', mark, '--', 'true').prints(/runs next/),
+  ],
   ['sessions?user=alice', 'tbody tr', command((mark) => ['session', 'create', 'alice', '--data', JSON.stringify({ mark })])],
   ['keys', 'tbody tr', put((mark) => mark)],
   ['keys?prefix=data/', 'tbody tr', put((mark) => `data/${mark}`)],
@@ -142,7 +160,10 @@ function within(what, promise) {
 async function cpu(...processes) {
   // User and system time in ticks of 10 ms. Unlike the times of threads, they include threads that have ended.
   const fields = ({ pid }) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ');
-  const nanoseconds = (process) => fields(process).slice(11, 13).reduce((sum, ticks) => sum + Number(ticks) * 1e7, 0);
+  const nanoseconds = (process) =>
+    fields(process)
+      .slice(11, 13)
+      .reduce((sum, ticks) => sum + Number(ticks) * 1e7, 0);
   const [before, started] = [processes.map(nanoseconds), now()];
   await pause(seconds * 1000);
   return processes.map((process, place) => (nanoseconds(process) - before[place]) / 1e4 / (now() - started));
@@ -151,10 +172,16 @@ async function cpu(...processes) {
 async function timeChange(page, view, change) {
   // Its first character comes before those of the other names.
   const mark = `0-${++changeCount}-mark`;
-  await page.evaluate((text) => void (globalThis.changed = globalThis.when(() => document.querySelector('.view').textContent.includes(text))), mark);
+  await page.evaluate(
+    (text) => void (globalThis.changed = globalThis.when(() => document.querySelector('.view').textContent.includes(text))),
+    mark,
+  );
   const undo = await change(mark, changeCount);
   const confirmed = now();
-  const shown = await within(`a change of #/${view}`, page.evaluate(async () => performance.timeOrigin + (await globalThis.changed)));
+  const shown = await within(
+    `a change of #/${view}`,
+    page.evaluate(async () => performance.timeOrigin + (await globalThis.changed)),
+  );
   if (typeof undo === 'function') await undo();
   return Math.max(0, shown - confirmed);
 }
@@ -167,7 +194,12 @@ async function measure([view, selector, change]) {
     await context.addInitScript(observe, selector);
     const page = await context.newPage();
     await page.goto(`${agent.origin}/ui/#/${view}${view.includes('?') ? '&' : '?'}token=${agent.token('admin')}`);
-    result.first.push(await within(`the rows of #/${view}`, page.evaluate(() => globalThis.firstRows)));
+    result.first.push(
+      await within(
+        `the rows of #/${view}`,
+        page.evaluate(() => globalThis.firstRows),
+      ),
+    );
     // The other reads of the page end, and the changes meet different phases of its polling.
     await pause(1000 + 17 * round);
     result.bytes = await page.evaluate(() => performance.getEntries().reduce((sum, entry) => sum + (entry.transferSize ?? 0), 0));
@@ -198,8 +230,18 @@ const background = writes > 0 && setInterval(() => cluster.put('~background', 'x
 // The checkpoint of the new data must not count as idle time.
 await pause(6000);
 
-console.log(`${leases} leases, ${keys} keys, ${writes} writes/s. Times: median (maximum) of ${rounds}. CPU: percent of a core, minus idle. ✗: target missed.\n`);
-line(['page', `first rows in a new browser, ms (${TARGETS.firstMs})`, `after a link, ms (${TARGETS.firstMs})`, `change, ms (${TARGETS.changeMs})`, `server CPU (${TARGETS.serverPercent})`, 'agent CPU', 'KiB in the first second']);
+console.log(
+  `${leases} leases, ${keys} keys, ${writes} writes/s. Times: median (maximum) of ${rounds}. CPU: percent of a core, minus idle. ✗: target missed.\n`,
+);
+line([
+  'page',
+  `first rows in a new browser, ms (${TARGETS.firstMs})`,
+  `after a link, ms (${TARGETS.firstMs})`,
+  `change, ms (${TARGETS.changeMs})`,
+  `server CPU (${TARGETS.serverPercent})`,
+  'agent CPU',
+  'KiB in the first second',
+]);
 line(['---', '--:', '--:', '--:', '--:', '--:', '--:']);
 const idle = await cpu(...measured);
 for (const page of PAGES) {

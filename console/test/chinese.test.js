@@ -11,7 +11,9 @@ const { cluster, agent } = await start();
 
 const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8');
 const files = (folder, ending) =>
-  readdirSync(new URL(folder, import.meta.url), { recursive: true }).filter((name) => name.endsWith(ending)).map((name) => read(folder + name));
+  readdirSync(new URL(folder, import.meta.url), { recursive: true })
+    .filter((name) => name.endsWith(ending))
+    .map((name) => read(folder + name));
 const matches = (text, pattern) => [...text.matchAll(pattern)].map((match) => match[1]);
 
 test('each text has a translation with the same placeholders, and each translation is used', () => {

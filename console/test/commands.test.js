@@ -13,7 +13,14 @@ test('each empty page shows a command that fills it', async (t) => {
   const page = await open(t, agent);
   // Later pages must still be empty after the commands of earlier ones.
   const views = ['keys', '', 'leases', 'locks', 'leases?state=pending', 'leases?state=late', 'services', 'config', 'jobs', 'sessions'];
-  const named = ['keys?prefix=a%20b/', 'key?key=it%27s', 'lock?name=my%20lock', 'service?name=api', 'set?name=mine', 'sessions?user=o%27hara'];
+  const named = [
+    'keys?prefix=a%20b/',
+    'key?key=it%27s',
+    'lock?name=my%20lock',
+    'service?name=api',
+    'set?name=mine',
+    'sessions?user=o%27hara',
+  ];
   for (const view of [...views, ...named]) {
     await go(page, view);
     const command = page.locator('.empty .command code').first();

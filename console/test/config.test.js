@@ -65,7 +65,14 @@ test('an edit of an old version is refused, and can be compared with the newest'
 });
 
 test('an edit keeps the digits of the numbers and the texts that it does not touch', async (t) => {
-  const numbers = { big: '9007199254740993', max: '18446744073709551615', min: '-9223372036854775808', whole: '1.0', tenth: '0.1', tiny: '1e-7' };
+  const numbers = {
+    big: '9007199254740993',
+    max: '18446744073709551615',
+    min: '-9223372036854775808',
+    whole: '1.0',
+    tenth: '0.1',
+    tiny: '1e-7',
+  };
   const text = `{${Object.entries(numbers).map(([name, digits]) => `"${name}":${digits}`)},"text":"a\\r\\n\\u0000\\u2028\\ufeff 1.0","workers":4}`;
   await cluster.shell(`printf %s '${text}' | tenure config import exact --format json`).output();
   const stored = () => cluster.spawn('-o', 'json', 'config', 'get', 'exact').output();

@@ -77,7 +77,11 @@ test('a lock is not broken if it has another holder by then', async (t) => {
 test('the search finds each kind by its prefix, and leases by their ID', async (t) => {
   const id = await cluster.grant('--holder', 'zoo-keeper', '--on', 'zoo-gate');
   cluster.spawn('cron', 'run', 'zoo-feeding', '--every', '0 3 * * *', '--', 'true');
-  await Promise.all([cluster.register('zoo-shop', 'one'), cluster.json('config', 'set', 'zoo-hours', 'open', '9'), cluster.put('zoo-map', 'x')]);
+  await Promise.all([
+    cluster.register('zoo-shop', 'one'),
+    cluster.json('config', 'set', 'zoo-hours', 'open', '9'),
+    cluster.put('zoo-map', 'x'),
+  ]);
   const page = await open(t, agent, '');
   const search = async (text) => {
     await page.locator('[name=q]').fill(text);

@@ -71,7 +71,12 @@ test('a full store needs attention, refuses an edit, and allows a deletion', asy
   await cluster.put('small', 'x');
   const page = await open(t, await cluster.console(), '');
   let number = 0;
-  await until('a full store', () => cluster.put(`large/${number++}`, Buffer.alloc(100_000)).then(() => false, (error) => /space/.test(error.message)));
+  await until('a full store', () =>
+    cluster.put(`large/${number++}`, Buffer.alloc(100_000)).then(
+      () => false,
+      (error) => /space/.test(error.message),
+    ),
+  );
   await see(page.locator('li'), 'NOSPACE');
   await go(page, 'key?key=small');
   await press(page, 'Edit');
@@ -96,7 +101,12 @@ test('on etcd, the console works, and says which details need Tenure', async (t)
     await go(page, view);
     await see(page.locator('.view'), /needs? Tenure/);
   }
-  for (const [view, text] of [['services', 'No service'], ['jobs', 'No job'], ['cluster', '1 / 1'], ['search?q=gr', 'greeting']]) {
+  for (const [view, text] of [
+    ['services', 'No service'],
+    ['jobs', 'No job'],
+    ['cluster', '1 / 1'],
+    ['search?q=gr', 'greeting'],
+  ]) {
     await go(page, view);
     await see(page.locator('.view'), text);
   }

@@ -41,7 +41,10 @@ test('an instance is deregistered', async (t) => {
   await gone(row(page, 'old-one'));
 });
 
-for (const [service, name, fields] of [['queue', 'Deregister a', {}], ['cache', 'Start maintenance a', { reason: 'too slow' }]]) {
+for (const [service, name, fields] of [
+  ['queue', 'Deregister a', {}],
+  ['cache', 'Start maintenance a', { reason: 'too slow' }],
+]) {
   test(`"${name}" is refused if another process has taken the place of the instance`, async (t) => {
     const first = await cluster.register(service, 'a');
     const page = await open(t, agent, `service?name=${service}`);

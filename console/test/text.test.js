@@ -36,7 +36,9 @@ test('keys and values stay text', async (t) => {
 });
 
 test('an action reaches exactly the key that it shows', async (t) => {
-  const keys = [Buffer.from([0xff, 0, 0xfe]), '\ufeffbom', 'a+b %41&c=d#e?f', '..', 'x&token=1'].map((key) => Buffer.concat([Buffer.from('odd/'), Buffer.from(key)]));
+  const keys = [Buffer.from([0xff, 0, 0xfe]), '\ufeffbom', 'a+b %41&c=d#e?f', '..', 'x&token=1'].map((key) =>
+    Buffer.concat([Buffer.from('odd/'), Buffer.from(key)]),
+  );
   const page = await open(t, agent, '');
   for (const key of keys) {
     await cluster.put(key, key);
@@ -84,12 +86,24 @@ test('services, configuration and sessions stay text', async (t) => {
 
 test('the parameters of a URL stay text', async (t) => {
   const page = await open(t, agent, '');
-  const views = ['search?q', 'lease?id', 'leases?state', 'leases?holder', 'lock?name', 'service?name', 'set?name', 'job?name', 'sessions?user', 'keys?page'];
+  const views = [
+    'search?q',
+    'lease?id',
+    'leases?state',
+    'leases?holder',
+    'lock?name',
+    'service?name',
+    'set?name',
+    'job?name',
+    'sessions?user',
+    'keys?page',
+  ];
   for (const view of [...views, 'key?key=a&revision']) {
     await go(page, `${view}=${encodeURIComponent(RAW)}`);
     await showsAsText(page, page.locator('.same'), 'tenure');
   }
-  for (const view of ['lease', 'lock', 'service', 'set', 'job', 'key', 'service?name=..', 'set?name=%25', 'lease?id=.']) await go(page, view);
+  for (const view of ['lease', 'lock', 'service', 'set', 'job', 'key', 'service?name=..', 'set?name=%25', 'lease?id=.'])
+    await go(page, view);
   await go(page, 'constructor');
   await see(page, 'There is no such page.');
 });

@@ -28,7 +28,11 @@ test('a user signs in with a token, and out again', async (t) => {
 
 test('a token in the URL signs in, and leaves the URL', async (t) => {
   const token = agent.token('admin');
-  for (const [hash, text] of [[`#token=${token}`, 'Needs attention'], [`#/locks?token=${token}&prefix=locks/o`, 'locks/orders'], [`#/lock?name=locks/orders&token=${token}`, 'waiter']]) {
+  for (const [hash, text] of [
+    [`#token=${token}`, 'Needs attention'],
+    [`#/locks?token=${token}&prefix=locks/o`, 'locks/orders'],
+    [`#/lock?name=locks/orders&token=${token}`, 'waiter'],
+  ]) {
     const page = await open(t, { url: `${agent.origin}/ui/${hash}` });
     await see(page, text);
     assert.doesNotMatch(page.url(), /token/);
@@ -64,7 +68,10 @@ test('the read token shows every page but the sessions, and no action', async (t
 });
 
 test('the agent refuses each action with the read token', async (t) => {
-  const state = async () => [(await cluster.json('get', '--prefix', '')).kvs, (await cluster.json('lease', 'ls', '--on', 'locks/orders')).length];
+  const state = async () => [
+    (await cluster.json('get', '--prefix', '')).kvs,
+    (await cluster.json('lease', 'ls', '--on', 'locks/orders')).length,
+  ];
   const before = await state();
   const page = await open(t, agent);
   // The page has the admin token, so it offers the actions. Their requests get the read token.
@@ -85,7 +92,11 @@ test('the agent refuses each action with the read token', async (t) => {
   }
   const { leader } = await cluster.json('status');
   const headers = { 'Tenure-Token': agent.token('read') };
-  const moved = await fetch(`${agent.origin}/api/v1/cluster/leader`, { method: 'PUT', headers, body: JSON.stringify({ member: leader, from: leader }) });
+  const moved = await fetch(`${agent.origin}/api/v1/cluster/leader`, {
+    method: 'PUT',
+    headers,
+    body: JSON.stringify({ member: leader, from: leader }),
+  });
   assert.equal(moved.status, 403);
   assert.deepEqual(await state(), before);
 });

@@ -22,9 +22,13 @@ const MARK = crypto.getRandomValues(new Uint32Array(4)).join('-');
 /** @param {string} text @returns {any} */
 export function parse(text) {
   const plain = JSON.parse(text);
-  const marked = text.replace(STRING_OR_NUMBER, (token) => (token[0] === '"' || String(Number(token)) === token ? token : `"${MARK}${token}"`));
+  const marked = text.replace(STRING_OR_NUMBER, (token) =>
+    token[0] === '"' || String(Number(token)) === token ? token : `"${MARK}${token}"`,
+  );
   if (marked === text) return plain;
-  return JSON.parse(marked, (_, value) => (typeof value === 'string' && value.startsWith(MARK) ? new Exact(value.slice(MARK.length)) : value));
+  return JSON.parse(marked, (_, value) =>
+    typeof value === 'string' && value.startsWith(MARK) ? new Exact(value.slice(MARK.length)) : value,
+  );
 }
 
 /** @param {unknown} value @param {number} [indent] */
@@ -44,7 +48,9 @@ export const leaves = memo((items) => new Map(leavesBelow(items, '')));
 /** @param {JsonObject} items @param {string} prefix @returns {[string, Json][]} */
 function leavesBelow(items, prefix) {
   return Object.entries(items).flatMap(([name, value]) =>
-    isObject(value) && Object.keys(value).length > 0 ? leavesBelow(value, `${prefix}${name}.`) : [/** @type {[string, Json]} */ ([prefix + name, value])],
+    isObject(value) && Object.keys(value).length > 0
+      ? leavesBelow(value, `${prefix}${name}.`)
+      : [/** @type {[string, Json]} */ ([prefix + name, value])],
   );
 }
 

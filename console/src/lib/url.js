@@ -27,9 +27,7 @@ export class View {
     const [, page, query] = /^#?\/?([^?]*)\??(.*)$/s.exec(hash) ?? ['', '', ''];
     this.page = page;
     /** @type {Record<string, Text | undefined>} */
-    this.parameters = Object.fromEntries(
-      query.split('&').map((pair) => [pair.split('=')[0], decode(pair.split('=').slice(1).join('='))]),
-    );
+    this.parameters = Object.fromEntries(query.split('&').map((pair) => [pair.split('=')[0], decode(pair.split('=').slice(1).join('='))]));
   }
 
   /** @param {string} name @returns {Text} */

@@ -26,7 +26,12 @@ export function cluster() {
     title: t('Cluster'),
     actions: may() && button(t('Download a backup'), backup),
     command: 'tenure status',
-    body: live.data ? details(live.data) : panel(null, loaded(live, () => null)),
+    body: live.data
+      ? details(live.data)
+      : panel(
+          null,
+          loaded(live, () => null),
+        ),
   };
 }
 
@@ -41,13 +46,17 @@ function details({ cluster_id, leader, voters, voters_reached, members }) {
     leading && member !== leading && member.status && !member.is_learner
       ? button(t('Make leader'), () => moveLeader(leading, member), { of: shown(memberName(member)) })
       : null;
-  const problems = (/** @type {Member} */ { status, error }) => [...(status?.errors ?? []), ...(status || !error ? [] : [error])].join('; ');
+  const problems = (/** @type {Member} */ { status, error }) =>
+    [...(status?.errors ?? []), ...(status || !error ? [] : [error])].join('; ');
   return [
     panel(
       null,
       facts([
         [t('Leader'), leading ? data(memberName(leading)) : badge('bad', t('no leader'))],
-        [t('Voters that answer'), badge(voters_reached === voters ? 'good' : voters_reached > voters / 2 ? 'warn' : 'bad', `${voters_reached} / ${voters}`)],
+        [
+          t('Voters that answer'),
+          badge(voters_reached === voters ? 'good' : voters_reached > voters / 2 ? 'warn' : 'bad', `${voters_reached} / ${voters}`),
+        ],
         [t('Revision'), status?.header.revision],
         [t('Term'), status?.header.raft_term],
         [t('Store'), status && `${size(status.db_size_in_use)}${quota ? ` / ${size(quota)}` : ''}`],
@@ -57,15 +66,19 @@ function details({ cluster_id, leader, voters, voters_reached, members }) {
     ),
     panel(
       t('Members'),
-      table(members.toSorted((one, other) => one.name.localeCompare(other.name, 'en', { numeric: true })), (member) => member.id, [
-        [t('Member'), (member) => [h('strong', {}, data(memberName(member))), h('div.mono.muted', {}, data(member.endpoint))]],
-        [t('Role'), role, 'tight'],
-        [t('Lag'), ({ status }) => (status ? count(Math.max(0, newest - status.raft_applied_index)) : none()), 'number.tight'],
-        [t('Size'), ({ status }) => (status ? size(status.db_size) : none()), 'wide.number.tight'],
-        [t('API version'), ({ status }) => status?.version ?? none(), 'wide.tight'],
-        [t('Alarms and errors'), (member) => (problems(member) ? h('span.failure', {}, problems(member)) : none()), 'wide'],
-        may() && [t('Actions'), action, 'actions'],
-      ]),
+      table(
+        members.toSorted((one, other) => one.name.localeCompare(other.name, 'en', { numeric: true })),
+        (member) => member.id,
+        [
+          [t('Member'), (member) => [h('strong', {}, data(memberName(member))), h('div.mono.muted', {}, data(member.endpoint))]],
+          [t('Role'), role, 'tight'],
+          [t('Lag'), ({ status }) => (status ? count(Math.max(0, newest - status.raft_applied_index)) : none()), 'number.tight'],
+          [t('Size'), ({ status }) => (status ? size(status.db_size) : none()), 'wide.number.tight'],
+          [t('API version'), ({ status }) => status?.version ?? none(), 'wide.tight'],
+          [t('Alarms and errors'), (member) => (problems(member) ? h('span.failure', {}, problems(member)) : none()), 'wide'],
+          may() && [t('Actions'), action, 'actions'],
+        ],
+      ),
     ),
   ];
 }
@@ -80,7 +93,12 @@ function role({ status, is_learner }) {
 /** @param {Member} from @param {Member} to */
 function moveLeader(from, to) {
   const title = t('Make {name} the leader?', { name: shown(memberName(to)) });
-  const words = { title, text: t('Writes pause for a moment. Leases keep their remaining time.'), verb: t('Make leader'), done: t('The leadership has moved.') };
+  const words = {
+    title,
+    text: t('Writes pause for a moment. Leases keep their remaining time.'),
+    verb: t('Make leader'),
+    done: t('The leadership has moved.'),
+  };
   confirm(words, () => send('PUT', 'cluster/leader', { json: { member: to.id, from: from.id } }).catch(conflictAsChange));
 }
 

@@ -21,7 +21,8 @@ export function changes(all) {
   const line = (/** @type {string} */ tag, /** @type {string} */ item, /** @type {string | undefined} */ value) =>
     value !== undefined && h(tag, {}, tag === 'del' ? '− ' : '+ ', data(item), ' = ', data(value));
   const lines = all.slice(0, CHANGES_MAX).map(({ item, old, now }) => [line('del', item, old), line('ins', item, now)]);
-  const rest = all.length > CHANGES_MAX && h('div', {}, t('Changes that are not shown: {count}', { count: count(all.length - CHANGES_MAX) }));
+  const rest =
+    all.length > CHANGES_MAX && h('div', {}, t('Changes that are not shown: {count}', { count: count(all.length - CHANGES_MAX) }));
   return all.length > 0 ? h('div.diff', {}, lines, rest) : h('p.muted', {}, t('No item changes.'));
 }
 
@@ -34,7 +35,10 @@ async function newest({ name }) {
 /** @param {Seen} first */
 export function edit(first) {
   const text = stringify(first.items, 2);
-  const fields = (/** @type {boolean} */ isHidden) => [editor('items', t('Items as JSON'), text, isHidden), input('note', t('Note for the history'))];
+  const fields = (/** @type {boolean} */ isHidden) => [
+    editor('items', t('Items as JSON'), text, isHidden),
+    input('note', t('Note for the history')),
+  ];
 
   /** @param {Seen} seen @returns {Step} */
   const writing = (seen) => ({
@@ -55,7 +59,10 @@ export function edit(first) {
     ifChanged: [t('Compare with the newest version'), async () => reviewing(await newest(seen), items)],
     run: async (field) => {
       // The agent gets the text itself, and refuses it if it names an item twice.
-      await send('PUT', url(path`config/${seen.name}`, { author: AUTHOR, note: field('note') }), { body: field('items'), revision: seen.tag });
+      await send('PUT', url(path`config/${seen.name}`, { author: AUTHOR, note: field('note') }), {
+        body: field('items'),
+        revision: seen.tag,
+      });
       return t('The set was published.');
     },
   });
@@ -115,6 +122,11 @@ export function override(first, item, old) {
 /** @param {import('../lib/model.js').Override} override */
 export function endOverride({ set, item, lease }) {
   const title = t('End the override of {name}?', { name: shown(item) });
-  const words = { title, text: t('The published value applies again at once.'), verb: t('End override'), done: t('The override has ended.') };
+  const words = {
+    title,
+    text: t('The published value applies again at once.'),
+    verb: t('End override'),
+    done: t('The override has ended.'),
+  };
   confirm(words, () => send('DELETE', url(path`config/${set}/overrides`, { item, lease })));
 }

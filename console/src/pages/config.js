@@ -58,7 +58,10 @@ export function set(view) {
   /** @type {Live<Override[]>} */
   const overrides = read(`${route}/overrides?limit=1000`, CONFIG);
   /** @type {Live<Version[]>} */
-  const history = read(url(`${route}/history`, { newest_first: true, limit: VERSIONS + 1, page: view.text('page') }), { ...CONFIG, every: 60_000 });
+  const history = read(url(`${route}/history`, { newest_first: true, limit: VERSIONS + 1, page: view.text('page') }), {
+    ...CONFIG,
+    every: 60_000,
+  });
   const isMissing = own.error?.status === 404;
   const seen = { name, items: own.data ?? {}, tag: own.headers.get('ETag') ?? '0', ...(isMissing && { tag: '0' }) };
   // An action names the revision that it applies to.
@@ -80,7 +83,11 @@ export function set(view) {
           ? empty(t('This set does not exist.'), `tenure config set ${quoted(name)} workers 4`)
           : loaded(all, (items) => itemTable(view, seen, items, overrides, mayAct)),
       ),
-      Boolean(history.data?.length) && panel(t('History'), list(history, view, null, (rows) => versions(seen, rows, view, history, mayAct))),
+      Boolean(history.data?.length) &&
+        panel(
+          t('History'),
+          list(history, view, null, (rows) => versions(seen, rows, view, history, mayAct)),
+        ),
     ],
   };
 }
@@ -143,11 +150,24 @@ function versions(seen, rows, view, live, mayAct) {
         {},
         h('strong', {}, t('Version {number}', { number: version.version })),
         isCurrent && badge('good', t('current')),
-        h('span.muted.grow', {}, time(version.published_at_unix_ms), ' · ', data(version.author), version.note && [' · ', data(version.note)]),
-        mayAct && items && !isCurrent && button(t('Roll back'), () => rollBack(seen, version.version, items), { of: t('Version {number}', { number: version.version }) }),
+        h(
+          'span.muted.grow',
+          {},
+          time(version.published_at_unix_ms),
+          ' · ',
+          data(version.author),
+          version.note && [' · ', data(version.note)],
+        ),
+        mayAct &&
+          items &&
+          !isCurrent &&
+          button(t('Roll back'), () => rollBack(seen, version.version, items), { of: t('Version {number}', { number: version.version }) }),
       ),
       !items && h('p.muted', {}, t('The set was deleted.')),
-      items && (changed ? changes(changed) : h('p.muted', {}, hasOlder ? t('The version before it is on the next page.') : t('Older versions are not kept.'))),
+      items &&
+        (changed
+          ? changes(changed)
+          : h('p.muted', {}, hasOlder ? t('The version before it is on the next page.') : t('Older versions are not kept.'))),
     );
   };
   return h('ol.rows', {}, rows.map(entry));

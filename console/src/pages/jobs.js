@@ -79,7 +79,10 @@ export function job(view) {
             [t('Runners'), found.runners?.length ? data(found.runners.map((one) => one.host).join(', ')) : runners(found)],
           ]),
         ),
-      panel(t('Runs'), list(live, view, empty(t('This job has not run yet.'), filling(name)), (rows) => [strip(rows), runTable(rows)])),
+      panel(
+        t('Runs'),
+        list(live, view, empty(t('This job has not run yet.'), filling(name)), (rows) => [strip(rows), runTable(rows)]),
+      ),
     ],
   };
 }
@@ -102,7 +105,12 @@ function strip(entries) {
   return h(
     'div.strip',
     { 'aria-hidden': 'true' },
-    h('svg', { viewBox: `0 0 ${ROWS * 10} 48`, preserveAspectRatio: 'none' }, h('line', { x1: 0, x2: ROWS * 10, y1: 48, y2: 48 }), entries.map(bar)),
+    h(
+      'svg',
+      { viewBox: `0 0 ${ROWS * 10} 48`, preserveAspectRatio: 'none' },
+      h('line', { x1: 0, x2: ROWS * 10, y1: 48, y2: 48 }),
+      entries.map(bar),
+    ),
     h('div.axis', {}, h('span', {}, t('longest run: {time}', { time: duration(longest) })), h('span', {}, newest)),
   );
 }

@@ -34,7 +34,9 @@ export function key(view) {
     title: shown(key),
     above: [t('Keys'), href('keys')],
     status: revision && [badge('warn', t('earlier version')), current],
-    actions: found && !revision && may() && [button(t('Delete'), () => remove(found), { kind: 'danger' }), button(t('Edit'), () => edit(found), { kind: 'primary' })],
+    actions: found &&
+      !revision &&
+      may() && [button(t('Delete'), () => remove(found), { kind: 'danger' }), button(t('Edit'), () => edit(found), { kind: 'primary' })],
     command: `tenure get ${revision && `--rev ${quoted(revision)} `}${operand(key)}`,
     body: found ? details(found, view) : panel(null, missing || loaded(live, () => null)),
   };
@@ -92,7 +94,10 @@ function dump(bytes) {
   const line = (/** @type {unknown} */ _, /** @type {number} */ number) => {
     const part = [...bytes.subarray(number * width, (number + 1) * width)];
     const text = part.map((byte) => (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : '·')).join('');
-    return `${(number * width).toString(16).padStart(5, '0')}  ${part.map(hex).join(' ').padEnd(3 * width)} ${text}`;
+    return `${(number * width).toString(16).padStart(5, '0')}  ${part
+      .map(hex)
+      .join(' ')
+      .padEnd(3 * width)} ${text}`;
   };
   return Array.from({ length: Math.ceil(bytes.length / width) }, line).join('\n');
 }
@@ -105,11 +110,15 @@ function edit({ key, value = '', mod_revision }) {
   const step = (revision, newest) => ({
     body: [
       editor('value', label, text),
-      newest !== undefined && h('div', {}, h('p', {}, t('Saving replaces this newer value:')), h('pre.value', {}, editable(newest).text.slice(0, 4096))),
+      newest !== undefined &&
+        h('div', {}, h('p', {}, t('Saving replaces this newer value:')), h('pre.value', {}, editable(newest).text.slice(0, 4096))),
       revision === 0 && h('p', {}, t('The key has been deleted. Saving creates it again, without a lease.')),
     ],
     verb: t('Save'),
-    ifChanged: [t('Compare with the newest version'), () => find(url('key', { key })).then((now) => step(now?.data.mod_revision ?? 0, now?.data.value))],
+    ifChanged: [
+      t('Compare with the newest version'),
+      () => find(url('key', { key })).then((now) => step(now?.data.mod_revision ?? 0, now?.data.value)),
+    ],
     run: async (field) => {
       const body = read(field('value'));
       if (!body) throw new Error(t('A backslash must begin \\xNN, \\n, \\r, \\t or \\\\.'));
@@ -123,6 +132,11 @@ function edit({ key, value = '', mod_revision }) {
 /** @param {Key} found */
 function remove({ key, mod_revision }) {
   const title = t('Delete {name}?', { name: shown(key) });
-  const words = { title, text: t('Programs that watch this key see the deletion at once.'), verb: t('Delete'), done: t('The key was deleted.') };
+  const words = {
+    title,
+    text: t('Programs that watch this key see the deletion at once.'),
+    verb: t('Delete'),
+    done: t('The key was deleted.'),
+  };
   confirm(words, () => send('DELETE', url('key', { key }), { revision: mod_revision }));
 }

@@ -20,7 +20,9 @@ const SLASH = 0x2f;
 export function folders(key) {
   const bytes = toBytes(key);
   const ends = [...bytes.keys()].filter((place) => bytes[place] === SLASH).map((place) => place + 1);
-  const links = ends.map((end, place) => link('keys', { prefix: fromBytes(bytes.slice(0, end)) }, fromBytes(bytes.slice(ends[place - 1] ?? 0, end))));
+  const links = ends.map((end, place) =>
+    link('keys', { prefix: fromBytes(bytes.slice(0, end)) }, fromBytes(bytes.slice(ends[place - 1] ?? 0, end))),
+  );
   return h('nav.folders', { 'aria-label': t('Folders') }, h('a', { href: href('keys') }, t('All keys')), links);
 }
 
@@ -28,7 +30,9 @@ export function folders(key) {
 export function keyTable(rows, start = 0) {
   const rest = (/** @type {Text} */ name) => fromBytes(toBytes(name).slice(start)) || name;
   const name = (/** @type {Key | Folder} */ row) =>
-    'key' in row ? link('key', { key: row.key }, rest(row.key)) : h('strong.folder', {}, link('keys', { prefix: row.prefix }, rest(row.prefix)));
+    'key' in row
+      ? link('key', { key: row.key }, rest(row.key))
+      : h('strong.folder', {}, link('keys', { prefix: row.prefix }, rest(row.prefix)));
   const hasKeys = rows.some((row) => 'key' in row);
   return table(rows, (row) => ('key' in row ? shown(row.key) : [shown(row.prefix)]), [
     [t('Key'), name, 'mono'],
@@ -44,7 +48,10 @@ export function tree(view) {
   const prefix = view.bytes('prefix');
   /** @type {import('../lib/live.js').Live<(Key | Folder)[]>} */
   const live = read(url('keys', { prefix, separator: '/', limit: ROWS, page: view.text('page') }), keys(prefix));
-  const ifEmpty = empty(prefix ? t('No key has this prefix.') : t('There are no keys.'), `tenure put ${prefix ? operand(prefix) : ''}greeting hello`);
+  const ifEmpty = empty(
+    prefix ? t('No key has this prefix.') : t('There are no keys.'),
+    `tenure put ${prefix ? operand(prefix) : ''}greeting hello`,
+  );
   return {
     title: t('Keys'),
     actions: may() && button(t('New key'), () => create(prefix)),

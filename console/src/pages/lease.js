@@ -27,7 +27,12 @@ export function lease(view) {
     status: found?.state && stateBadge(found.state),
     actions: found && !found.end && may() && button(t('Revoke'), () => revoke(found), { kind: 'danger' }),
     command: `tenure lease ${isEtcd() ? 'get' : 'explain'} ${quoted(id)}`,
-    body: found ? details(found, live.at, view) : panel(null, loaded(live, () => null)),
+    body: found
+      ? details(found, live.at, view)
+      : panel(
+          null,
+          loaded(live, () => null),
+        ),
   };
 }
 
@@ -41,7 +46,11 @@ function details(lease, at, view) {
   return [
     panel(
       null,
-      h('p.lead', {}, story ? story.data && sentence(story.data) : t('Holders, trees and the causes of ends need Tenure. This cluster runs etcd.')),
+      h(
+        'p.lead',
+        {},
+        story ? story.data && sentence(story.data) : t('Holders, trees and the causes of ends need Tenure. This cluster runs etcd.'),
+      ),
       facts([
         [t('Holder'), lease.holder && data(lease.holder)],
         [t('Resource'), lease.claims && resources(lease)],
@@ -61,7 +70,12 @@ function details(lease, at, view) {
       panel(
         lease.end ? t('Deleted keys') : t('Keys'),
         key_count === 0 && empty(t('No key is attached to this lease.'), lease.end ? '' : `tenure put KEY VALUE --lease ${lease.id}`),
-        keys.length > 0 && h('ul.rows', {}, keys.map((key) => h('li.mono', {}, lease.end ? data(key) : link('key', { key }, key)))),
+        keys.length > 0 &&
+          h(
+            'ul.rows',
+            {},
+            keys.map((key) => h('li.mono', {}, lease.end ? data(key) : link('key', { key }, key))),
+          ),
         key_count > keys.length && h('p.pager', {}, t('Keys that are not shown: {count}', { count: count(key_count - keys.length) })),
       ),
     ),
@@ -71,7 +85,9 @@ function details(lease, at, view) {
 
 /** @param {Explanation} explanation */
 function timeline(explanation) {
-  const moments = explanation.timeline.map((moment) => h(moment.kind === 'ended' ? 'li.marked' : 'li', {}, time(moment.at), h('span', {}, event(moment))));
+  const moments = explanation.timeline.map((moment) =>
+    h(moment.kind === 'ended' ? 'li.marked' : 'li', {}, time(moment.at), h('span', {}, event(moment))),
+  );
   return [h('ol.timeline', {}, moments), unknown(explanation).map((what) => h('p.note', {}, t('Unknown: {what}', { what })))];
 }
 
@@ -82,14 +98,20 @@ function tree(root, view) {
   if (!live.data?.length) return null;
   const all = live.data;
   /** @type {(lease: Lease, depth: number) => {lease: Lease, depth: number}[]} */
-  const below = (lease, depth) => [{ lease, depth }, ...all.filter((one) => one.parent === lease.id).flatMap((one) => below(one, depth + 1))];
+  const below = (lease, depth) => [
+    { lease, depth },
+    ...all.filter((one) => one.parent === lease.id).flatMap((one) => below(one, depth + 1)),
+  ];
   const rows = all.filter((lease) => !all.some((one) => one.id === lease.parent)).flatMap((lease) => below(lease, 0));
   const bar = root.end ? null : leaseBars(all, live.at);
   return panel(
     t('Children'),
     list(live, view, null, () =>
       table(rows, ({ lease }) => lease.id, [
-        [t('Lease'), ({ lease, depth }) => [h('span.branch', { 'aria-hidden': 'true' }, `${'  '.repeat(Math.min(depth, 8))}└ `), leaseLink(lease.id)]],
+        [
+          t('Lease'),
+          ({ lease, depth }) => [h('span.branch', { 'aria-hidden': 'true' }, `${'  '.repeat(Math.min(depth, 8))}└ `), leaseLink(lease.id)],
+        ],
         [t('Holder'), ({ lease }) => data(lease.holder)],
         [t('State'), ({ lease }) => stateBadge(lease.state ?? ''), 'wide'],
         bar !== null && [t('Time left'), ({ lease }) => bar(lease), 'wide.timer'],

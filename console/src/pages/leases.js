@@ -39,7 +39,10 @@ export function leases(view) {
     pending: 'for i in 1 2; do tenure lease grant 30s --on locks/demo; done',
     late: 'tenure lease grant 1s --grace 1m',
   };
-  const ifEmpty = empty(holder ? t('No lease matches.') : t('There are no such leases.'), holder ? '' : (fillings[state] ?? 'tenure lease grant 2s'));
+  const ifEmpty = empty(
+    holder ? t('No lease matches.') : t('There are no such leases.'),
+    holder ? '' : (fillings[state] ?? 'tenure lease grant 2s'),
+  );
   const flags = state === 'ended' ? ' --ended' : state && ` --state ${quoted(state)}`;
   return {
     title: t('Leases'),

@@ -66,7 +66,10 @@ export function lock(view) {
     above: [t('Locks'), href('locks')],
     command: `tenure lock who ${operand(name)}`,
     body: [
-      panel(t('Holder and queue'), list(queue, view, free, (rows) => queueTable(name, rows, queue.at))),
+      panel(
+        t('Holder and queue'),
+        list(queue, view, free, (rows) => queueTable(name, rows, queue.at)),
+      ),
       panel(t('Recent holders'), list(history, null, empty(t('The history has no earlier holder.')), holders)),
     ],
   };
@@ -96,7 +99,12 @@ function holders(all) {
       end?.cause === 'not_renewed' ? 'li.marked' : 'li',
       { 'data-key': `${token} ${lease}` },
       h('span.muted', {}, t('token {token}', { token })),
-      h('span', {}, link('lease', { id: lease }, holder || lease), h('span.muted', {}, ' · ', outcome, until && [' · ', time(until)], took)),
+      h(
+        'span',
+        {},
+        link('lease', { id: lease }, holder || lease),
+        h('span.muted', {}, ' · ', outcome, until && [' · ', time(until)], took),
+      ),
     );
   };
   return h('ol.timeline', {}, all.map(entry));

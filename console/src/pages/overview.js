@@ -53,8 +53,16 @@ function tiles() {
       tile(href('leases', { state: 'pending' }), t('Pending'), leases && count(leases.pending)),
       tile(href('leases', { state: 'late' }), t('Late'), leases && count(leases.late)),
     ],
-    tile(href('cluster'), t('Members'), cluster && [cluster.members.filter((one) => one.status).length, h('small', {}, ` / ${cluster.members.length}`)]),
-    tile(href('keys'), t('Store'), status && [size(status.db_size_in_use), status.db_size_quota ? h('small', {}, ` / ${size(status.db_size_quota)}`) : null]),
+    tile(
+      href('cluster'),
+      t('Members'),
+      cluster && [cluster.members.filter((one) => one.status).length, h('small', {}, ` / ${cluster.members.length}`)],
+    ),
+    tile(
+      href('keys'),
+      t('Store'),
+      status && [size(status.db_size_in_use), status.db_size_quota ? h('small', {}, ` / ${size(status.db_size_quota)}`) : null],
+    ),
   );
 }
 
@@ -73,10 +81,18 @@ function attention() {
     ...(locks?.data ?? []).filter((lock) => lock.waiting >= LONG_QUEUE).map(ofLock),
   ];
   const reads = [summary(), services, jobs, late, locks].filter((live) => live !== null);
-  const unknown = reads.some((live) => live.error && live.data === undefined) && h('p.note', {}, t('Some of the data cannot be read, so this list may be incomplete.'));
+  const unknown =
+    reads.some((live) => live.error && live.data === undefined) &&
+    h('p.note', {}, t('Some of the data cannot be read, so this list may be incomplete.'));
   if (concerns.length === 0) return unknown || empty(reads.every((live) => live.data) ? t('Nothing needs attention.') : t('Loading…'));
   const row = (/** @type {Concern} */ { tone, kind, href, name, detail }) =>
-    h('li.inline', { 'data-key': kind + href + name }, h('span.kind', {}, badge(tone, kind)), h('a.grow', { href }, h('bdi', {}, name)), h('span.muted', {}, detail));
+    h(
+      'li.inline',
+      { 'data-key': kind + href + name },
+      h('span.kind', {}, badge(tone, kind)),
+      h('a.grow', { href }, h('bdi', {}, name)),
+      h('span.muted', {}, detail),
+    );
   return [h('ul.rows', {}, concerns.map(row)), unknown];
 }
 
@@ -98,7 +114,13 @@ function ofCluster() {
 /** @param {Service} service @returns {Concern} */
 function ofService({ service, healthy, critical, late, maintenance }) {
   const detail = t('{healthy} of {all} healthy', { healthy, all: healthy + critical + late + maintenance });
-  return { tone: critical || !healthy ? 'bad' : 'warn', kind: t('Service'), href: href('service', { name: service }), name: shown(service), detail };
+  return {
+    tone: critical || !healthy ? 'bad' : 'warn',
+    kind: t('Service'),
+    href: href('service', { name: service }),
+    name: shown(service),
+    detail,
+  };
 }
 
 /** @param {Job} job @returns {Concern[]} */
@@ -106,22 +128,37 @@ function ofJob({ job, last_result, missed_count, runners }) {
   const [tone, failure] = last_result ? result(last_result) : [];
   const missed = missed_count > 0 && t('missed: {count}', { count: count(missed_count) });
   const detail = runners?.length === 0 ? t('nobody runs it') : tone === 'bad' ? failure : missed;
-  return detail ? [{ tone: detail === missed ? 'warn' : 'bad', kind: t('Job'), href: href('job', { name: job }), name: shown(job), detail }] : [];
+  return detail
+    ? [{ tone: detail === missed ? 'warn' : 'bad', kind: t('Job'), href: href('job', { name: job }), name: shown(job), detail }]
+    : [];
 }
 
 /** @param {Lease} lease @param {number} at @returns {Concern} */
 function ofLease(lease, at) {
-  return { tone: 'warn', kind: t('Late'), href: href('lease', { id: lease.id }), name: shown(lease.holder ?? lease.id), detail: leaseBar(lease, at) };
+  return {
+    tone: 'warn',
+    kind: t('Late'),
+    href: href('lease', { id: lease.id }),
+    name: shown(lease.holder ?? lease.id),
+    detail: leaseBar(lease, at),
+  };
 }
 
 /** @param {Lock} lock @returns {Concern} */
 function ofLock({ name, waiting }) {
-  return { tone: 'info', kind: t('Queue'), href: href('lock', { name }), name: shown(name), detail: t('{count} waiting', { count: count(waiting) }) };
+  return {
+    tone: 'info',
+    kind: t('Queue'),
+    href: href('lock', { name }),
+    name: shown(name),
+    detail: t('{count} waiting', { count: count(waiting) }),
+  };
 }
 
 /** @param {Live<Lease[]>} live */
 function recent(live) {
-  if (!live.data?.length) return list(live, null, empty(t('No lease has expired yet.'), 'tenure lease grant 2s --holder worker-1'), () => null);
+  if (!live.data?.length)
+    return list(live, null, empty(t('No lease has expired yet.'), 'tenure lease grant 2s --holder worker-1'), () => null);
   return table(live.data, (lease) => [lease.id, lease.end?.at], [
     [t('Holder'), (lease) => (lease.holder ? link('lease', { id: lease.id }, lease.holder) : leaseLink(lease.id)), 'clip'],
     [t('Resource'), (lease) => data(lease.claims?.[0]?.resource ?? lease.keys?.[0]), 'wide.clip'],

@@ -28,7 +28,11 @@ export function search(view) {
   const section = (title, more, live, draw) => {
     reads.push(live);
     const link = live.headers.has('Tenure-Next-Page') && h('p.pager', {}, h('a', { href: more }, t('Show all')));
-    return live.data !== undefined && live.data.length > 0 && h('div', { 'data-key': title + more }, panel(title, draw(live.data, live.at), link));
+    return (
+      live.data !== undefined &&
+      live.data.length > 0 &&
+      h('div', { 'data-key': title + more }, panel(title, draw(live.data, live.at), link))
+    );
   };
   const isId = /^[0-9a-f]{16}$/i.test(prefix);
   const sections = prefix && [
@@ -45,7 +49,9 @@ export function search(view) {
     section(t('Keys'), href('keys', { prefix }), read(url('keys', { prefix, limit }), keys(prefix)), (rows) => keyTable(rows)),
   ];
   const isDone = reads.every((live) => live.data || live.error);
-  const nothing = isDone ? t('Nothing begins with this text. Search matches the beginnings of holders, names and keys, and whole lease IDs.') : t('Loading…');
+  const nothing = isDone
+    ? t('Nothing begins with this text. Search matches the beginnings of holders, names and keys, and whole lease IDs.')
+    : t('Loading…');
   return {
     title: t('Search: {text}', { text: shown(prefix) }),
     command: isId ? `tenure lease get ${prefix}` : `tenure get --keys-only --prefix ${operand(prefix)}`,

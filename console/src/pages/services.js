@@ -88,7 +88,10 @@ function actions(instance) {
   /** @type {(words: Parameters<typeof confirm>[0], method: string, below: string) => () => void} */
   const act = (words, method, below) => () => {
     // The agent refuses if another process has taken the place of this one since the dialog opened.
-    const seen = get(url('key', { key: keyOf(instance) })).then(({ data }) => data.lease, () => null);
+    const seen = get(url('key', { key: keyOf(instance) })).then(
+      ({ data }) => data.lease,
+      () => null,
+    );
     confirm(words, async (reason) =>
       send(method, url(route + below, { lease: await seen }), { json: reason ? { reason } : undefined }).catch(conflictAsChange),
     );

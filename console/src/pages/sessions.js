@@ -34,7 +34,11 @@ export function sessions(view) {
     ...page,
     title: t('Sessions of {user}', { user: shown(user) }),
     actions: Boolean(live.data?.length) && button(t('End all'), () => endAll(user), { kind: 'danger' }),
-    body: panel(null, toolbar, list(live, view, ifEmpty, (rows) => sessionTable(rows, live.at))),
+    body: panel(
+      null,
+      toolbar,
+      list(live, view, ifEmpty, (rows) => sessionTable(rows, live.at)),
+    ),
   };
 }
 
@@ -53,10 +57,14 @@ export function usersWith(start, limit, page) {
 /** @param {Folder[]} rows */
 export function userTable(rows) {
   const name = (/** @type {Folder} */ { prefix }) => String(prefix).slice(INDEX.length, -1).replaceAll('%2F', '/').replaceAll('%25', '%');
-  return table(rows.filter((row) => typeof row.prefix === 'string'), name, [
-    [t('User'), (row) => link('sessions', { user: name(row) }, name(row))],
-    [t('Sessions'), (row) => row.count, 'number.tight'],
-  ]);
+  return table(
+    rows.filter((row) => typeof row.prefix === 'string'),
+    name,
+    [
+      [t('User'), (row) => link('sessions', { user: name(row) }, name(row))],
+      [t('Sessions'), (row) => row.count, 'number.tight'],
+    ],
+  );
 }
 
 /** @param {Session[]} rows @param {number} at */
@@ -75,7 +83,9 @@ function sessionTable(rows, at) {
 /** @param {Session} session */
 function end({ id, user }) {
   const text = t('{user} must sign in again on this device.', { user: shown(user) });
-  confirm({ title: t('End this session?'), text, verb: t('End'), done: t('The session has ended.') }, () => send('DELETE', `sessions/${id}`));
+  confirm({ title: t('End this session?'), text, verb: t('End'), done: t('The session has ended.') }, () =>
+    send('DELETE', `sessions/${id}`),
+  );
 }
 
 /** @param {string} user */

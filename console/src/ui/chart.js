@@ -57,6 +57,11 @@ export function chart(series, title) {
       h('line', { x1: 0, x2: 300, y1: 62, y2: 62 }),
       last && [h('path.area', { d: `${line}V62H${x(points[0].at)}Z` }), h('path', { d: line })],
     ),
-    h('div.axis', {}, h('span', {}, t('last {time}', { time: duration(Math.min(SPAN_MS, Math.round(span / 5000) * 5000)) })), h('span', {}, last && t('peak {rate}/s', { rate: shown(Math.max(...points.map(({ rate }) => rate))) }))),
+    h(
+      'div.axis',
+      {},
+      h('span', {}, t('last {time}', { time: duration(Math.min(SPAN_MS, Math.round(span / 5000) * 5000)) })),
+      h('span', {}, last && t('peak {rate}/s', { rate: shown(Math.max(...points.map(({ rate }) => rate))) })),
+    ),
   );
 }

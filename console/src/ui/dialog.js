@@ -55,7 +55,11 @@ export function ask(title, first, { isWide = false } = {}) {
   function draw() {
     const refusal = failure instanceof Refusal ? failure : undefined;
     const other = refusal?.status === 412 && step.ifChanged ? step.ifChanged : step.other;
-    const submit = h(step.isDangerous ? 'button.danger.filled' : 'button.primary', { 'data-key': 'submit', 'aria-busy': String(isBusy) }, step.verb);
+    const submit = h(
+      step.isDangerous ? 'button.danger.filled' : 'button.primary',
+      { 'data-key': 'submit', 'aria-busy': String(isBusy) },
+      step.verb,
+    );
     patch(
       dialog,
       h(
@@ -64,7 +68,13 @@ export function ask(title, first, { isWide = false } = {}) {
         h('h2', { id: 'dialog-title' }, title),
         h('div.fields', {}, step.body),
         h('p.failure', { role: 'alert' }, refusal ? why(refusal) : failure?.message),
-        h('div.buttons', {}, button(t('Cancel'), () => dialog.close()), other && button(other[0], () => attempt(other[1])), submit),
+        h(
+          'div.buttons',
+          {},
+          button(t('Cancel'), () => dialog.close()),
+          other && button(other[0], () => attempt(other[1])),
+          submit,
+        ),
       ),
     );
   }

@@ -46,7 +46,12 @@ export function staleness() {
   const isLate = status.data !== undefined && performance.now() - status.at > STALE_AFTER_MS && !document.hidden;
   const oldest = failed ?? (isLate ? status : null);
   const age = oldest ? performance.now() - oldest.at : 0;
-  return oldest && { age: duration(Math.max(1000, Math.floor(age / 1000) * 1000)), why: oldest.error ? why(oldest.error) : t('Waiting for an answer.') };
+  return (
+    oldest && {
+      age: duration(Math.max(1000, Math.floor(age / 1000) * 1000)),
+      why: oldest.error ? why(oldest.error) : t('Waiting for an answer.'),
+    }
+  );
 }
 
 /** @param {View} view @param {Page} page @param {() => void} redraw */
@@ -79,7 +84,11 @@ export function frame(view, page, redraw) {
       h(
         'div.settings',
         {},
-        h('button', { type: 'button', lang: isChinese() ? 'en' : 'zh-CN', onclick: changing(switchLanguage) }, isChinese() ? 'English' : '中文'),
+        h(
+          'button',
+          { type: 'button', lang: isChinese() ? 'en' : 'zh-CN', onclick: changing(switchLanguage) },
+          isChinese() ? 'English' : '中文',
+        ),
         button(t('Theme'), changing(switchTheme)),
         token() && button(t('Sign out'), signOut),
       ),
@@ -105,7 +114,11 @@ function connection(isStale) {
   const { data, error } = summary();
   // The tokens for sessions and for applications may not read the summary.
   if (isStale || (error && error.status !== 403)) return h('span.connection.bad', { role: 'status' }, t('Not connected'));
-  return h('span.connection.good', { role: 'status' }, data ? (data.is_tenure ? t('Connected') : `${t('Connected')} · etcd ${data.version}`) : '');
+  return h(
+    'span.connection.good',
+    { role: 'status' },
+    data ? (data.is_tenure ? t('Connected') : `${t('Connected')} · etcd ${data.version}`) : '',
+  );
 }
 
 /** @param {Page} page */
@@ -131,7 +144,13 @@ export function signIn() {
   const form = h(
     'form.fields.narrow',
     { onsubmit },
-    h('p', {}, t('The console needs a token. Open the whole URL that `tenure console` has printed, or paste the admin token or the read token of the agent.')),
+    h(
+      'p',
+      {},
+      t(
+        'The console needs a token. Open the whole URL that `tenure console` has printed, or paste the admin token or the read token of the agent.',
+      ),
+    ),
     input('token', t('Access token'), { required: true, type: 'password' }),
     h('p.failure', { role: 'alert' }, token() && t('The agent does not know this token.')),
     h('div', {}, h('button.primary', {}, t('Sign in'))),

@@ -69,7 +69,11 @@ export const panel = (title, ...children) => h('section.panel', {}, title && h('
 /** Names with their values. Those without a value are left out. @param {[string, Child][]} pairs */
 export function facts(pairs) {
   const known = pairs.filter(([, value]) => value || value === 0);
-  return h('dl.facts', {}, known.map(([name, value]) => h('div', {}, h('dt', {}, name), h('dd', {}, value))));
+  return h(
+    'dl.facts',
+    {},
+    known.map(([name, value]) => h('div', {}, h('dt', {}, name), h('dd', {}, value))),
+  );
 }
 
 /** @param {string} text */

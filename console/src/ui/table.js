@@ -28,7 +28,11 @@ export function table(rows, key, all) {
     return cell;
   };
   const row = (/** @type {T} */ one) =>
-    h('tr', { 'data-key': JSON.stringify(key(one)) }, columns.map(([, cell, classes]) => td(cell(one), classes)));
+    h(
+      'tr',
+      { 'data-key': JSON.stringify(key(one)) },
+      columns.map(([, cell, classes]) => td(cell(one), classes)),
+    );
   return h('table', {}, h('thead', {}, h('tr', {}, headings)), h('tbody', {}, rows.map(row)));
 }
 
@@ -53,7 +57,9 @@ export function list(live, view, ifEmpty, draw) {
       view.text('page') && h('a', { href: view.with({}) }, t('First page')),
       next && h('a', { href: view.with({ page: next }), rel: 'next' }, t('Next page')),
     ];
-    const pager = links ? links.some(Boolean) && h('nav.pager', { 'aria-label': t('Pages') }, links) : next && h('p.pager', {}, t('There are more.'));
+    const pager = links
+      ? links.some(Boolean) && h('nav.pager', { 'aria-label': t('Pages') }, links)
+      : next && h('p.pager', {}, t('There are more.'));
     return [rows.length > 0 ? draw(rows) : ifEmpty, pager];
   });
 }

@@ -2,12 +2,19 @@
 
 import axe from 'axe-core';
 
-const [DESKTOP, PHONE] = [{ width: 1280, height: 800 }, { width: 390, height: 844 }];
+const [DESKTOP, PHONE] = [
+  { width: 1280, height: 800 },
+  { width: 390, height: 844 },
+];
 
 async function violations(page, options) {
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
   return page.evaluate(async (more) => {
-    const result = await window.axe.run(document.querySelector('dialog') ?? document, { preload: false, resultTypes: ['violations'], ...more });
+    const result = await window.axe.run(document.querySelector('dialog') ?? document, {
+      preload: false,
+      resultTypes: ['violations'],
+      ...more,
+    });
     const serious = result.violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
     return serious.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.target}: ${node.any[0]?.message ?? node.html}`));
   }, options);

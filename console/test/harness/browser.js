@@ -14,13 +14,21 @@ export const launch = () => chromium.launch({ executablePath: program('CHROMIUM_
 /** A profile with its own storage. `problems` collects what must never happen on any page. */
 export async function profile(browser, site, options = {}) {
   const { origin } = new URL(site.url);
-  const context = await browser.newContext({ locale: 'en-US', viewport: { width: 1280, height: 800 }, reducedMotion: 'reduce', ...options });
+  const context = await browser.newContext({
+    locale: 'en-US',
+    viewport: { width: 1280, height: 800 },
+    reducedMotion: 'reduce',
+    ...options,
+  });
   const problems = [];
   context.setDefaultTimeout(DEADLINE_MS);
   context.on('weberror', (error) => problems.push(`exception: ${error.error().stack}`));
   context.on('request', (request) => new URL(request.url()).origin === origin || problems.push(`another host: ${request.url()}`));
   // Chromium logs each violation of the content security policy, and also each response with an error status.
-  context.on('console', (message) => message.type() !== 'error' || message.text().startsWith('Failed to load resource') || problems.push(message.text()));
+  context.on(
+    'console',
+    (message) => message.type() !== 'error' || message.text().startsWith('Failed to load resource') || problems.push(message.text()),
+  );
   if (process.env.CONSOLE_FROM_DISK) await fromDisk(context, origin);
   return { context, problems };
 }
@@ -67,7 +75,8 @@ export async function attempt(page, fields = {}) {
   await gone(dialog(page).locator('[aria-busy=true]'));
   for (const [name, text] of Object.entries(fields)) await field(page, name).fill(text);
   await dialog(page).locator('[data-key=submit]').click();
-  const outcome = () => !document.querySelector('dialog [aria-busy=true]') && [document.querySelector('dialog [role=alert]')?.textContent ?? ''];
+  const outcome = () =>
+    !document.querySelector('dialog [aria-busy=true]') && [document.querySelector('dialog [role=alert]')?.textContent ?? ''];
   const [failure] = await until('the end of the action', () => page.evaluate(outcome));
   return failure;
 }

@@ -46,7 +46,10 @@ export class Cluster {
         `--initial-cluster=${plans.map((one) => `${one.name}=${one.peer}`).join(',')}`,
         ...flags,
       ];
-      return Object.assign(etcd ? new Daemon(program('ETCD_BIN'), args) : new Daemon(TENURE, ['serve', ...SMALL_FILES, ...args]), { name, url });
+      return Object.assign(etcd ? new Daemon(program('ETCD_BIN'), args) : new Daemon(TENURE, ['serve', ...SMALL_FILES, ...args]), {
+        name,
+        url,
+      });
     };
     const cluster = new Cluster(plans.map(start), env);
     await cluster.whole();
