@@ -11,6 +11,7 @@ usage() {
 
 		environment:
 		  TENURE_BIN          use this tenure binary instead of building one
+		  GZIP_LEVEL          from 1, the fastest, to 9, the smallest (default: 9)
 		  SOURCE_DATE_EPOCH   modification time of the files in seconds (default: time of the last commit)
 
 		Prints the path and the size of the archive.
@@ -59,6 +60,6 @@ chmod -R u=rwX,go=rX "$work/$name"
 
 archive="$name.tar.gz"
 "$tar" --create --directory "$work" --format=gnu --sort=name --owner=0 --group=0 --numeric-owner \
-	--mtime="@${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}" "$name" | gzip --no-name --best >"$out/$archive"
+	--mtime="@${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}" "$name" | gzip --no-name "-${GZIP_LEVEL:-9}" >"$out/$archive"
 (cd "$out" && "${sha256[@]}" "$archive" >"$archive.sha256")
 echo "$out/$archive: $(($(wc -c <"$out/$archive"))) bytes"

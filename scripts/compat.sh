@@ -143,7 +143,7 @@ for server in $servers; do
 				recipes "$1" >"$log" 2>&1
 				return
 			fi
-			(cd "$root/compat/go/$folder" && COMPAT_MEMBERS="$members" COMPAT_KILLS="$kills" TMPDIR="$tests" nice ${interruptible[@]+"${interruptible[@]}"} "$tests/$folder.test" -test.v -test.timeout 15m \
+			(cd "$root/compat/go/$folder" && COMPAT_MEMBERS="$members" COMPAT_KILLS="$kills" TMPDIR="$tests" ${interruptible[@]+"${interruptible[@]}"} "$tests/$folder.test" -test.v -test.timeout 15m \
 				-test.parallel "$1" ${select[@]+"${select[@]}"}) >"$log" 2>&1
 		}
 		status=0

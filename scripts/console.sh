@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
 # Checks, tests and measures the web console.
 #
-#   scripts/console.sh check              types and lints
+#   scripts/console.sh install            only installs the packages, which the other commands also do
+#   scripts/console.sh check              types, lints and format
+#   scripts/console.sh format             formats the code
 #   scripts/console.sh test               all tests, in Chromium with real servers and agents
 #   scripts/console.sh test keys live     only these files of console/test; options such as --test-name-pattern=… go to Node
 #   scripts/console.sh bench              the performance targets, with a release build; --help lists the options
@@ -56,9 +58,10 @@ run_tests() {
 }
 
 case "${1:-}" in
-check)
+install) packages ;;
+check | format)
 	packages
-	(cd console && npm run --silent check)
+	(cd console && npm run --silent "$1")
 	;;
 test)
 	packages
@@ -70,5 +73,5 @@ bench)
 	programs release
 	node console/test/bench.js "${@:2}"
 	;;
-*) echo "usage: scripts/console.sh check | test [FILE…] | bench [OPTION…]" >&2 && exit 2 ;;
+*) echo "usage: scripts/console.sh install | check | format | test [FILE…] | bench [OPTION…]" >&2 && exit 2 ;;
 esac

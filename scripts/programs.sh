@@ -91,8 +91,4 @@ if [ -z "${TENURE_BIN:-}" ]; then
 	TENURE_BIN="${CARGO_TARGET_DIR:-$root/target}/release/tenure"
 fi
 
-# If we may, use our own network. Then no other program can take a port between the stop and the start of a server.
-isolated=(unshare --net --ipc sh -c 'ip link set lo up && exec "$@"' sh)
-"${isolated[@]}" true 2>/dev/null || isolated=(env)
-
-TMPDIR="$scratch" "${isolated[@]}" python3 -B -m pytest --tenure="$TENURE_BIN" "${files[@]}" "$@"
+TMPDIR="$scratch" "$root/scripts/isolated.sh" python3 -B -m pytest --tenure="$TENURE_BIN" "${files[@]}" "$@"

@@ -18,4 +18,5 @@ diff -ru tenurepb "$generated/tenurepb" || { echo "error: run clients/go/generat
 
 # The test of the guide installs the library from this machine's downloads. It needs more go.mod files than a build does.
 go mod graph >/dev/null
-go test -race -count 1 -parallel 4 "$@" .
+# `go vet` has checked more than `go test` would, which would analyze all dependencies again.
+../../scripts/isolated.sh go test -race -vet=off -count 1 -parallel 4 "$@" .

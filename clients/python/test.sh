@@ -9,4 +9,4 @@ bin="$(../../scripts/install.sh pip requirements.txt)"
 "$bin/ruff" format --check --quiet
 "$bin/mypy" --strict
 ./generate.sh --check
-"$bin/pytest" -q "$@"
+../../scripts/isolated.sh "$bin/pytest" -q "$@"

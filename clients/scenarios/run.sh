@@ -24,7 +24,8 @@ for language in ${TENURE_LANGUAGES:-rust go python}; do
 		command=("$target/debug/examples/driver")
 		;;
 	go)
-		nice go build -C "$root/clients/go" -race -o "$scratch/go-driver" ./internal/driver
+		# With the flags of clients/go/test.sh, Go reuses what it has compiled.
+		nice go build -C "$root/clients/go" -trimpath -race -o "$scratch/go-driver" ./internal/driver
 		# By default, the race detector delays each exit by a second.
 		command=(env "GORACE=halt_on_error=1 atexit_sleep_ms=0" "$scratch/go-driver")
 		;;
@@ -39,8 +40,4 @@ if [ -z "${TENURE_BIN:-}" ]; then
 	TENURE_BIN="$target/debug/tenure"
 fi
 
-# If we may, use our own network. Then no other program can take a port between the stop and the start of a server.
-isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' sh)
-"${isolated[@]}" true 2>/dev/null || isolated=(env)
-
-TMPDIR="$scratch" "${isolated[@]}" "$bin/python" -B -m pytest --tenure="$TENURE_BIN" "${drivers[@]}" "$@"
+TMPDIR="$scratch" "$root/scripts/isolated.sh" "$bin/python" -B -m pytest --tenure="$TENURE_BIN" "${drivers[@]}" "$@"

@@ -16,10 +16,6 @@ from waiting import wait_for
 class Servers(Cluster):
     _failed: Member | None = None
 
-    @property
-    def addresses(self) -> list[str]:
-        return [member.address for member in self.members]
-
     def pick(self, role: str) -> Member:
         """Returns the `leader`, or a `follower`."""
 

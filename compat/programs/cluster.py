@@ -48,6 +48,10 @@ class Cluster:
         self.directory = Path(tempfile.mkdtemp(prefix="cluster-", dir=self.processes.directory))
 
     @property
+    def addresses(self) -> list[str]:
+        return [member.address for member in self.members]
+
+    @property
     def endpoints(self) -> str:
         return ",".join(member.client_url for member in self.members)
 

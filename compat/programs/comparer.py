@@ -89,7 +89,7 @@ def _values(path: str, old: Any, new: Any, is_shape: bool) -> Iterator[str]:
             else:
                 yield f"{path}.{name} is missing"
     elif isinstance(old, list) and isinstance(new, list) and (len(old) == len(new) or (is_shape and old and new)):
-        for at, (was, now) in enumerate(zip(old, new)):
+        for at, (was, now) in enumerate(zip(old, new, strict=False)):
             yield from _values(f"{path}[{at}]", was, now, is_shape)
     elif old != new or type(old) is not type(new):
         yield f"{path}: {old!r} became {new!r}"

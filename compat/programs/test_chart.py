@@ -357,7 +357,7 @@ def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane,
     for script in (restart, upgrade):
         old = [kubelet.pod(name) for name in MEMBERS]
         plane.sh(script)
-        for name, pod in zip(MEMBERS, old):
+        for name, pod in zip(MEMBERS, old, strict=True):
             assert [process.wait() for process in pod.runs] == [0]
             assert kubelet.pod(name) is not pod
         load.wait_for_progress()

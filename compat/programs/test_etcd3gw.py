@@ -20,7 +20,7 @@ def test_etcd3gw_passes_its_own_tests(one_member, monkeypatch):
     monkeypatch.setenv("TOOZ_TEST_HTTP_URL", url)
     monkeypatch.setenv("TOOZ_TEST_ETCD_PORT", url.rpartition(":")[2])
     module = importlib.import_module("etcd3gw.tests.test_etcd3gw")
-    assert module.ETCD_URL == url and url.endswith(f":{module.ETCD_PORT}")
+    assert url == module.ETCD_URL and url.endswith(f":{module.ETCD_PORT}")
     watching = wait_for_watches_instead_of_sleeping(module, monkeypatch)
 
     result = unittest.TestResult()

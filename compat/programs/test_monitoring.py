@@ -54,7 +54,7 @@ class Monitored:
 
         config = yaml.safe_load(re.search(r"```yaml\n(.*?)```", SETUP, re.DOTALL)[1])
         config["global"] = {"evaluation_interval": "1s"}
-        for job, targets in zip(config["scrape_configs"], ([member.address for member in self.cluster.members], [self.agent])):
+        for job, targets in zip(config["scrape_configs"], (self.cluster.addresses, [self.agent]), strict=True):
             job.update(scrape_interval="2s", static_configs=[{"targets": targets}])
         (directory / "prometheus.yaml").write_text(yaml.safe_dump(config))
         shutil.copy(MONITORING / "alerts.yaml", directory)

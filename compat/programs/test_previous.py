@@ -33,11 +33,11 @@ def compare(processes: Processes, case: Case, old: Path, new: Path) -> Iterator[
     ports = [free_port() for _ in range(PORT_COUNT)]
     for variant in case.variants:
         before = record(processes, case, variant, old, old, ports)
-        for step, result in zip(case.steps, before):
+        for step, result in zip(case.steps, before, strict=True):
             if "new" not in step.marks and (text := surprise(step, result)):
                 yield step, f"{variant}, old program: {text}"
         for name, client in ("new client", new), ("old client", old):
-            for step, was, now in zip(case.steps, before, record(processes, case, variant, client, new, ports)):
+            for step, was, now in zip(case.steps, before, record(processes, case, variant, client, new, ports), strict=True):
                 if not step.marks & {"setup", "new"}:
                     yield from ((step, f"{variant}, {name}: {text}") for text in differences(step, variant, was, now))
                 elif (client == new or "setup" in step.marks) and (text := surprise(step, now)):

@@ -26,13 +26,13 @@ LEASE_OR_MEMBER = re.compile(r"\b([0-9a-f]{16}|n[123])\b")
 
 
 def test_the_tutorial_prints_what_it_shows(processes):
-    commands, shown = zip(*steps(PAGE.read_text()))
+    commands, shown = zip(*steps(PAGE.read_text()), strict=True)
     printed = run_in_one_shell(processes, commands)
 
     assert comparable(printed) == comparable(shown)
 
     # The comparison ignores times, but the last lesson is about them.
-    (failover,) = (output for block, output in zip(commands, printed) if "leader" in block)
+    (failover,) = (output for block, output in zip(commands, printed, strict=True) if "leader" in block)
     before, after = map(float, re.findall(r"active +([\d.]+)s +1m ", failover))
     assert before < 55 and after <= before + 1, "the lease keeps its remaining TTL"
     assert not list((processes.directory / "tmp").iterdir()), "the tutorial deletes its files"

@@ -5,17 +5,20 @@ import signal
 import subprocess
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 
+import cluster
 import pytest
-from ports import free_address
+from processes import Processes
 
 import tenure
 
 PACKAGE = Path(__file__).resolve().parents[1]
 ROOT = PACKAGE.parents[1]
-BIN = os.environ.get("TENURE_BIN", str(ROOT / "target/debug/tenure"))
+BIN = os.path.abspath(os.environ.get("TENURE_BIN", ROOT / "target/debug/tenure"))
 PATIENCE = 60
+LIGHT = ["--unsafe-no-fsync", "--bcrypt-cost=4", "--wal-segment-bytes=8388608", "--ballast-bytes=0"]
 
 
 def until(condition):
@@ -36,64 +39,53 @@ def python(code, *arguments, path=PACKAGE / "src", **env):
     return done.stdout
 
 
-class Cluster:
+class Cluster(cluster.Cluster):
+    """Runs inside a `with` block. Only clients use the scheme, not members."""
+
     def __init__(self, folder, size=1, flags=(), scheme="http", cli_flags=()):
-        self.endpoints = [free_address() for _ in range(size)]
-        self.cli_flags = list(cli_flags)
-        peers = [f"http://{free_address()}" for _ in range(size)]
-        everyone = ",".join(f"n{at}={peer}" for at, peer in enumerate(peers))
-        self.commands = [
-            [
-                *(BIN, "serve", f"--name=n{at}", f"--data-dir={folder}/n{at}", f"--initial-cluster={everyone}"),
-                *(f"--listen-client-urls={scheme}://{self.endpoints[at]}", f"--listen-peer-urls={peer}"),
-                *(f"--initial-advertise-peer-urls={peer}", "--unsafe-no-fsync", "--bcrypt-cost=4", "--log-level=error"),
-                *("--wal-segment-bytes=8388608", "--ballast-bytes=0"),
-                *flags,
-            ]
-            for at, peer in enumerate(peers)
-        ]
-        self.members = [subprocess.Popen(command) for command in self.commands]
+        # With this name, the program is a server.
+        (folder / "etcd").symlink_to(BIN)
+        members = [replace(one, client_url=f"{scheme}://{one.address}") for one in cluster.members(size)]
+        super().__init__(Processes(folder), folder / "etcd", members, [*LIGHT, *flags], cli_flags)
 
     def __enter__(self):
         try:
-            until(lambda: self.cli("get", "-p", "ready", check=False).returncode in (0, 3))
+            return self.start()
         except BaseException:
             self.__exit__()
             raise
-        return self
 
     def __exit__(self, *_):
-        for member in self.members:
-            member.kill()
-            member.wait()
+        self.processes.close()
 
     def cli(self, *arguments, check=True):
         patience = [f"--dial-timeout={PATIENCE}s", f"--command-timeout={PATIENCE}s"]
-        command = [BIN, "--endpoints", ",".join(self.endpoints), *patience, *self.cli_flags, *arguments]
+        command = [BIN, "--endpoints", self.endpoints, *patience, *self.client_flags, *arguments]
         done = subprocess.run(command, capture_output=True, text=True)
         assert not check or done.returncode == 0, done.stderr
         return done
 
     def pause(self, at=0):
-        self.members[at].send_signal(signal.SIGSTOP)
-        os.waitpid(self.members[at].pid, os.WUNTRACED)
+        child = self._running[self.members[at]].child
+        child.send_signal(signal.SIGSTOP)
+        os.waitpid(child.pid, os.WUNTRACED)
 
     def resume(self, at=0):
-        self.members[at].send_signal(signal.SIGCONT)
+        self._running[self.members[at]].child.send_signal(signal.SIGCONT)
 
-    def restart(self, at=0):
-        self.members[at].terminate()
-        self.members[at].wait()
-        self.members[at] = subprocess.Popen(self.commands[at])
+    def restart(self):
+        """Does not wait until the members are ready, so that the next request of a client must wait."""
+        self.stop()
+        self._running = {member: self._launch(member) for member in self.members}
 
     def client(self, timeout=PATIENCE, **options):
-        return tenure.Client(self.endpoints, timeout=timeout, **options)
+        return tenure.Client(self.addresses, timeout=timeout, **options)
 
 
 @pytest.fixture(scope="session")
 def server(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("server")) as cluster:
-        yield cluster
+    with Cluster(tmp_path_factory.mktemp("server")) as server:
+        yield server
 
 
 @pytest.fixture

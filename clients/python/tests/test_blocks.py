@@ -201,7 +201,7 @@ def test_a_full_store_accepts_writes_again_after_the_advice_of_its_error(tmp_pat
 
 def run(server: Cluster, scenario: Callable[[tenure.aio.Client], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with tenure.aio.Client(server.endpoints, timeout=PATIENCE) as aio:
+        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as aio:
             await scenario(aio)
 
     asyncio.run(main())

@@ -22,7 +22,7 @@ def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
             watch = other.watch("k")
             waiter = pool.submit(other.session(600).lock, "a")
             until(lambda: len(client.get_prefix("a/")) == 2)
-            cluster.pause(cluster.endpoints.index(other._core.cluster.current.endpoint))
+            cluster.pause(cluster.addresses.index(other._core.cluster.current.endpoint))
             deadline = lock._lease.deadline
             until(lambda: lock._lease.deadline > deadline + 1)
             lock.put("k", "v")

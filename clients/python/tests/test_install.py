@@ -36,11 +36,11 @@ import tenure
 with tenure.Client(sys.argv[1], timeout=60).lock("a", ttl=60):
     print(tenure.__file__)
 """
-    assert python(code, *server.endpoints, path=site).startswith(str(site))
+    assert python(code, *server.addresses, path=site).startswith(str(site))
 
 
 def test_the_examples_of_the_page_run(client, server):
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/python.md").read_text(), re.DOTALL)
-    code = "\n".join(examples).replace("127.0.0.1:2379", server.endpoints[0])
+    code = "\n".join(examples).replace("127.0.0.1:2379", server.addresses[0])
     expected = re.findall(r"print\(.*\)  # (.*)", code)
     assert expected and python(code).splitlines() == expected

@@ -153,7 +153,7 @@ def test_an_election(client):
 
 def run(server, scenario):
     async def main():
-        async with tenure.aio.Client(server.endpoints, timeout=PATIENCE) as aio:
+        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as aio:
             await scenario(aio)
 
     asyncio.run(main())

@@ -20,7 +20,7 @@ session = client.session(600)
     ],
 )
 def test_an_exit_without_close_is_silent_and_frees_the_locks(client, server, code):
-    python(OPEN + code, *server.endpoints)
+    python(OPEN + code, *server.addresses)
     assert client.leader("a") is None
 
 
@@ -35,7 +35,7 @@ async def main():
         print((await ours.get("k")).value)
 asyncio.run(main())
 """
-    assert python(code, *server.endpoints) == "b'v'\n"
+    assert python(code, *server.addresses) == "b'v'\n"
 
 
 def test_a_forked_child_leaves_the_session_of_its_parent_alone(client, server):
@@ -52,7 +52,7 @@ with client, session, session.lock("a") as lock:
     assert os.wait()[1] == 0
     lock.put("k", "still held")
 """
-    assert python(OPEN + code, *server.endpoints, GRPC_VERBOSITY="error") == "refused\n" * 5
+    assert python(OPEN + code, *server.addresses, GRPC_VERBOSITY="error") == "refused\n" * 5
     assert client.get("k").value == b"still held"
 
 
@@ -69,7 +69,7 @@ if os.fork() == 0:
     os._exit(0)
 assert os.wait()[1] == 0
 """
-    assert python(OPEN + code, *server.endpoints, GRPC_ENABLE_FORK_SUPPORT=support, GRPC_VERBOSITY="error") == "True\n"
+    assert python(OPEN + code, *server.addresses, GRPC_ENABLE_FORK_SUPPORT=support, GRPC_VERBOSITY="error") == "True\n"
 
 
 def test_workers_that_are_forked_first_open_their_own_clients(client, server):
@@ -81,12 +81,12 @@ with tenure.Client(sys.argv[1], timeout=60) as own, own.lock("a", ttl=60) as loc
 if name == "parent":
     assert os.wait()[1] == 0
 """
-    python(code, *server.endpoints)
+    python(code, *server.addresses)
     assert [client.get(name).value for name in ("child", "parent")] == [b"done", b"done"]
 
 
 def test_it_works_if_python_lacks_the_constant_of_the_clock(server):
-    python("import time; vars(time).pop('CLOCK_BOOTTIME', None)" + OPEN + "session.check()", *server.endpoints)
+    python("import time; vars(time).pop('CLOCK_BOOTTIME', None)" + OPEN + "session.check()", *server.addresses)
 
 
 @pytest.mark.parametrize("call", ["lock.release()", "session.close()", "client.close()"])
@@ -108,7 +108,7 @@ client._runner.post(gc.collect)
 with tenure.Client(sys.argv[1], timeout=60) as other, other.lock("a", ttl=60):
     print("free")
 """
-    assert python(OPEN + code, *server.endpoints) == "refused in tenure\nfree\n"
+    assert python(OPEN + code, *server.addresses) == "refused in tenure\nfree\n"
 
 
 def test_a_signal_handler_reads_a_cache_during_a_read(client, server):
@@ -120,7 +120,7 @@ signal.signal(signal.SIGUSR1, lambda *_: print(cache.get("k").value))
 with cache._mirror._guard:
     signal.raise_signal(signal.SIGUSR1)
 """
-    assert python(OPEN + code, *server.endpoints) == "b'v'\n"
+    assert python(OPEN + code, *server.addresses) == "b'v'\n"
 
 
 def test_a_signal_handler_makes_a_call_at_any_point_of_another_call(client, server):
@@ -136,4 +136,4 @@ client.put("k", "program")
 sys.settrace(None)
 print(len(revisions) > 10)
 """
-    assert python(OPEN + code, *server.endpoints) == "True\n"
+    assert python(OPEN + code, *server.addresses) == "True\n"

@@ -3,18 +3,29 @@
 //! For each bug, there is a seed that finds it quickly. If a change of the workload has altered that run, the test searches for another
 //! seed and prints it.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use tenure_sim::{Workload, run};
+use tenure_sim::{Workload, command, run};
 use tenure_state::bugs::Bug;
 
 const SEEDS_MAX: u64 = 300;
 /// Seeds of [`Workload::Pairs`] that differ by this have the same pair of faults.
 const PAIRS: u64 = 403;
 
-/// The guarantees that a run violates. A panic counts as a violated invariant.
+/// The guarantees that a run violates. Many tests need the same run, so each happens only once.
 fn broken(workload: Workload, seed: u64, bug: Option<Bug>) -> Vec<String> {
+    type Outcome = Arc<OnceLock<Vec<String>>>;
+    static OUTCOMES: Mutex<BTreeMap<String, Outcome>> = Mutex::new(BTreeMap::new());
+    let name = command(workload, seed, bug);
+    let outcome = Arc::clone(OUTCOMES.lock().expect("it does not panic").entry(name).or_default());
+    outcome.get_or_init(|| simulate(workload, seed, bug)).clone()
+}
+
+/// A panic counts as a violated invariant.
+fn simulate(workload: Workload, seed: u64, bug: Option<Bug>) -> Vec<String> {
     let run = catch_unwind(AssertUnwindSafe(|| run(workload, seed, bug, false)));
     match run {
         Ok(run) => run.violations.into_iter().map(|violation| violation.promise.to_owned()).collect(),

@@ -286,7 +286,7 @@ fn an_archive_contains_the_program_licences_and_protos() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/archive.sh");
     let mut archive = Command::new(script);
     archive.arg("--out").arg(dir.path()).env("TENURE_BIN", TENURE);
-    let mut archive = Process::start(archive.env("SOURCE_DATE_EPOCH", "0"));
+    let mut archive = Process::start(archive.env("SOURCE_DATE_EPOCH", "0").env("GZIP_LEVEL", "1"));
     wait_within(5 * PATIENCE, "the debug build is compressed", || !archive.is_running());
     assert!(archive.wait().success());
     let text = archive.stdout.rest();

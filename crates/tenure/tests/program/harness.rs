@@ -3,6 +3,7 @@
 //! | to | use |
 //! |---|---|
 //! | start one server, or several members | [`Server`], [`Cluster`] |
+//! | start them with fsync and frequent checkpoints | [`Server::start_durable`], [`Cluster::start_durable`] |
 //! | test how a server starts or exits | [`ServerProcess`] |
 //! | run a command, or get a client | [`Endpoints`] |
 //! | start an agent, and send it requests | [`Agent`], [`Request`] |

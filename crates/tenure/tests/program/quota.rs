@@ -73,7 +73,7 @@ fn a_quota_above_the_size_of_the_disk_gets_a_warning() {
 
 #[test]
 fn history_is_compacted_although_no_run_lasts_as_long_as_the_retention() {
-    let mut server = Server::start_with(&["--auto-compaction-retention=3s"]);
+    let mut server = Server::start_durable(&["--auto-compaction-retention=3s"]);
     put(&server, &["k", "k"]);
     let file = server.data_dir().join("retention");
     let saved_ms = || std::fs::read_to_string(&file).ok()?.lines().next()?.parse::<u64>().ok();

@@ -23,7 +23,7 @@ const SAMPLE: [&str; 12] = [
 #[test]
 fn a_sample_of_the_tests_passes_on_secured_clusters() {
     let mut command = program(env::current_exe().expect("a path"), &SAMPLE);
-    let mut tests = Process::start(command.arg("--test-threads=1").env(SECURED, "1"));
+    let mut tests = Process::start(command.arg("--test-threads=3").env(SECURED, "1"));
     wait_within(10 * PATIENCE, "the tests end", || !tests.is_running());
     let report = tests.stdout.rest();
     assert!(report.contains(&format!("ok. {} passed", SAMPLE.len())), "{report}");

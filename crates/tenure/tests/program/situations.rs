@@ -56,7 +56,7 @@ situations! {
     output_is_blocked:                    SHORT_TTL,     |table| table.with_blocked_output(outlast_ttl);
     output_is_blocked_without_a_quorum:   THREE_MEMBERS, |table| table.with_blocked_output(lose_quorum);
     output_is_blocked_at_sigterm:         LONG_TTL,      |table| table.with_blocked_output(send(Signal::TERM, To::Process));
-    sigterm:                              LONG_TTL,      send(Signal::TERM, To::Process);
+    sigterm:                              LONG_TTL,      |table| table.expect_deletions_at_sigterm(LONG_TTL);
     #[cfg_attr(feature = "portable", ignore = "the child of the command is in the group, and would end")]
     sigterm_to_the_group:                 LONG_TTL,      send(Signal::TERM, To::Group);
     sigint:                               LONG_TTL,      send(Signal::INT, To::Process);

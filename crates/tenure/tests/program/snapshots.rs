@@ -26,7 +26,7 @@ const LARGE: usize = 64 << 10;
 #[test]
 fn a_follower_that_was_away_for_long_is_sent_a_snapshot() {
     block_on(async {
-        let mut cluster = Cluster::start(3, &SHORT_LOG);
+        let mut cluster = Cluster::start_durable(3, &SHORT_LOG);
         cluster.put_many("early", 200, 100).await;
         let away = cluster.follower();
         cluster.stop(away);
@@ -50,7 +50,7 @@ fn a_follower_that_was_away_for_long_is_sent_a_snapshot() {
 #[test]
 fn a_member_catches_up_despite_crashes_while_it_receives_a_snapshot() {
     block_on(async {
-        let mut cluster = Cluster::start(3, &SHORT_LOG);
+        let mut cluster = Cluster::start_durable(3, &SHORT_LOG);
         cluster.put_many("early", 200, 100).await;
         let away = cluster.follower();
         cluster.stop(away);
@@ -71,7 +71,7 @@ fn a_member_catches_up_despite_crashes_while_it_receives_a_snapshot() {
 #[test]
 fn a_new_member_is_sent_a_snapshot_and_may_vote_then() {
     block_on(async {
-        let mut cluster = Cluster::start(3, &SHORT_LOG);
+        let mut cluster = Cluster::start_durable(3, &SHORT_LOG);
         cluster.put_many("k", 500, 100).await;
         let new = cluster.add_learner(Member::new("n4"));
         cluster.promote(new);
@@ -113,7 +113,7 @@ async fn see(mut responses: mpsc::UnboundedReceiver<pb::WatchResponse>, until: i
 /// Pauses a member until it needs a snapshot, while a client watches there. Returns the revisions before and after, and
 /// what the client received.
 async fn watched_over_a_snapshot(compacts: bool) -> (i64, i64, Seen) {
-    let cluster = Cluster::start(3, &SHORT_LOG);
+    let cluster = Cluster::start_durable(3, &SHORT_LOG);
     let began = cluster.put_many("k", 10, 100).await;
     cluster.wait_until_equal().await;
     let away = cluster.follower();
@@ -172,7 +172,7 @@ fn a_watch_is_cancelled_if_the_snapshot_lacks_its_history() {
 #[test]
 fn a_restored_cluster_has_the_saved_data_and_higher_revisions() {
     block_on(async {
-        let mut cluster = Cluster::start(3, &SHORT_LOG);
+        let mut cluster = Cluster::start_durable(3, &SHORT_LOG);
         cluster.put_many("k", 300, 100).await;
         let grant = pb::LeaseGrantRequest { ttl: 600, id: 7 };
         cluster.members[0].leases().lease_grant(grant).await.expect("it leads or knows who does");

@@ -33,7 +33,7 @@ fn id_of(endpoints: &str, name: &str) -> String {
 
 #[test]
 fn the_program_shows_members_and_changes_them() {
-    let cluster = Cluster::start(3, &QUICK);
+    let cluster = Cluster::start_durable(3, &QUICK);
     let one = cluster.members[0].endpoint.clone();
     let shown = json(&one, &["status"]);
     assert_eq!((&shown["voters"], &shown["voters_reached"]), (&3.into(), &3.into()), "{shown}");
@@ -86,7 +86,7 @@ fn the_program_shows_members_and_changes_them() {
 /// A leader that is removed may exit before it can respond.
 #[test]
 fn a_leader_can_be_removed_through_its_own_endpoint() {
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     let all = cluster.endpoints();
     let leader = cluster.leader();
     let id = id_of(&all, &cluster.members[leader].name);
@@ -102,7 +102,7 @@ fn a_leader_can_be_removed_through_its_own_endpoint() {
 /// A paused process still accepts connections, but does not respond.
 #[test]
 fn a_first_endpoint_that_hangs_makes_no_command_fail() {
-    let cluster = Cluster::start(3, &QUICK);
+    let cluster = Cluster::start_durable(3, &QUICK);
     let all = cluster.endpoints();
     all.done(&["put", "k", "v"]);
     // The first endpoint hangs, and another member is the leader.
@@ -139,7 +139,7 @@ fn a_first_endpoint_that_hangs_makes_no_command_fail() {
 
 #[test]
 fn adding_a_second_voter_needs_confirmation() {
-    let cluster = Cluster::start(1, &QUICK);
+    let cluster = Cluster::start_durable(1, &QUICK);
     let one = cluster.members[0].endpoint.clone();
     let voter = ["member", "add", "n2", "--peer-urls=http://127.0.0.1:1"];
     let output = run(&one, &voter);
@@ -166,7 +166,7 @@ fn adding_a_second_voter_needs_confirmation() {
 
 #[test]
 fn status_fails_when_no_majority_follows_a_leader_and_names_who_is_gone() {
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     let last = cluster.members[2].endpoint.clone();
     let all = cluster.endpoints();
     all.done(&["put", "k", "v"]);
@@ -193,7 +193,7 @@ fn status_fails_when_no_majority_follows_a_leader_and_names_who_is_gone() {
 /// a new one.
 #[test]
 fn status_shows_who_leads_after_a_leader_that_hangs() {
-    let cluster = Cluster::start(3, &QUICK);
+    let cluster = Cluster::start_durable(3, &QUICK);
     let hung = cluster.leader();
     let others = endpoints_but(&cluster, hung);
     // Wait until each of them follows the leader.
@@ -217,7 +217,7 @@ fn status_shows_who_leads_after_a_leader_that_hangs() {
 /// In the secured pass, the members use mutual TLS, and the users must survive each step.
 #[test]
 fn a_cluster_is_restored_forced_and_extended() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start_durable(3, &[]);
     let all_have = |cluster: &Cluster, value: &str| {
         for member in &cluster.members {
             wait_for("the member has the value", || {

@@ -66,7 +66,7 @@ fn recovery(
 #[ignore = "it measures, for scripts/failover.sh"]
 fn after_a_leader_is_gone() {
     let rounds = 20;
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start_durable(3, &[]);
     let lease = block_on(async {
         let client = cluster.members[0].client();
         client.grant(Duration::from_secs(600)).await.expect("it is live").id.0

@@ -47,7 +47,7 @@ fn compete(ttl: Duration, faketime: Option<&str>) {
     let seed = seed.unwrap_or_else(|| if in_full() { u64::from(std::process::id()) } else { 1 });
     say(&format!("TENURE_SEED={seed}"));
     let began = Instant::now();
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     let mut holders = Holders::new();
     let mut rates = Vec::new();
     for number in 0..HOLDERS {

@@ -23,7 +23,7 @@ const AT_ONCE: i64 = 64;
 fn a_new_leader_does_not_restart_the_ttl_of_a_lease() {
     let (ttl, kill_after) = if in_full() { (20, 12) } else { (5, 3) };
     let (ttl, kill_after) = (Duration::from_secs(ttl), Duration::from_secs(kill_after));
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     let (sent, received) = block_on(async {
@@ -67,7 +67,7 @@ fn leases_that_expire_together_do_not_delay_renewals() {
     let living = 200;
     let ttl = Duration::from_secs(if in_full() { 60 } else { 8 });
     let living_ttl = Duration::from_secs(4);
-    let cluster = Cluster::start(3, &QUICK);
+    let cluster = Cluster::start_durable(3, &QUICK);
     let clients: Vec<Client> = cluster.members.iter().map(|member| member.client()).collect();
     let follower = cluster.follower();
     block_on(async {
@@ -174,7 +174,7 @@ fn a_write_waits_for_a_slow_fsync_as_long_as_its_client() {
     if without_strace() {
         return;
     }
-    let cluster = Cluster::start(1, &QUICK);
+    let cluster = Cluster::start_durable(1, &QUICK);
     block_on(async {
         let client = cluster.members[0].client_with_timeout(PATIENCE);
         put_when_possible(&client, "before").await;
@@ -188,7 +188,7 @@ fn a_write_waits_for_a_slow_fsync_as_long_as_its_client() {
 #[test]
 fn a_member_without_a_majority_acknowledges_nothing() {
     for leads in [true, false] {
-        block_on(alone(&Cluster::start(3, &QUICK), leads));
+        block_on(alone(&Cluster::start_durable(3, &QUICK), leads));
     }
 }
 

@@ -15,7 +15,7 @@ use crate::harness::{Cluster, Endpoints, QUICK, block_on, eventually};
 #[test]
 fn services_and_readers_outlive_a_lost_quorum() {
     let outage = Duration::from_secs(if in_full() { 60 } else { 3 });
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     block_on(async {
         let shop = Shop::open(&cluster).await;
         let (one, two) = (cluster.leader(), cluster.follower());

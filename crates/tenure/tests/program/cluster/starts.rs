@@ -7,7 +7,7 @@ use crate::harness::{Cluster, Endpoints, QUICK, block_on, wait_for};
 
 #[test]
 fn a_new_cluster_cannot_be_forced_while_a_member_is_paused() {
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     cluster.kill(0);
     cluster.kill(1);
     cluster.pause(2);
@@ -23,7 +23,7 @@ fn a_new_cluster_cannot_be_forced_while_a_member_is_paused() {
 #[test]
 fn a_leftover_flag_removes_nobody_until_a_start_without_it() {
     const IGNORED: &str = "--force-new-cluster is ignored";
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     (0..3).for_each(|at| cluster.kill(at));
     cluster.force(0).expect("the others are down");
     cluster.members.truncate(1);
@@ -48,7 +48,7 @@ fn a_leftover_flag_removes_nobody_until_a_start_without_it() {
 
 #[test]
 fn a_flag_that_all_members_had_from_their_first_start_removes_nobody() {
-    let mut cluster = Cluster::start(3, &[&QUICK[..], &["--force-new-cluster"]].concat());
+    let mut cluster = Cluster::start_durable(3, &[&QUICK[..], &["--force-new-cluster"]].concat());
     let backup = cluster.file("backup");
     cluster.done(&["snapshot", "save", backup.to_str().expect("text")]);
     let is_whole = |cluster: &Cluster| (0..3).all(|at| cluster.said(at, "removing all other members") == 0);
@@ -64,7 +64,7 @@ const HALTED: Option<i32> = Some(78);
 
 #[test]
 fn a_server_on_a_copy_of_a_members_directory_exits_and_does_no_harm() {
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     let at = cluster.follower();
     cluster.copy(at, "copy");
     for _ in 0..2 {
@@ -92,7 +92,7 @@ fn a_server_on_a_copy_of_a_members_directory_exits_and_does_no_harm() {
 #[test]
 fn members_that_were_started_with_other_intervals_say_so_once() {
     const SAYS: &str = "they must be the same on all members";
-    let mut cluster = Cluster::start(3, &QUICK);
+    let mut cluster = Cluster::start_durable(3, &QUICK);
     assert!((0..3).all(|at| cluster.said(at, SAYS) == 0), "they are the same");
     let at = cluster.follower();
     cluster.stop(at);

@@ -200,7 +200,7 @@ fn exports_of_earlier_versions_are_imported() {
 
 /// Calls `check` with a server on the data directory, and then with one on each backup.
 fn on_each_store(folder: &Path, check: impl Fn(&Server, Option<&str>)) {
-    let mut server = Server::start();
+    let mut server = Server::start_durable(&[]);
     for backup in [None].into_iter().chain(BACKUPS.map(Some)) {
         server.kill();
         let data = server.data_dir();

@@ -46,7 +46,7 @@ pub struct Keeper {
 
 impl Keeper {
     pub fn start(size: usize) -> Keeper {
-        let cluster = Cluster::start(size, &FLAGS);
+        let cluster = Cluster::start_durable(size, &FLAGS);
         let (client, unused_addresses) = (cluster.user(KEEPER).client(), [(); 3].map(|()| free_address()));
         Keeper { wants_auth: false, known: Known::default(), cluster, client, unused_addresses, auth: None }
     }

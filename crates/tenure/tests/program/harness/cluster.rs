@@ -18,7 +18,7 @@ use super::{
     program::{TENURE, done, program, tenure},
     proxy::Proxy,
     secured::{free_url, is_secured, tls_flags},
-    server_process::ServerProcess,
+    server_process::{LIGHT, ServerProcess},
     stall::Stall,
     wait::{block_aside, eventually},
 };
@@ -38,6 +38,12 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster and waits until all members serve.
     pub fn start(size: usize, flags: &[&str]) -> Cluster {
+        Cluster::start_durable(size, &[&LIGHT, flags].concat())
+    }
+
+    /// A cluster with fsync and frequent checkpoints, for tests of crashes, slow disks and snapshots. `start_as` and `start_of` also
+    /// start such clusters.
+    pub fn start_durable(size: usize, flags: &[&str]) -> Cluster {
         Cluster::start_as(&Version::current(), size, flags)
     }
 

@@ -15,7 +15,7 @@ use super::{
     ports::free_address,
     program::tenure,
     secured::{free_url, tls_flags},
-    server_process::ServerProcess,
+    server_process::{LIGHT, ServerProcess},
 };
 
 pub struct Server {
@@ -33,15 +33,20 @@ impl Server {
     }
 
     pub fn start_with(flags: &[&str]) -> Server {
+        Server::start_durable(&[&LIGHT, flags].concat())
+    }
+
+    /// A server with fsync and frequent checkpoints, for tests that depend on its files.
+    pub fn start_durable(flags: &[&str]) -> Server {
         Server::start_as(None, flags)
     }
 
     /// Starts etcd if `TENURE_TEST_ETCD` is its path, and Tenure otherwise.
     pub fn start_any() -> Server {
-        Server::start_as(env::var_os("TENURE_TEST_ETCD"), &[])
+        Server::start_as(env::var_os("TENURE_TEST_ETCD"), &LIGHT)
     }
 
-    /// A server without TLS and users even in the secured pass, to play the part of another program or an old version.
+    /// A durable server without TLS and users even in the secured pass, to play the part of another program or an old version.
     pub fn start_open(flags: &[&str]) -> Server {
         Server::start_at(
             format!("http://{}", free_address()),

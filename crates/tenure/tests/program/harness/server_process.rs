@@ -16,7 +16,7 @@ use super::{
     wait::wait_for,
 };
 
-/// Small files, and a port that the system chooses. Later flags replace these.
+/// Small files, frequent checkpoints, and a port that the system chooses. Later flags replace these.
 const FLAGS: [&str; 5] = [
     "--listen-client-urls=http://127.0.0.1:0",
     "--wal-segment-bytes=1048576",
@@ -24,6 +24,9 @@ const FLAGS: [&str; 5] = [
     "--ballast-bytes=1048576",
     "--checkpoint-interval=100ms",
 ];
+
+/// Saves time in tests that do not depend on the disk: no fsync, checkpoints at the normal interval, and cheap passwords.
+pub(super) const LIGHT: [&str; 3] = ["--unsafe-no-fsync", "--checkpoint-interval=5s", "--bcrypt-cost=4"];
 
 pub struct ServerProcess(Process);
 

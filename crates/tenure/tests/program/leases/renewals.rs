@@ -16,7 +16,7 @@ use crate::harness::{Cluster, Endpoints, Process, Proxy, Server, block_on, event
 #[test]
 fn no_session_is_at_risk_while_a_follower_or_the_leader_hangs() {
     for choose in [Cluster::follower, Cluster::leader] {
-        let cluster = Cluster::start(3, &["--bcrypt-cost=4"]);
+        let cluster = Cluster::start(3, &[]);
         let hung = choose(&cluster);
         cluster.add_users(&["locks/"]);
         let endpoints = [0, 1, 2].map(|step| cluster.members[(hung + step) % 3].endpoint.clone()).join(",");

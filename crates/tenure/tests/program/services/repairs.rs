@@ -57,7 +57,7 @@ fn a_deleted_or_overwritten_key_is_repaired_until_the_instance_is_deregistered()
 
 #[test]
 fn repairs_need_permissions_only_for_the_keys_of_the_service() {
-    let server = Server::start_with(&["--bcrypt-cost=4"]);
+    let server = Server::start();
     server.add_users(&["/services/web/", "/maintenance/web/"]);
     repairs_its_key(&server.user("ann"));
 }

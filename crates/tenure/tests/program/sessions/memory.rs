@@ -20,7 +20,7 @@ const BATCH_LEN: u64 = 2000;
 #[test]
 fn a_million_sessions_fit_on_a_server() {
     let count: u64 = env::var("TENURE_SESSIONS").map_or(50_000, |text| text.parse().expect("a number"));
-    let server = Server::start();
+    let server = Server::start_durable(&[]);
     let process = server.process().id();
     block_on(async {
         let client = server.client();

@@ -90,7 +90,7 @@ async fn remove(request: &Session, name: &str) {
 
 #[test]
 fn a_shorter_expiry_applies_and_does_not_restart_the_lifetime() {
-    let server = Server::start_with(&["--bcrypt-cost=4"]);
+    let server = Server::start();
     server.add_users(&["/sessions/", "/sessions-by-user/"]);
     block_on(async {
         let site = Site::on(&server.user("ann")).await;

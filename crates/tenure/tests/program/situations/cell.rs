@@ -189,11 +189,11 @@ impl Cell {
             });
         }
         self.exits_with(code);
-        // A stopping command waits only briefly for a slow server, and then warns.
+        // A stopping command waits only briefly for a slow server, and then warns. The situation `sigterm` accepts no warning.
         wait_for("its key is deleted", || !self.has_key() || self.has_printed("does not answer; the"));
     }
 
-    fn has_key(&self) -> bool {
+    pub fn has_key(&self) -> bool {
         match self.row.role {
             Role::Holder => !self.queue().is_empty(),
             Role::Waiter => self.queue().len() > 1,

@@ -7,7 +7,10 @@ use super::{
     commands::COMMANDS,
     store::Store,
 };
-use crate::harness::{Cluster, Endpoints, SMALL_QUOTA, Signal};
+use crate::harness::{Cluster, Endpoints, SMALL_QUOTA, Signal, wait_for};
+
+/// How many commands start at once. They exit if an overloaded server misses the time limit of their start.
+const STARTING_MAX: usize = 5;
 
 pub struct Table {
     /// The commands that should still run.
@@ -19,7 +22,7 @@ pub struct Table {
 
 impl Table {
     pub fn run(setup: Setup, situation: impl FnOnce(&mut Table)) {
-        let flags = [SMALL_QUOTA, "--checkpoint-interval=10s", "--bcrypt-cost=4"];
+        let flags = [SMALL_QUOTA, "--checkpoint-interval=10s"];
         let cluster = Cluster::start(setup.member_count, &flags);
         prepare_users(&cluster, setup);
         let store = open_store(&cluster, setup);
@@ -37,13 +40,33 @@ impl Table {
         self.start_commands(setup);
     }
 
-    /// One at a time, because commands exit if an overloaded server misses the time limit of their start.
     fn start_commands(&mut self, setup: Setup) {
-        for (row, number) in COMMANDS.iter().zip(1..) {
-            let mut cell = Cell::start(row, number, setup, &self.cluster.endpoints(), self.store.clone());
-            cell.works();
-            self.cells.push(cell);
+        let rows: Vec<_> = COMMANDS.iter().zip(1..).collect();
+        let endpoints = self.cluster.endpoints();
+        for rows in rows.chunks(STARTING_MAX) {
+            let start = |&(row, number)| Cell::start(row, number, setup, &endpoints, self.store.clone());
+            let mut cells: Vec<_> = rows.iter().map(start).collect();
+            cells.iter_mut().for_each(Cell::works);
+            self.cells.append(&mut cells);
         }
+    }
+
+    /// Stops all commands, and requires that they delete their keys. A warning instead is not enough. On a busy machine, a command
+    /// may rightly give up on the server, so then all start again.
+    pub fn expect_deletions_at_sigterm(&mut self, setup: Setup) {
+        wait_for("all commands delete their keys", || {
+            let mut kept = Vec::new();
+            for mut cell in mem::take(&mut self.cells) {
+                cell.handles(Signal::TERM, To::Process);
+                kept.extend(cell.has_key().then_some(cell.row.line));
+            }
+            if kept.is_empty() {
+                return Ok(());
+            }
+            self.store.delete_all_but_rival();
+            self.restart_commands(setup);
+            Err(format!("these have kept their keys: {kept:#?}"))
+        });
     }
 
     fn stop_commands(&mut self) {

@@ -51,7 +51,7 @@ fn alter(data_dir: &Path) {
 #[test]
 fn a_member_with_different_data_exits_and_the_others_serve() {
     block_on(async {
-        let mut cluster = Cluster::start(3, &SHORT_LOG);
+        let mut cluster = Cluster::start_durable(3, &SHORT_LOG);
         cluster.put_many("k", 100, 100).await;
         let put = pb::PutRequest { key: KEY.into(), value: RIGHT.into(), ..Default::default() };
         cluster.members[0].kv().put(put).await.expect("it can be written");

@@ -6,7 +6,7 @@ use crate::harness::{Cluster, Endpoints, Server, done, run_with_input, tenure, w
 
 #[test]
 fn three_imported_members_keep_queues_and_trees_and_give_higher_tokens() {
-    let mut old = Server::start();
+    let mut old = Server::start_durable(&[]);
     // The order of the queue is neither that of the keys nor that of their last changes.
     for id in ["0xc", "0xa", "0xb"] {
         old.done(&["lease", "grant", "1h", "--id", id, "--on", "a", "--grace=1m", "--lifetime=5h"]);
@@ -20,7 +20,7 @@ fn three_imported_members_keep_queues_and_trees_and_give_higher_tokens() {
     let file = old.file("export");
     done(tenure(&["export", "--out"]).arg(&file).arg(old.data_dir()));
 
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start_durable(3, &[]);
     cluster.restore_with(&["import"], &file, &[]);
     for member in &cluster.members {
         wait_for("it has the same queue", || member.run(&queue).1 == "a/c\na/a\na/b\n");
@@ -36,7 +36,7 @@ fn three_imported_members_keep_queues_and_trees_and_give_higher_tokens() {
 
 #[test]
 fn logins_stay_required_and_the_printed_commands_set_new_passwords() {
-    let mut server = Server::start_with(&["--bcrypt-cost=4"]);
+    let mut server = Server::start_durable(&["--bcrypt-cost=4"]);
     server.done(&["user", "add", "robot", "--no-password"]);
     server.add_users(&["app/"]);
     server.kill();

@@ -20,7 +20,7 @@ fn save(cluster: &Cluster, name: &str) -> PathBuf {
 
 #[test]
 fn tokens_grow_whichever_backups_are_restored_in_whichever_order() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start_durable(3, &[]);
     let older = save(&cluster, "older");
     let mut tokens = vec![token(&cluster)];
     cluster.restore(&older, &[]);
@@ -36,7 +36,7 @@ fn tokens_grow_whichever_backups_are_restored_in_whichever_order() {
 
 #[test]
 fn a_restore_needs_no_certificate_for_peer_urls_with_tls() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Cluster::start_durable(1, &[]);
     let mut restore =
         tenure(&["snapshot", "restore", "--initial-advertise-peer-urls=https://127.0.0.1:2380"]);
     let (code, _, said) =
@@ -46,7 +46,7 @@ fn a_restore_needs_no_certificate_for_peer_urls_with_tls() {
 
 #[test]
 fn a_restore_can_keep_the_history_with_and_without_a_jump() {
-    let mut cluster = Cluster::start(1, &[]);
+    let mut cluster = Cluster::start_durable(1, &[]);
     cluster.done(&["put", "k", "old"]);
     cluster.done(&["put", "k", "new"]);
     let backup = save(&cluster, "backup");
@@ -61,7 +61,7 @@ fn a_restore_can_keep_the_history_with_and_without_a_jump() {
 
 #[test]
 fn a_restore_says_what_it_cannot_know_and_how_long_to_wait() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Cluster::start_durable(1, &[]);
     cluster.done(&["lease", "grant", "2h"]);
     cluster.done(&["lease", "grant", "1h", "--on", "a"]);
     let backup = save(&cluster, "backup");
@@ -73,7 +73,7 @@ fn a_restore_says_what_it_cannot_know_and_how_long_to_wait() {
 
 #[test]
 fn a_forced_member_that_was_behind_gives_higher_tokens_and_cancels_watches() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start_durable(3, &[]);
     cluster.kill(0);
     let lost = token(&cluster);
     cluster.kill(1);
@@ -99,7 +99,7 @@ fn a_forced_member_that_was_behind_gives_higher_tokens_and_cancels_watches() {
 #[test]
 fn a_session_keeps_a_held_lock_but_does_not_reuse_a_released_claim_that_came_back() {
     block_on(async {
-        let mut cluster = Cluster::start(3, &[]);
+        let mut cluster = Cluster::start_durable(3, &[]);
         let client = cluster.client();
         let session = client.session("test").ttl(Duration::from_secs(600)).open().await.expect("a session");
         let kept = session.lock("b").acquire().await.expect("it is free");

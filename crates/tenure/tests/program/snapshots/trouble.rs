@@ -64,7 +64,7 @@ fn a_follower_on_a_slow_link_gets_its_snapshot_and_hears_the_leader_all_the_time
 #[test]
 fn an_interrupted_snapshot_transfer_resumes() {
     block_on(async {
-        let mut cluster = Cluster::start(1, &settings());
+        let mut cluster = Cluster::start_durable(1, &settings());
         write_much(&cluster, None).await;
         let (new, proxy) = Member::behind_proxy("new");
         proxy.slow_down(4 << 20);
@@ -94,7 +94,7 @@ fn an_interrupted_snapshot_transfer_resumes() {
 #[ignore = "`just long cluster` runs it"]
 fn a_stalled_snapshot_transfer_times_out_and_resumes() {
     block_on(async {
-        let mut cluster = Cluster::start(1, &settings());
+        let mut cluster = Cluster::start_durable(1, &settings());
         write_much(&cluster, None).await;
         let (new, proxy) = Member::behind_proxy("new");
         proxy.slow_down(2 << 20);

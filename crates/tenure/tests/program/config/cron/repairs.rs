@@ -154,7 +154,7 @@ fn deleted_and_damaged_keys_are_repaired_but_a_removed_job_ends() {
 
 #[test]
 fn a_job_needs_only_its_documented_keys() {
-    let server = Server::start_with(&["--bcrypt-cost=4"]);
+    let server = Server::start();
     store(&server, EVERY_SECOND, now() + DAY);
     server.add_users(&["/cron/tick/"]);
     server.user("root").done(&["role", "grant-permission", "staff", "readwrite", "/cron-jobs/tick"]);

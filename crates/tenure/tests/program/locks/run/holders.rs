@@ -67,7 +67,7 @@ fn a_lock_can_be_broken_while_the_store_is_full() {
 
 #[test]
 fn only_the_reason_needs_more_than_the_permission_for_the_claims() {
-    let server = Server::start_with(&["--bcrypt-cost=4"]);
+    let server = Server::start();
     server.add_users(&["a", "b/"]);
     for (name, user, told) in [("a", "ann", "was taken away: repairs;"), ("b", "root", "was taken away;")] {
         let holder = holder(&server.user(user), &[name]);

@@ -1,0 +1,127 @@
+# shellcheck shell=bash disable=SC2154 # .ci/run sets `target` and `tools`.
+# The stages of the gate. They use the build of stage `test`, because another selection of packages or features would rebuild
+# most dependencies.
+#
+# `stage_NAME` is a stage. `fetch_NAME` downloads what it needs: in stage `downloads`, or else right before the stage.
+
+# Runs while Rust compiles. Afterwards, no two stages install the same package at once.
+stage_downloads() {
+	local fetch module
+	for fetch in $(compgen -A function fetch_); do "$fetch"; done
+	for module in compat/tools compat/go compat/consul clients/go; do go mod download -C "$module"; done
+}
+
+# Compiles the Go programs and packages that later stages share, with the CPU time that stage `test` leaves.
+stage_prebuild() {
+	scripts/install.sh go etcdctl etcd
+	compat/go/generate.sh
+	go list -C compat/go -export -deps -test ./... >/dev/null
+	go list -C clients/go -race -export -deps -test ./... >/dev/null
+}
+
+stage_fmt() { cargo fmt --all --check; }
+
+# Checks the code that is not Rust. The stages `compat`, `go`, `python`, `java` and `scenarios` check their own code.
+stage_lint() {
+	local python
+	git ls-files -z '*.sh' '.ci/*' deploy/debian/{postinst,prerm,postrm} | xargs -0 shellcheck --severity warning
+	git ls-files -z '*.py' | xargs -0 pyflakes3
+	python="$(scripts/install.sh pip compat/programs/requirements.txt)"
+	(cd compat/programs && "$python/mypy")
+	python="$(scripts/install.sh pip clients/python/requirements.txt)"
+	"$python/ruff" check --quiet --no-cache compat/programs
+	"$python/ruff" format --quiet --no-cache --diff compat/programs
+	git ls-files -z '*.go' | xargs -0 gofmt -l | awk '{ print $0 ": error: run gofmt" } END { exit NR > 0 }'
+	go vet -C compat/consul ./...
+	scripts/console.sh check
+}
+
+fetch_lint() {
+	need shellcheck shellcheck
+	need pyflakes3 pyflakes3
+	scripts/install.sh pip compat/programs/requirements.txt
+	need_node
+	scripts/console.sh install
+}
+
+# The command from the README. It does not stop at the first failure, so that one run shows all failures.
+stage_test() { cargo test --locked --workspace --no-fail-fast --config "target.'cfg(unix)'.runner=['$PWD/.ci/timed']"; }
+
+stage_clippy() {
+	cargo clippy --locked --workspace --all-targets -- -D warnings
+	# The code for macOS. With `--examples`, the dependencies have the same features as above, and are not checked again.
+	cargo clippy --locked --workspace --lib --bins --examples --features tenure/portable -- -D warnings
+	# The library as other programs build it: without the feature `serve`.
+	cargo clippy --locked -p tenure-agent -- -D warnings
+}
+
+# The tests already include the first seeds and those that failed once. This runs the rest of 132 general seeds, and of 30
+# with locks.
+stage_sim() {
+	build
+	{
+		seq -f '--from %g --seeds 30' 13 30 132
+		echo '--locks --from 7 --seeds 24'
+		seq -f '--pairs --from %g --seeds 31' 1 31 403
+	} | xargs -P "$(nproc)" -L 1 "$target/debug/tenure-sim"
+}
+
+# Tests Tenure with etcdctl and the official clients, with one member and with three. Stage `clients` also tests etcd.
+stage_compat() {
+	COMPAT_PARALLEL=6 with_program scripts/compat.sh --server tenure
+	# The Go code imports packages that the script has generated.
+	go vet -C compat/go ./...
+}
+
+fetch_compat() {
+	scripts/install.sh pip compat/go/protoc.txt
+	mvn -q -B -f compat/java dependency:resolve
+}
+
+# Runs the tests of etcd3gw, a client of the JSON gateway.
+stage_etcd3gw() { programs etcd3gw; }
+
+# Tests the agent with py-consul and nginx. Stage `consul` runs the same expectations against Consul.
+stage_agent() { programs py_consul differences nginx agent_guides; }
+
+fetch_agent() {
+	need dig dnsutils
+	scripts/install.sh debian nginx
+}
+
+# Runs the commands of the tutorial.
+stage_tutorial() { programs tutorial; }
+
+# Tests the web console in a browser.
+stage_console() { with_program scripts/console.sh test; }
+
+fetch_console() {
+	need_node
+	need chromium chromium
+}
+
+# Lints and tests the client libraries and the example for Java.
+stage_go() { with_program clients/go/test.sh; }
+stage_python() { with_program clients/python/test.sh; }
+fetch_python() { scripts/install.sh pip clients/python/requirements.txt; }
+
+stage_java() {
+	with_program clients/java/test.sh
+	# Only the long tests run this application. Its warnings are errors.
+	mvn -q -B -f compat/spring compile
+}
+
+fetch_java() {
+	mvn -q -B -f clients/java dependency:resolve
+	mvn -q -B -f compat/spring dependency:resolve
+}
+
+# Tests the libraries for Rust, Go and Python with the same faults, and on the same lock.
+stage_scenarios() { with_program clients/scenarios/run.sh; }
+
+stage_deny() {
+	cargo deny --version
+	cargo deny --log-level error check --hide-inclusion-graph bans licenses sources
+}
+
+fetch_deny() { install_deny; }
