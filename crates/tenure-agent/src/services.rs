@@ -61,7 +61,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use self::{
     audit::Audit,
     health::Checks,
-    instance::Place,
+    instance::InstanceName,
     lease::{DEREGISTERED, revoke},
     probe::Probe,
     reconcile::{Memory, Registrar},
@@ -116,7 +116,7 @@ pub struct Service {
 
 /// A valid instance that is not registered yet.
 pub(crate) struct Prepared {
-    place: Place,
+    name: InstanceName,
     service: Service,
     probes: Vec<(Check, Option<Probe>)>,
 }
@@ -196,18 +196,18 @@ impl Services {
         mut service: Service,
         options: impl Iterator<Item = ProbeOptions>,
     ) -> Result<Prepared, ServiceError> {
-        let place = Place::new(&service.name, &service.id())?;
+        let name = InstanceName::new(&service.name, &service.id())?;
         let mut probes = Vec::new();
         for (check, options) in service.checks.drain(..).zip(options) {
             check.validate()?;
             let probe = Probe::new(&check.kind, &service.address, service.port, &self.supervisor, options)?;
             probes.push((check, probe));
         }
-        Ok(Prepared { place, service, probes })
+        Ok(Prepared { name, service, probes })
     }
 
     pub(crate) fn start(&self, prepared: Prepared, start: Start) -> Registration {
-        let Prepared { place, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
+        let Prepared { name, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
             prepared;
         let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
         let default_report = probes.iter().position(|(_, probe)| probe.is_none());
@@ -221,7 +221,7 @@ impl Services {
             group: self.group.clone(),
             audit: self.audit.clone(),
             rounds: Arc::clone(&self.rounds),
-            place: place.clone(),
+            name: name.clone(),
             value: Value { record, is_stand_in: false }.encode().into(),
             ttl,
             grace,
@@ -231,7 +231,7 @@ impl Services {
         };
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(Box::new(registrar).run(stopped));
-        Registration { place, reports, default_report, outcomes, is_stopping, status, stop, task }
+        Registration { name, reports, default_report, outcomes, is_stopping, status, stop, task }
     }
 
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.
@@ -244,9 +244,9 @@ impl Services {
         if let Some(lease) = lease {
             revoke(&self.client, lease, DEREGISTERED).await?;
         }
-        let place = Place::new(service, id)?;
-        let is_gone = Compare::create_revision(place.instance_key()).equal(0);
-        self.client.txn(Txn::new().when(is_gone).then(Delete::key(place.maintenance_key()))).await?;
+        let name = InstanceName::new(service, id)?;
+        let is_gone = Compare::create_revision(name.instance_key()).equal(0);
+        self.client.txn(Txn::new().when(is_gone).then(Delete::key(name.maintenance_key()))).await?;
         Ok(())
     }
 
@@ -264,47 +264,47 @@ impl Services {
 
     /// Takes an instance out of service until [`end_maintenance`](Services::end_maintenance), also if it restarts.
     pub async fn start_maintenance(&self, service: &str, id: &str, reason: &str) -> Result<(), ServiceError> {
-        let place = Place::new(service, id)?;
-        let exists = Compare::create_revision(place.instance_key()).greater(0);
-        let put = Put::new(place.maintenance_key(), reason.to_owned());
+        let name = InstanceName::new(service, id)?;
+        let exists = Compare::create_revision(name.instance_key()).greater(0);
+        let put = Put::new(name.maintenance_key(), reason.to_owned());
         let response = self.client.txn(Txn::new().when(exists).then(put)).await?;
-        if response.succeeded { Ok(()) } else { Err(not_found(place)) }
+        if response.succeeded { Ok(()) } else { Err(not_found(name)) }
     }
 
     /// It is an error if the instance is not in maintenance.
     pub async fn end_maintenance(&self, service: &str, id: &str) -> Result<(), ServiceError> {
-        let place = Place::new(service, id)?;
-        let deleted = self.client.delete(Delete::key(place.maintenance_key())).await?.deleted;
-        let Place { service, id } = place;
+        let name = InstanceName::new(service, id)?;
+        let deleted = self.client.delete(Delete::key(name.maintenance_key())).await?.deleted;
+        let InstanceName { service, id } = name;
         if deleted > 0 { Ok(()) } else { Err(ServiceError::NotInMaintenance { service, id }) }
     }
 
     /// The lease of the process that has registered an instance.
     pub async fn lease_of(&self, service: &str, id: &str) -> Result<LeaseId, ServiceError> {
-        let place = Place::new(service, id)?;
-        let found = self.client.get(Get::key(place.instance_key())).await?.kvs.pop();
-        found.map(|found| LeaseId(found.lease)).ok_or_else(|| not_found(place))
+        let name = InstanceName::new(service, id)?;
+        let found = self.client.get(Get::key(name.instance_key())).await?.kvs.pop();
+        found.map(|found| LeaseId(found.lease)).ok_or_else(|| not_found(name))
     }
 
     /// Removes an instance and its maintenance. Its process keeps running, and does not register it again.
     pub async fn deregister(&self, service: &str, id: &str) -> Result<(), ServiceError> {
-        let place = Place::new(service, id)?;
-        let key = place.instance_key();
+        let name = InstanceName::new(service, id)?;
+        let key = name.instance_key();
         let found = self.client.get(Get::key(key.clone())).await?.kvs.pop();
         let of_key = found.as_ref().map(|found| LeaseId(found.lease)).filter(|lease| lease.0 != 0);
-        let leases = lease::of_instance(&self.client, &place, of_key).await?;
+        let leases = lease::of_instance(&self.client, &name, of_key).await?;
         if found.is_none() && leases.is_empty() {
-            return Err(not_found(place));
+            return Err(not_found(name));
         }
         for lease in leases {
             revoke(&self.client, lease, DEREGISTERED).await?;
         }
         self.client.delete(Delete::key(key)).await?;
-        self.client.delete(Delete::key(place.maintenance_key())).await?;
+        self.client.delete(Delete::key(name.maintenance_key())).await?;
         Ok(())
     }
 }
 
-fn not_found(Place { service, id }: Place) -> ServiceError {
+fn not_found(InstanceName { service, id }: InstanceName) -> ServiceError {
     ServiceError::NotFound { service, id }
 }

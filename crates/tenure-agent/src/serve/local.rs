@@ -46,7 +46,7 @@ const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Changes to one ID take turns. Other IDs share its lock with this chance.
+/// The number of locks that make changes to one ID take turns. IDs with the same hash share a lock.
 const TURN_COUNT: u64 = 256;
 
 pub(super) struct Local {
@@ -59,7 +59,7 @@ pub(super) struct Local {
     table: Mutex<Table>,
     turns: Vec<sync::Mutex<()>>,
     hasher: RandomState,
-    /// It is always false.
+    /// Whether the instances are stopping, which is always false. They share this channel to save memory.
     is_stopping: watch::Sender<bool>,
 }
 
@@ -299,7 +299,7 @@ impl Local {
         Ok(Some(own))
     }
 
-    /// Also ends the maintenance. If the cluster does not answer, this is repeated in the background.
+    /// Removes an instance from the cluster, and ends its maintenance. If the cluster does not answer, this is repeated in the background.
     async fn leave(&self, service: &str, registration: Registration) {
         let (services, service, id) =
             (self.services.clone(), service.to_owned(), registration.id().to_owned());
@@ -346,21 +346,21 @@ impl Local {
         };
         let id = self.table().checks.get(check_id).cloned().ok_or_else(unknown)?;
         let _turn = self.turn(&id).await;
-        let (own, place, mut outcomes) = {
+        let (own, index, mut outcomes) = {
             let table = self.table();
             let entry = table.entries.get(&id).ok_or_else(unknown)?;
-            let place = entry.check_ids.iter().position(|own| own.id == check_id).ok_or_else(unknown)?;
-            if !entry.check_ids[place].has_ttl {
+            let index = entry.check_ids.iter().position(|own| own.id == check_id).ok_or_else(unknown)?;
+            if !entry.check_ids[index].has_ttl {
                 return Err(Problem::invalid(format!(
                     "the check {check_id:?} has no TTL; the agent runs it itself"
                 )));
             }
             let registration = entry.registration.as_ref().ok_or_else(unknown)?;
-            registration.report_to(place, health);
-            (entry.own(&self.node, &id), place, registration.outcomes.clone())
+            registration.report_to(index, health);
+            (entry.own(&self.node, &id), index, registration.outcomes.clone())
         };
         // The service may not report again for a long time, so a change is saved before the response.
-        let _ = timeout(RETRY_PAUSE, outcomes.reach(place, health)).await;
+        let _ = timeout(RETRY_PAUSE, outcomes.reach(index, health)).await;
         self.save(&id, None).await.map(|()| own)
     }
 

@@ -27,7 +27,7 @@ pub(super) struct Audit {
 struct Expected {
     key: String,
     mod_revision: i64,
-    /// Dropping it wakes the waiter.
+    /// Dropping this sender wakes the waiter.
     waiter: oneshot::Sender<()>,
 }
 
@@ -37,7 +37,7 @@ impl Audit {
     }
 
     /// Waits until the cluster does not confirm that the key has this revision, which is 0 for a missing key. It may return without a change.
-    pub(super) fn doubts(&self, key: String, mod_revision: i64) -> impl Future<Output = ()> + use<> {
+    pub(super) fn changed(&self, key: String, mod_revision: i64) -> impl Future<Output = ()> + use<> {
         let (waiter, woken) = oneshot::channel();
         let start = || {
             tokio::spawn(self.clone().run());

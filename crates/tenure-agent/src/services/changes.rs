@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tenure_client::CacheUpdate;
 
 use super::{
-    instance::{INSTANCES, Instance, MAINTENANCE, Place},
+    instance::{INSTANCES, Instance, InstanceName, MAINTENANCE},
     value::Value,
 };
 
@@ -50,9 +50,9 @@ struct Stored {
 
 impl Stored {
     fn instance(&self, name: &str) -> Instance {
-        let place = Place::of_key(name.as_bytes(), "").expect("only valid names are kept");
-        let record = Value::decode(&self.value, &place.id).record;
-        Instance::new(place, record, self.maintenance.as_deref().map(str::to_owned), self.is_late)
+        let name = InstanceName::of_key(name.as_bytes(), "").expect("only valid names are kept");
+        let record = Value::decode(&self.value, &name.id).record;
+        Instance::new(name, record, self.maintenance.as_deref().map(str::to_owned), self.is_late)
     }
 }
 
@@ -127,7 +127,7 @@ impl Reported {
 }
 
 fn name_of(key: &[u8], prefix: &str) -> Option<String> {
-    Place::of_key(key, prefix).map(|place| place.to_string())
+    InstanceName::of_key(key, prefix).map(|name| name.to_string())
 }
 
 #[cfg(test)]

@@ -66,14 +66,19 @@ pub enum Health {
 }
 
 impl Instance {
-    pub(super) fn new(place: Place, record: Record, maintenance: Option<String>, is_late: bool) -> Instance {
+    pub(super) fn new(
+        name: InstanceName,
+        record: Record,
+        maintenance: Option<String>,
+        is_late: bool,
+    ) -> Instance {
         let state = match record.health {
             _ if is_late => State::Late,
             _ if maintenance.is_some() => State::Maintenance,
             Health::Critical => State::Critical,
             Health::Healthy => State::Healthy,
         };
-        let Place { service, id } = place;
+        let InstanceName { service, id } = name;
         Instance { service, id, state, maintenance, record }
     }
 }
@@ -120,22 +125,22 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
 
 /// The name of a service and the ID of an instance, which are the end of its keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct InstanceName {
     pub(super) service: String,
     pub(super) id: String,
 }
 
-impl Place {
-    pub(super) fn new(service: &str, id: &str) -> Result<Place, NameError> {
+impl InstanceName {
+    pub(super) fn new(service: &str, id: &str) -> Result<InstanceName, NameError> {
         check_name(service)?;
         check_name(id)?;
-        Ok(Place { service: service.to_owned(), id: id.to_owned() })
+        Ok(InstanceName { service: service.to_owned(), id: id.to_owned() })
     }
 
     /// `None` for keys that are not those of an instance, such as `/services/web`.
-    pub(super) fn of_key(key: &[u8], prefix: &str) -> Option<Place> {
+    pub(super) fn of_key(key: &[u8], prefix: &str) -> Option<InstanceName> {
         let (service, id) = std::str::from_utf8(key).ok()?.strip_prefix(prefix)?.split_once('/')?;
-        Place::new(service, id).ok()
+        InstanceName::new(service, id).ok()
     }
 
     pub(super) fn instance_key(&self) -> String {
@@ -147,7 +152,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for InstanceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.service, self.id)
     }
@@ -188,12 +193,12 @@ mod tests {
 
     #[test]
     fn the_keys_are_those_of_the_design() {
-        let place = Place::new("web", "node-1-8080").expect("valid");
-        assert_eq!(place.instance_key(), "/services/web/node-1-8080");
-        assert_eq!(place.maintenance_key(), "/maintenance/web/node-1-8080");
-        assert_eq!(Place::of_key(place.instance_key().as_bytes(), INSTANCES), Some(place));
+        let name = InstanceName::new("web", "node-1-8080").expect("valid");
+        assert_eq!(name.instance_key(), "/services/web/node-1-8080");
+        assert_eq!(name.maintenance_key(), "/maintenance/web/node-1-8080");
+        assert_eq!(InstanceName::of_key(name.instance_key().as_bytes(), INSTANCES), Some(name));
         for other in ["/services/web", "/services/web/", "/services//a", "/services/web/a/b", "/config/a/b"] {
-            assert_eq!(Place::of_key(other.as_bytes(), INSTANCES), None, "{other}");
+            assert_eq!(InstanceName::of_key(other.as_bytes(), INSTANCES), None, "{other}");
         }
     }
 

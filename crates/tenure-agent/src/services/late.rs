@@ -91,7 +91,7 @@ pub(super) async fn follow(client: Client, prefix: String, late: watch::Sender<L
                 }
             }
             Err(error) if error.needs_upgrade() => pending().await,
-            // For example, because another cluster has taken the place of this one.
+            // The watch has ended, for example because another cluster has replaced this one.
             Err(error) => {
                 tracing::debug!(%error, "the late leases are listed again");
                 sleep(RETRY_PAUSE).await;

@@ -7,7 +7,7 @@ use tenure_client::{
     leases::{Cause, Lease as Row, ListRequest, NewLease},
 };
 
-use super::instance::Place;
+use super::instance::InstanceName;
 
 /// The reasons for a revoke that the owner of the lease acts on.
 pub(super) const DEREGISTERED: &str = "deregistered";
@@ -63,12 +63,12 @@ impl Lease {
     pub(super) async fn grant(
         client: &Client,
         group: &LeaseGroup,
-        place: &Place,
+        name: &InstanceName,
         ttl: Duration,
         grace: Duration,
     ) -> Result<Lease, ClientError> {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let holder = place.to_string();
+        let holder = name.to_string();
         let lease = NewLease { ttl_ms: ms(ttl), grace_ms: ms(grace), holder, ..NewLease::default() };
         Ok(Lease::keep(client, group, &client.grant_any(lease).await?))
     }
@@ -160,10 +160,10 @@ pub(super) async fn rows(client: &Client, request: ListRequest) -> Result<Vec<Ro
 /// The leases of all processes that register an instance. That of the key comes last, so that no other process takes its place.
 pub(super) async fn of_instance(
     client: &Client,
-    place: &Place,
+    name: &InstanceName,
     of_key: Option<LeaseId>,
 ) -> Result<Vec<LeaseId>, ClientError> {
-    let named = rows(client, ListRequest { holder: place.to_string(), ..ListRequest::default() }).await?;
+    let named = rows(client, ListRequest { holder: name.to_string(), ..ListRequest::default() }).await?;
     let mut ids: Vec<_> = named.iter().filter(|row| row.key_count == 0).map(|row| LeaseId(row.id)).collect();
     if let Some(id) = of_key
         && (named.iter().any(|row| row.id == id.0) || key_count(client, id).await? == Some(1))

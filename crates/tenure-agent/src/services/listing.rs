@@ -7,7 +7,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{
     changes::{Change, Reported, Updates},
-    instance::{INSTANCES, Instance, MAINTENANCE, NameError, Place, State, check_name},
+    instance::{INSTANCES, Instance, InstanceName, MAINTENANCE, NameError, State, check_name},
     late::{self, Late},
     value::Value,
 };
@@ -71,7 +71,7 @@ impl Follower {
         let prefixes = Prefixes::of(service);
         let cache =
             async |prefix: &String| client.cache(prefix.clone()).max_stale(Duration::MAX).open().await;
-        // Before the keys, because a late lease that ended in between would look healthy.
+        // The leases are read before the keys, because a late lease that ended in between would look healthy.
         let (late, late_seen) = watch::channel(late::list(client, &prefixes.instances).await?);
         let instances = cache(&prefixes.instances).await?;
         let maintenance = cache(&prefixes.maintenance).await?;
@@ -115,7 +115,7 @@ impl Follower {
     /// Waits until the list has changed since the last call. If the future is dropped, no change is lost.
     pub async fn changed(&mut self) {
         let (instances, maintenance) = self.revisions().await;
-        // Otherwise, the cluster's data was replaced.
+        // A lower revision means that the cluster's data was replaced, which is a change.
         if instances >= self.seen.0 && maintenance >= self.seen.1 {
             tokio::select! {
                 () = self.instances.changed(self.seen.0) => {}
@@ -183,14 +183,14 @@ async fn read(cache: &Cache, prefix: &str) -> Answer<Vec<KeyValue>> {
 fn combine(instances: &[KeyValue], maintenance: &[KeyValue], late: &Late) -> Vec<Instance> {
     let reasons = maintenance.iter().filter_map(|kv| {
         let reason = String::from_utf8_lossy(&kv.value).into_owned();
-        Some((Place::of_key(&kv.key, MAINTENANCE)?, reason))
+        Some((InstanceName::of_key(&kv.key, MAINTENANCE)?, reason))
     });
-    let mut reasons: BTreeMap<Place, String> = reasons.collect();
+    let mut reasons: BTreeMap<InstanceName, String> = reasons.collect();
     let instance = |kv: &KeyValue| {
-        let place = Place::of_key(&kv.key, INSTANCES)?;
-        let record = Value::decode(&kv.value, &place.id).record;
-        let maintenance = reasons.remove(&place);
-        Some(Instance::new(place, record, maintenance, late.contains(kv.lease)))
+        let name = InstanceName::of_key(&kv.key, INSTANCES)?;
+        let record = Value::decode(&kv.value, &name.id).record;
+        let maintenance = reasons.remove(&name);
+        Some(Instance::new(name, record, maintenance, late.contains(kv.lease)))
     };
     instances.iter().filter_map(instance).collect()
 }

@@ -80,7 +80,7 @@ async fn connect(server: &Server, options: &ProbeOptions) -> Result<TcpStream, S
     TcpStream::connect(&resolve(server, options).await?[..]).await.map_err(|error| unreachable(server, error))
 }
 
-/// Connections use these addresses and not the name, which could have others by then.
+/// The addresses that a check may connect to. Connections use these and not the name, which could have others by then.
 async fn resolve(server: &Server, options: &ProbeOptions) -> Result<Vec<SocketAddr>, String> {
     let found = lookup_host((server.host.as_str(), server.port)).await;
     let mut addresses: Vec<_> = found.map_err(|error| unreachable(server, error))?.collect();

@@ -16,7 +16,7 @@ use tokio::{
 use super::{
     audit::Audit,
     health::{Checks, Outcome, Phase, Verdict},
-    instance::{Health, Place, Record},
+    instance::{Health, InstanceName, Record},
     late,
     lease::{self, DEREGISTERED, End, Lease},
     registration::Status,
@@ -35,7 +35,7 @@ pub(super) struct Registrar {
     pub(super) audit: Audit,
     /// Limits the concurrent rounds of all instances.
     pub(super) rounds: Arc<Semaphore>,
-    pub(super) place: Place,
+    pub(super) name: InstanceName,
     /// The encoded [`Value`], without the health. A process can have many instances, and this takes a fraction of the memory.
     pub(super) value: Box<[u8]>,
     pub(super) ttl: Duration,
@@ -104,7 +104,7 @@ impl Registrar {
             return Some(id);
         }
         if let Err(error) = Box::pin(lease::revoke(&self.client, id, DEREGISTERED)).await {
-            tracing::warn!(instance = %self.place, %error, "not deregistered; it leaves the list when its lease expires");
+            tracing::warn!(instance = %self.name, %error, "not deregistered; it leaves the list when its lease expires");
         }
         None
     }
@@ -120,7 +120,7 @@ impl Registrar {
             match next.unwrap_or_else(|error| self.failed(&error)) {
                 Next::OnChange(revision) => {
                     pause = RETRY_PAUSE_MIN;
-                    self.wait(self.audit.doubts(self.place.instance_key(), revision)).await;
+                    self.wait(self.audit.changed(self.name.instance_key(), revision)).await;
                 }
                 Next::AfterPause => {
                     // Without the box, each task would reserve room for this timer all the time.
@@ -147,7 +147,7 @@ impl Registrar {
     }
 
     async fn round(&mut self) -> Result<Next, ClientError> {
-        let mut response = self.client.get(Get::key(self.place.instance_key())).await?;
+        let mut response = self.client.get(Get::key(self.name.instance_key())).await?;
         // A missing key has revision 0 and no lease.
         let found = response.kvs.pop().unwrap_or_default();
         let revision = response.header.unwrap_or_default().revision;
@@ -210,7 +210,7 @@ impl Registrar {
             Err(end) => return Ok((end == End::Deregistered && self.memory.is_restart).then_some(end)),
         }
         if found.lease == id.0 {
-            let Record { health, output, .. } = Value::decode(&found.value, &self.place.id).record;
+            let Record { health, output, .. } = Value::decode(&found.value, &self.name.id).record;
             let phase = if health == Health::Healthy { Phase::Healthy } else { Phase::Critical };
             self.memory.assumed = Some(Verdict { phase, output });
         }
@@ -222,7 +222,7 @@ impl Registrar {
         if !self.is_foreign(found) {
             return Ok(None);
         }
-        let Value { record, is_stand_in } = Value::decode(&found.value, &self.place.id);
+        let Value { record, is_stand_in } = Value::decode(&found.value, &self.name.id);
         let is_healthy =
             record.health == Health::Healthy && !late::includes(&self.client, found.lease).await?;
         Ok(Some(Rival { is_healthy, is_stand_in }))
@@ -235,15 +235,14 @@ impl Registrar {
     }
 
     fn reads_healthy(&self, found: &KeyValue) -> bool {
-        found.mod_revision != 0
-            && Value::decode(&found.value, &self.place.id).record.health == Health::Healthy
+        found.mod_revision != 0 && Value::decode(&found.value, &self.name.id).record.health == Health::Healthy
     }
 
     /// Lists the instance with this verdict.
     async fn write(&mut self, found: &KeyValue, verdict: Verdict) -> Result<Next, ClientError> {
         let (health, is_stand_in) = (verdict.phase.health(), self.memory.role == Role::StandIn);
         let record =
-            Record { health, output: verdict.output, ..Value::decode(&self.value, &self.place.id).record };
+            Record { health, output: verdict.output, ..Value::decode(&self.value, &self.name.id).record };
         let value = Value { record, is_stand_in }.encode();
         if self.memory.attached == Some(LeaseId(found.lease)) {
             // The answer to the last write may have been lost.
@@ -255,7 +254,7 @@ impl Registrar {
         let lease = self.lease().await?;
         if found.lease != lease.0 || found.value != value {
             self.memory.attached = Some(lease);
-            let put = Put::new(self.place.instance_key(), value).lease(lease);
+            let put = Put::new(self.name.instance_key(), value).lease(lease);
             let Some(revision) = self.swap(found, put).await? else { return Ok(Next::AfterPause) };
             self.memory.written = revision;
         }
@@ -270,7 +269,7 @@ impl Registrar {
     /// Leaves the key to another process.
     async fn stand_by(&mut self, rival: Rival) -> Next {
         if let Err(error) = self.lease().await {
-            tracing::debug!(instance = %self.place, %error, "it stands by without a lease");
+            tracing::debug!(instance = %self.name, %error, "it stands by without a lease");
         }
         if rival.is_healthy && self.memory.role == Role::StandIn {
             self.tell(Status::Replaced);
@@ -287,7 +286,7 @@ impl Registrar {
             lease::revoke(&self.client, lease.id(), "its checks have failed for too long").await?;
         }
         if found.mod_revision != 0 && !self.is_foreign(found) {
-            self.swap(found, Delete::key(self.place.instance_key())).await?;
+            self.swap(found, Delete::key(self.name.instance_key())).await?;
         }
         self.tell(Status::Dropped);
         Ok(Next::OnChange(found.mod_revision))
@@ -295,7 +294,7 @@ impl Registrar {
 
     /// Removes a key that wrongly reads healthy and cannot be overwritten. A full store still accepts deletions.
     async fn withdraw(&mut self, found: &KeyValue) {
-        let delete = Delete::key(self.place.instance_key());
+        let delete = Delete::key(self.name.instance_key());
         let is_refusal = |error: ClientError| !error.is_passing();
         // A full etcd 3.4 refuses all transactions.
         if self.swap(found, delete.clone()).await.is_err_and(is_refusal)
@@ -308,7 +307,7 @@ impl Registrar {
 
     /// Changes the key and returns the revision, unless the key has changed since it was read.
     async fn swap(&self, found: &KeyValue, change: impl Into<RequestOp>) -> Result<Option<i64>, ClientError> {
-        let is_unchanged = Compare::mod_revision(self.place.instance_key()).equal(found.mod_revision);
+        let is_unchanged = Compare::mod_revision(self.name.instance_key()).equal(found.mod_revision);
         let response = self.client.txn(Txn::new().when(is_unchanged).then(change)).await?;
         Ok(response.succeeded.then(|| response.header.unwrap_or_default().revision))
     }
@@ -318,12 +317,12 @@ impl Registrar {
         if let Some(lease) = &self.memory.lease {
             return Ok(lease.id());
         }
-        let lease = Lease::grant(&self.client, &self.group, &self.place, self.ttl, self.grace).await?;
+        let lease = Lease::grant(&self.client, &self.group, &self.name, self.ttl, self.grace).await?;
         Ok(self.memory.lease.insert(lease).id())
     }
 
     fn failed(&self, error: &ClientError) -> Next {
-        tracing::debug!(instance = %self.place, %error, "the registration is retried");
+        tracing::debug!(instance = %self.name, %error, "the registration is retried");
         // An outage alone does not change the status.
         let is_registering = matches!(*self.status.borrow(), Status::Registering { .. });
         if is_registering || !error.is_passing() || self.memory.lease.as_ref().is_some_and(Lease::is_lost) {

@@ -8,13 +8,13 @@ use tokio::{
 
 use super::{
     health::{Outcome, Phase, Verdict},
-    instance::Place,
+    instance::InstanceName,
 };
 
 /// An instance that is kept registered in the background. Dropping this value deregisters it.
 #[must_use = "dropping it deregisters the instance"]
 pub struct Registration {
-    pub(super) place: Place,
+    pub(super) name: InstanceName,
     /// One for each check.
     pub(super) reports: Vec<watch::Sender<Option<Outcome>>>,
     /// The first check that waits for reports.
@@ -70,11 +70,11 @@ pub enum Status {
 
 impl Registration {
     pub fn service(&self) -> &str {
-        &self.place.service
+        &self.name.service
     }
 
     pub fn id(&self) -> &str {
-        &self.place.id
+        &self.name.id
     }
 
     /// Reports the health, if the service has a check for it: an error makes the instance critical. The text is shown in lists.

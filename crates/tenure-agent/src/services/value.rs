@@ -11,7 +11,7 @@ use super::instance::{Health, Record, cut};
 pub(super) struct Value {
     #[serde(flatten)]
     pub(super) record: Record,
-    /// Its process gives way to a newer one.
+    /// Set if the process that wrote the value gives way to a newer one.
     #[serde(rename = "stand_in", skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_stand_in: bool,
 }

@@ -18,10 +18,10 @@ use crate::{
     services::{Check, CheckError, Kind, ProbeOptions, Record},
 };
 
-/// More frequent checks would load the agent and the service.
+/// The shortest interval and TTL. More frequent checks would load the agent and the service.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Consul's default.
+/// The default timeout of a check, as in Consul.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
@@ -46,7 +46,7 @@ pub(super) struct Defined {
     pub(super) check: Check,
     pub(super) options: ProbeOptions,
     starts_healthy: bool,
-    /// Its target is an address that it may not connect to.
+    /// Set if the target is an address that the check may not connect to.
     pub(super) refusal: Option<Problem>,
 }
 

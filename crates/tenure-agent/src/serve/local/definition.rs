@@ -23,15 +23,15 @@ use crate::{
 /// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
 pub(in crate::serve) const DETAILS: &str = "consul-details";
 
-/// Each check is a task with its own connections.
+/// The most checks of one instance. Each is a task with its own connections.
 const CHECKS_MAX: usize = 16;
 
 pub(super) struct Definition {
     pub(super) id: String,
     pub(super) origin: Origin,
-    /// What it was read from.
+    /// The registration as it was given.
     pub(super) json: Box<RawValue>,
-    /// Its state and health have no meaning.
+    /// The instance as it will be listed, except for its state and health.
     pub(super) instance: Instance,
     pub(super) check_ids: Vec<CheckId>,
     /// Set if a check may not connect to its target now. That stops a new registration, but not one that is resumed.
@@ -94,12 +94,12 @@ impl Definition {
         fields.take("Locality");
         fields.finish()?;
 
-        let default_id = |place: usize| match checks.len() {
+        let default_id = |index: usize| match checks.len() {
             1 => format!("service:{id}"),
-            _ => format!("service:{id}:{}", place + 1),
+            _ => format!("service:{id}:{}", index + 1),
         };
         let check_ids: Vec<_> =
-            checks.iter().enumerate().map(|(place, check)| check.id(|| default_id(place))).collect();
+            checks.iter().enumerate().map(|(index, check)| check.id(|| default_id(index))).collect();
         if check_ids.iter().map(|check| &check.id).collect::<BTreeSet<_>>().len() < checks.len() {
             return Err(Problem::invalid("field CheckID: two checks have the same ID"));
         }
@@ -194,7 +194,7 @@ fn details(fields: &mut Fields) -> Result<Details> {
 fn checks(fields: &mut Fields, owner: &Owner) -> Result<Vec<check::Defined>> {
     let one = fields.take("Check").map(|value| ("Check".to_owned(), value));
     let many = fields.or_default::<Vec<Value>>("Checks")?.into_iter().enumerate();
-    let all = one.into_iter().chain(many.map(|(place, value)| (format!("Checks[{place}]"), value)));
+    let all = one.into_iter().chain(many.map(|(index, value)| (format!("Checks[{index}]"), value)));
     let all: Vec<_> = all.filter(|(_, value)| !is_empty(value)).collect();
     if all.len() > CHECKS_MAX {
         return Err(fields.invalid("Checks", format!("an instance can have at most {CHECKS_MAX} checks")));

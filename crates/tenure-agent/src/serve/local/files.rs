@@ -26,7 +26,7 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Object)>, String> 
     Ok(found)
 }
 
-/// In a directory, editors and Kubernetes leave other files, which are skipped.
+/// The file itself, or the service files in a directory. Editors and Kubernetes leave other files there.
 fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);

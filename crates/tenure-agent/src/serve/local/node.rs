@@ -51,7 +51,7 @@ pub(in crate::serve) fn split_id(stored: &str) -> (&str, Option<&str>) {
     stored.rsplit_once('@').map_or((stored, None), |(id, node)| (id, Some(node)))
 }
 
-/// The directory keeps the name, because its leases belong to it, and because the host name of a container changes.
+/// The name of the node. The state directory keeps it, because its leases belong to it, and because the host name of a container changes.
 fn name(settings: &Settings, dir: &StateDir) -> Result<String, StartError> {
     let wanted = settings.node.clone().unwrap_or_else(host_name);
     let why = check_name(&wanted).err().map(|error| error.why());

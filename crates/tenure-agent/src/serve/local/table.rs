@@ -25,7 +25,7 @@ pub(super) struct Table {
     /// The ID of each check, with that of its instance.
     pub(super) checks: HashMap<String, String>,
     pub(super) removed: VecDeque<String>,
-    /// Thousands of instances can have the same problem, which is logged once.
+    /// The last problem that was logged. Thousands of instances can have the same one.
     pub(super) logged: String,
     pub(super) is_closed: bool,
 }
@@ -45,7 +45,7 @@ pub(super) struct Saved {
     pub(super) origin: Origin,
     pub(super) registration: Box<RawValue>,
     pub(super) lease: Option<i64>,
-    /// By the IDs of the checks.
+    /// The last result of each check, by its ID.
     pub(super) outcomes: BTreeMap<String, Outcome>,
 }
 
@@ -121,7 +121,7 @@ impl Entry {
             .collect()
     }
 
-    /// `None` if the file is up to date.
+    /// The new content of its file, or `None` if the file is up to date.
     pub(super) fn to_save(&self, lease: Option<LeaseId>) -> Option<Saved> {
         let (lease, outcomes) = (lease.map(|lease| lease.0).or(self.saved.lease), self.outcomes());
         let is_saved = self.is_on_disk && (lease, &outcomes) == (self.saved.lease, &self.saved.outcomes);

@@ -74,7 +74,7 @@ struct Group {
 impl Drop for Group {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
-        // An error means that they have ended.
+        // An error means that the processes have ended.
         let _ = if self.is_supervised {
             // A password prompt pauses the whole group. It would do so again if the others continued too.
             kill_process(id, Signal::CONT)

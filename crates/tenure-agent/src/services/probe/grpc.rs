@@ -67,7 +67,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Tasks {
     }
 }
 
-/// The tasks refer to each other, so they do not end by themselves.
+/// Ends the tasks when it is dropped. They refer to each other, so they do not end by themselves.
 struct Guard(Tasks);
 
 impl Drop for Guard {
