@@ -22,5 +22,7 @@ pub mod reports;
 #[cfg(feature = "serve")]
 pub mod serve;
 pub mod services;
+#[cfg(test)]
+mod tests;
 pub mod view;
 pub mod web_session;

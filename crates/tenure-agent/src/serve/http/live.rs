@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryFutureExt, stream};
 use hyper::header::HeaderValue;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -67,20 +67,55 @@ where
         let timing = HeaderValue::try_from(timing).expect("it is visible ASCII");
         return Ok(first.response().with("server-timing", timing));
     }
-    let first = first.event();
-    let changes =
-        stream::try_unfold((Arc::clone(&call.agent), read, first.clone()), async |(agent, read, sent)| {
-            let mut pause = PAUSE_MIN;
-            loop {
-                sleep(pause).await;
-                let began = Instant::now();
-                let event = read(Arc::clone(&agent)).await?.event();
-                pause = (began.elapsed() * PAUSE_PER_READ).clamp(PAUSE_MIN, PAUSE_MAX);
-                if event != sent {
-                    sleep(pause - PAUSE_MIN).await;
-                    return Ok(Some((event.clone(), (agent, read, event))));
-                }
+    let (first, agent) = (first.event(), Arc::clone(&call.agent));
+    let read = move || read(Arc::clone(&agent)).map_ok(|document| document.event());
+    events::respond(call, stream::iter([Ok(first.clone())]).chain(changes(first, read)))
+}
+
+/// Reads again and again, and yields each event that differs from the one before. The first error ends the stream.
+fn changes<F>(first: Event, read: impl Fn() -> F) -> impl Stream<Item = Result<Event>>
+where
+    F: Future<Output = Result<Event>>,
+{
+    stream::try_unfold((read, first, PAUSE_MIN), async |(read, sent, mut pause)| {
+        loop {
+            sleep(pause).await;
+            let began = Instant::now();
+            let event = read().await?;
+            pause = (began.elapsed() * PAUSE_PER_READ).clamp(PAUSE_MIN, PAUSE_MAX);
+            if event != sent {
+                return Ok(Some((event.clone(), (read, event, pause))));
             }
-        });
-    events::respond(call, stream::iter([Ok(first)]).chain(changes))
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{serve::problem::Problem, tests::Timeline};
+
+    /// Each read takes `read_ms`, and returns the next of `values`, or an error after them. Returns when the reads began, and when the
+    /// events and the error were sent.
+    async fn times(read_ms: u64, values: &[u8]) -> (Vec<u64>, Vec<u64>) {
+        let reads = Timeline::new();
+        let read = || async {
+            let value = values.get(reads.mark());
+            sleep(Duration::from_millis(read_ms)).await;
+            value.map(Event::new).ok_or_else(|| Problem::unavailable("no leader"))
+        };
+        let sent = changes(Event::new(&0), read).map(|_| reads.now_ms()).collect().await;
+        (reads.marks_ms(), sent)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_is_sent_as_soon_as_it_was_read() {
+        assert_eq!(times(300, &[1, 2]).await, (vec![200, 5500, 10_800], vec![500, 5800, 11_100]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_changes_are_sent_and_slow_reads_are_rare() {
+        assert_eq!(times(1, &[0, 1, 1]).await, (vec![200, 401, 602, 803], vec![402, 804]));
+        assert_eq!(times(50, &[0, 1, 1]).await.0, [200, 1250, 2300, 3350]);
+    }
 }
