@@ -1,9 +1,10 @@
 //! The leases of instances that are not renewed any more. etcd does not have this state.
 
-use std::{collections::BTreeSet, future::pending, mem, time::Duration};
+use std::{collections::BTreeSet, mem, pin::pin, time::Duration};
 
+use futures_util::{Stream, StreamExt, stream};
 use tenure_client::{
-    Cache, Client, ClientError, LeaseUpdate,
+    Cache, Client, ClientError,
     leases::{Lease, ListRequest, State},
 };
 use tokio::{sync::watch, time::sleep};
@@ -11,6 +12,8 @@ use tokio::{sync::watch, time::sleep};
 use super::lease::rows;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often to ask a cluster without a lease table again. Tenure can take the place of etcd while this process runs.
+const RETRY_PAUSE_ON_ETCD: Duration = Duration::from_secs(10);
 const FORGET_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -32,7 +35,7 @@ impl Late {
         mem::take(&mut self.changed)
     }
 
-    /// Returns whether this is a change.
+    /// Marks a lease as late or not. Returns whether this is a change.
     fn set(&mut self, id: i64, is_late: bool) -> bool {
         let is_change = if is_late { self.ids.insert(id) } else { self.ids.remove(&id) };
         if is_change && !self.changed.remove(&id) {
@@ -41,7 +44,7 @@ impl Late {
         is_change
     }
 
-    /// Returns whether this is a change.
+    /// Takes in the new state of a lease. Returns whether this is a change.
     fn update(&mut self, lease: &Lease) -> bool {
         if matches!(lease.state(), State::Expired | State::Revoked) {
             self.ended.extend(self.ids.get(&lease.id));
@@ -56,6 +59,14 @@ impl Late {
         for lease in live {
             self.update(lease);
         }
+    }
+
+    /// Forgets all leases. Returns whether this is a change.
+    fn clear(&mut self) -> bool {
+        let had_any = !self.ids.is_empty();
+        self.replace(&[]);
+        self.forget_ended(&BTreeSet::new());
+        had_any
     }
 
     fn forget_ended(&mut self, with_keys: &BTreeSet<i64>) {
@@ -77,20 +88,50 @@ pub(super) async fn includes(client: &Client, id: i64) -> Result<bool, ClientErr
     Ok(rows(client, ListRequest { ids: vec![id], ..ListRequest::default() }).await?.iter().any(is_late))
 }
 
-/// Keeps such a list up to date.
-pub(super) async fn follow(client: Client, prefix: String, late: watch::Sender<Late>) {
-    let mut follower = client.follow_leases(prefix);
-    loop {
-        match follower.next().await {
-            Ok(LeaseUpdate { leases, is_complete: true, .. }) => {
-                late.send_modify(|late| late.replace(&leases));
-            }
-            Ok(LeaseUpdate { leases, .. }) => {
+/// News from the lease table.
+pub(super) enum Update {
+    /// All live leases.
+    All(Vec<Lease>),
+    Changed(Vec<Lease>),
+}
+
+/// The leases that have a key with this prefix, and then their changes. After an error, it starts again.
+pub(super) fn updates(client: Client, prefix: String) -> impl Stream<Item = Result<Update, ClientError>> {
+    let follower = client.follow_leases(prefix.clone());
+    let probe = ListRequest { key_prefix: prefix.into(), limit: 1, ..ListRequest::default() };
+    stream::unfold((client, probe, follower, false), async |(client, probe, mut follower, is_etcd)| {
+        // A refused watch makes the client reconnect, which a refused list does not.
+        if is_etcd && let Err(error) = client.list_leases(probe.clone()).await {
+            return Some((Err(error), (client, probe, follower, true)));
+        }
+        let update = follower.next().await.map(|update| match update.is_complete {
+            true => Update::All(update.leases),
+            false => Update::Changed(update.leases),
+        });
+        let is_etcd = update.as_ref().is_err_and(ClientError::needs_upgrade);
+        Some((update, (client, probe, follower, is_etcd)))
+    })
+}
+
+/// Keeps the late leases up to date.
+pub(super) async fn follow(
+    updates: impl Stream<Item = Result<Update, ClientError>>,
+    late: watch::Sender<Late>,
+) {
+    let mut updates = pin!(updates);
+    while let Some(update) = updates.next().await {
+        match update {
+            Ok(Update::All(leases)) => late.send_modify(|late| late.replace(&leases)),
+            Ok(Update::Changed(leases)) => {
                 for lease in &leases {
                     late.send_if_modified(|late| late.update(lease));
                 }
             }
-            Err(error) if error.needs_upgrade() => pending().await,
+            Err(error) if error.needs_upgrade() => {
+                // After a move to etcd, nothing would report that a late lease is renewed again.
+                late.send_if_modified(Late::clear);
+                sleep(RETRY_PAUSE_ON_ETCD).await;
+            }
             // The watch has ended, for example because another cluster has replaced this one.
             Err(error) => {
                 tracing::debug!(%error, "the late leases are listed again");
@@ -100,15 +141,22 @@ pub(super) async fn follow(client: Client, prefix: String, late: watch::Sender<L
     }
 }
 
-/// Removes leases that have ended, once the copy of the instances has none of their keys.
-pub(super) async fn keep_forgetting(instances: Cache, prefix: String, late: watch::Sender<Late>) {
+/// The leases of the keys with this prefix.
+pub(super) async fn attached(instances: Cache, prefix: String) -> Result<BTreeSet<i64>, ClientError> {
+    Ok(instances.list(&prefix).await?.value.iter().map(|key| key.lease).collect())
+}
+
+/// Removes leases that have ended, once they are not [`attached`] to any key in the copy of the instances.
+pub(super) async fn keep_forgetting<F>(attached: impl Fn() -> F, late: watch::Sender<Late>)
+where
+    F: Future<Output = Result<BTreeSet<i64>, ClientError>>,
+{
     loop {
         sleep(FORGET_EVERY).await;
         if !late.borrow().ended.is_empty()
-            && let Ok(keys) = instances.list(&prefix).await
+            && let Ok(with_keys) = attached().await
         {
-            let with_keys = keys.value.iter().map(|key| key.lease).collect();
-            // No instance changes.
+            // No instance changes, so nobody is woken.
             late.send_if_modified(|late| {
                 late.forget_ended(&with_keys);
                 false
@@ -128,6 +176,7 @@ fn is_late(lease: &Lease) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::Timeline;
 
     fn lease(id: i64, state: State) -> Lease {
         Lease { id, state: state.into(), ..Lease::default() }
@@ -163,5 +212,57 @@ mod tests {
         // The ID is granted again.
         late.update(&lease(2, State::Active));
         assert_eq!((late.ids, late.ended), ([3].into(), [].into()));
+    }
+
+    fn etcd() -> Result<Update, ClientError> {
+        Err(ClientError::Unsupported { endpoint: "etcd".into() })
+    }
+
+    /// Follows a cluster that gives these answers. Returns when it was asked, and the late leases.
+    fn follow_answers(answers: Vec<Result<Update, ClientError>>) -> (Timeline, watch::Receiver<Late>) {
+        let (timeline, (sender, late)) = (Timeline::new(), watch::channel(Late::default()));
+        let requests = timeline.clone();
+        tokio::spawn(follow(stream::iter(answers).inspect(move |_| _ = requests.mark()), sender));
+        (timeline, late)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_leases_are_followed_after_a_move_from_etcd() {
+        let (requests, late) = follow_answers(vec![
+            etcd(),
+            etcd(),
+            Err(ClientError::Connect { tried: Vec::new() }),
+            Ok(Update::All(vec![lease(1, State::Late), lease(2, State::Active)])),
+            Ok(Update::Changed(vec![lease(3, State::Late)])),
+        ]);
+        requests.advance_to(60_000).await;
+        assert_eq!(late.borrow().ids, [1, 3].into());
+        assert_eq!(requests.marks_ms(), [0, 10_000, 20_000, 21_000, 21_000]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_stays_late_during_an_outage_but_not_after_a_move_to_etcd() {
+        let outage = Err(ClientError::Connect { tried: Vec::new() });
+        let (requests, late) =
+            follow_answers(vec![Ok(Update::All(vec![lease(1, State::Late)])), outage, etcd()]);
+        requests.advance_to(999).await;
+        assert!(late.borrow().contains(1));
+        requests.advance_to(1001).await;
+        assert!(!late.borrow().contains(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_keys_are_read_only_while_an_ended_lease_waits_for_their_deletion() {
+        let (timeline, late) = (Timeline::new(), watch::Sender::new(Late::default()));
+        let reads = timeline.clone();
+        let attached = move || std::future::ready(Ok(if reads.mark() == 0 { [1].into() } else { [].into() }));
+        tokio::spawn(keep_forgetting(attached, late.clone()));
+        late.send_modify(|late| late.replace(&[lease(1, State::Late)]));
+        timeline.advance_to(15_000).await;
+        late.send_modify(|late| late.replace(&[]));
+        timeline.advance_to(25_000).await;
+        assert!(late.borrow().contains(1));
+        timeline.advance_to(100_000).await;
+        assert_eq!((late.borrow().contains(1), timeline.marks_ms()), (false, vec![20_000, 30_000]));
     }
 }

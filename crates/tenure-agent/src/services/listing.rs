@@ -76,8 +76,9 @@ impl Follower {
         let instances = cache(&prefixes.instances).await?;
         let maintenance = cache(&prefixes.maintenance).await?;
         let mut task = JoinSet::new();
-        task.spawn(late::follow(client.clone(), prefixes.instances.clone(), late.clone()));
-        task.spawn(late::keep_forgetting(instances.clone(), prefixes.instances.clone(), late.clone()));
+        let (copy, prefix) = (instances.clone(), prefixes.instances.clone());
+        task.spawn(late::follow(late::updates(client.clone(), prefix.clone()), late.clone()));
+        task.spawn(late::keep_forgetting(move || late::attached(copy.clone(), prefix.clone()), late.clone()));
         let mut follower = Follower {
             prefixes,
             instances,
