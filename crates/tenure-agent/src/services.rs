@@ -47,9 +47,14 @@ mod late;
 mod lease;
 mod listing;
 mod notation;
+mod outcome;
+mod plan;
 mod probe;
 mod reconcile;
 mod registration;
+mod rounds;
+mod spec;
+mod status;
 mod succession;
 mod value;
 
@@ -63,23 +68,30 @@ use self::{
     health::Checks,
     instance::InstanceName,
     lease::{DEREGISTERED, revoke},
-    probe::Probe,
-    reconcile::{Memory, Registrar},
+    plan::Memory,
+    probe::{Defaults, Probe},
+    reconcile::Registrar,
+    spec::Schedule,
     value::Value,
 };
+#[cfg(feature = "serve")]
 pub(crate) use self::{
-    health::{Outcome, WARNING},
-    probe::{ProbeOptions, Reach},
-    reconcile::Start,
+    outcome::Outcome,
     registration::Outcomes,
+    spec::{Action, HttpRequest},
+    status::Stage,
 };
+pub(crate) use self::{probe::Reach, reconcile::Start, registration::Handle, status::Audience};
 
 pub use address::local_address;
 pub use changes::Change;
-pub use check::{Check, CheckError, Kind, Target};
+pub use check::{Check, Kind, Target};
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
 pub use listing::{Follower, key_ranges};
-pub use registration::{Registration, Status};
+pub use outcome::Level;
+pub use registration::Registration;
+pub use spec::{CheckError, CheckSpec};
+pub use status::Status;
 
 /// How many instances read and repair their keys at once. The requests of thousands would time out together, and delay renewals.
 const ROUNDS_MAX: usize = 128;
@@ -106,7 +118,7 @@ pub struct Service {
     pub port: Option<u16>,
     pub tags: Vec<String>,
     pub meta: BTreeMap<String, String>,
-    /// All must pass. An instance without checks is healthy while its lease is renewed.
+    /// All must pass; [`Services::register_with`] adds more. An instance without checks is healthy while its lease is renewed.
     pub checks: Vec<Check>,
     /// How long after a crash the instance counts as healthy. With etcd, it is rounded up to whole seconds.
     pub ttl: Duration,
@@ -118,7 +130,7 @@ pub struct Service {
 pub(crate) struct Prepared {
     name: InstanceName,
     service: Service,
-    probes: Vec<(Check, Option<Probe>)>,
+    probes: Vec<(Schedule, Option<Probe>)>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -182,56 +194,76 @@ impl Services {
 
     /// Registers an instance in the background, even if the cluster is unreachable now. An error means that the arguments are invalid.
     pub fn register(&self, service: Service) -> Result<Registration, ServiceError> {
-        let options = ProbeOptions { tls: self.tls.clone(), ..ProbeOptions::default() };
-        let prepared = self.prepare(service, std::iter::repeat(options))?;
-        if prepared.probes.iter().filter(|(_, probe)| probe.is_none()).count() > 1 {
-            return Err(CheckError::TwoReports.into());
-        }
-        Ok(self.start(prepared, Start::default()))
+        self.register_with(service, [])
     }
 
-    /// Validates an instance. Each of its checks has its own options.
-    pub(crate) fn prepare(
+    /// Like [`Services::register`], with these checks in addition to those of `service`.
+    pub fn register_with(
         &self,
         mut service: Service,
-        options: impl Iterator<Item = ProbeOptions>,
+        checks: impl IntoIterator<Item = CheckSpec>,
+    ) -> Result<Registration, ServiceError> {
+        let checks: Vec<_> = service.checks.drain(..).map(CheckSpec::from).chain(checks).collect();
+        let reported = checks.iter().position(CheckSpec::waits_for_reports);
+        let has_two_reports = reported != checks.iter().rposition(CheckSpec::waits_for_reports);
+        let prepared = self.prepare(service, checks, None)?;
+        if has_two_reports {
+            return Err(CheckError::TwoReports.into());
+        }
+        let start = Start::default();
+        let is_stopping = start.is_stopping.clone();
+        let (sender, status) = watch::channel(Status::Registering { error: None });
+        let handle = self.start(prepared, start, Audience::Library(sender));
+        Ok(Registration { handle, reported, is_stopping, status })
+    }
+
+    /// Validates an instance with these checks, which replace those of `service`. `reach` limits where they connect.
+    pub(crate) fn prepare(
+        &self,
+        service: Service,
+        checks: Vec<CheckSpec>,
+        reach: Option<&Arc<Reach>>,
     ) -> Result<Prepared, ServiceError> {
         let name = InstanceName::new(&service.name, &service.id())?;
+        let (supervisor, tls) = (&self.supervisor, &self.tls);
+        let defaults = Defaults { address: &service.address, port: service.port, supervisor, tls, reach };
         let mut probes = Vec::new();
-        for (check, options) in service.checks.drain(..).zip(options) {
-            check.validate()?;
-            let probe = Probe::new(&check.kind, &service.address, service.port, &self.supervisor, options)?;
-            probes.push((check, probe));
+        for spec in checks {
+            spec.schedule.validate()?;
+            probes.push((spec.schedule, Probe::new(spec, &defaults)?));
         }
         Ok(Prepared { name, service, probes })
     }
 
-    pub(crate) fn start(&self, prepared: Prepared, start: Start) -> Registration {
+    pub(crate) fn start(&self, prepared: Prepared, start: Start, audience: Audience) -> Handle {
         let Prepared { name, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
             prepared;
         let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
-        let default_report = probes.iter().position(|(_, probe)| probe.is_none());
-        let is_stopping = start.is_stopping.clone();
-        let (sender, status) = watch::channel(Status::Registering { error: None });
-        let checks = Checks::start(probes, &start.outcomes, &reports, is_stopping.subscribe());
-        let outcomes = Outcomes(checks.verdicts.clone());
         let record = Record { address, port, tags, meta, health: Health::Critical, output: String::new() };
-        let registrar = Registrar {
+        let registrar = Box::new(Registrar {
             client: self.client.clone(),
             group: self.group.clone(),
             audit: self.audit.clone(),
-            rounds: Arc::clone(&self.rounds),
             name: name.clone(),
             value: Value { record, is_stand_in: false }.encode().into(),
             ttl,
             grace,
-            checks,
-            status: sender,
-            memory: Memory::new(&start),
-        };
+            checks: Checks::start(probes, &start.outcomes, &reports, start.is_stopping.subscribe()),
+            audience,
+            lease: None,
+            earlier: start.lease,
+            is_restart: start.is_restart,
+            memory: Memory::default(),
+        });
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(Box::new(registrar).run(stopped));
-        Registration { name, reports, default_report, outcomes, is_stopping, status, stop, task }
+        Handle {
+            name,
+            reports,
+            #[cfg(feature = "serve")]
+            outcomes: Outcomes(registrar.checks.verdicts.clone()),
+            stop,
+            task: tokio::spawn(registrar.run(Arc::clone(&self.rounds), stopped)),
+        }
     }
 
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.

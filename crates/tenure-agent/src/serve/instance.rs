@@ -1,18 +1,18 @@
 //! What Consul's API and DNS both derive from an instance: its status, its tags and its weight.
 
 use super::local::{DETAILS, Details, Weights};
-use crate::services::{Health, Instance, State, WARNING};
+use crate::services::{Instance, Level, State};
 
 /// The weights of an instance that has none of its own.
 pub(super) const WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
 
 /// The result of an instance's own checks.
 pub(super) fn status(instance: &Instance) -> &'static str {
-    match instance.record.health {
+    match instance.record.outcome().0 {
         _ if instance.state == State::Late => "critical",
-        Health::Critical => "critical",
-        Health::Healthy if instance.record.output.starts_with(WARNING.trim_end()) => "warning",
-        Health::Healthy => "passing",
+        Level::Critical => "critical",
+        Level::Warning => "warning",
+        Level::Passing => "passing",
     }
 }
 

@@ -27,7 +27,7 @@ use tokio::{
 use self::{
     check::Origin,
     definition::Definition,
-    table::{Saved, Table},
+    table::{Running, Saved, Table},
 };
 pub(super) use self::{
     definition::{DETAILS, Details, TaggedAddress, Weights},
@@ -39,7 +39,9 @@ use super::{
     settings::{Settings, StartError},
     state_dir::StateDir,
 };
-use crate::services::{Instance, Outcomes, Prepared, Registration, ServiceError, Services, Start, Status};
+use crate::services::{
+    Audience, Handle, Instance, Level, Outcome, Outcomes, Prepared, ServiceError, Services, Stage, Start,
+};
 
 /// A registration is accepted after this time even if the cluster has not answered. It is then repeated in the background.
 const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -174,7 +176,7 @@ impl Local {
             table.insert(&definition, Saved::new(&definition), false)
         };
         let (mut lease, mut earlier) = (None, Default::default());
-        match old.and_then(|old| Some((old.outcomes(), old.service, old.registration?))) {
+        match old.and_then(|old| Some((old.outcomes(), old.service, old.registration?.handle))) {
             Some((outcomes, service, old)) if service == definition.instance.service => {
                 (lease, earlier) = (old.detach().await, outcomes);
             }
@@ -188,15 +190,14 @@ impl Local {
             outcomes: definition.outcomes(&earlier),
             is_stopping: self.is_stopping.clone(),
         };
-        let mut status = self.run(id, prepared, start);
-        let has_answer = |status: &Status| *status != Status::Registering { error: None };
-        let _ = timeout(CLUSTER_WAIT_MAX, status.wait_for(has_answer)).await;
-        let status = status.borrow().clone();
-        match &status {
-            Status::Registered { lease: granted } => lease = Some(*granted),
+        let mut stage = self.run(id, prepared, start);
+        let _ = timeout(CLUSTER_WAIT_MAX, stage.wait_for(|stage| *stage != Stage::Starting)).await;
+        let stage = stage.borrow().clone();
+        match &stage {
+            Stage::Registered { lease: granted } => lease = Some(*granted),
             // Files remain valid while permissions change.
-            Status::Registering { error: Some(error) } if definition.origin == Origin::Http => {
-                if let Some(problem) = Problem::of_login(tenure_client::Reason::quoted_in(error), error) {
+            Stage::Retrying { why, reason } if definition.origin == Origin::Http => {
+                if let Some(problem) = Problem::of_login(*reason, why) {
                     self.remove(id).await?;
                     return Err(problem);
                 }
@@ -210,59 +211,57 @@ impl Local {
             }
             return Err(problem);
         }
-        Ok(matches!(status, Status::Registered { .. }))
+        Ok(stage.is_registered())
     }
 
-    fn run(self: &Arc<Self>, id: &str, prepared: Prepared, start: Start) -> watch::Receiver<Status> {
-        let registration = self.services.start(prepared, start);
-        let (status, outcomes) = (registration.status(), registration.outcomes.clone());
+    fn run(self: &Arc<Self>, id: &str, prepared: Prepared, start: Start) -> watch::Receiver<Stage> {
+        let (sender, stage) = watch::channel(Stage::Starting);
+        let handle = self.services.start(prepared, start, Audience::Agent(sender));
+        let outcomes = handle.outcomes.clone();
+        let registration = Running { handle, stage: stage.clone() };
         self.table().entries.get_mut(id).expect("it was just added").registration = Some(registration);
-        self.follow_status(id.to_owned(), status.clone(), outcomes);
-        status
+        self.follow_stage(id.to_owned(), stage.clone(), outcomes);
+        stage
     }
 
     /// Starts a task that ends with the registration. An `async fn` would store its arguments twice, for each instance.
-    fn follow_status(
-        self: &Arc<Self>,
-        id: String,
-        mut status: watch::Receiver<Status>,
-        mut outcomes: Outcomes,
-    ) {
+    fn follow_stage(self: &Arc<Self>, id: String, mut stage: watch::Receiver<Stage>, mut outcomes: Outcomes) {
         let local = Arc::clone(self);
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    changed = status.changed() => if changed.is_err() { return },
+                    changed = stage.changed() => if changed.is_err() { return },
                     true = outcomes.changed() => {}
                 }
-                if let Err(error) = Box::pin(local.react(&id, &status)).await {
+                if let Err(error) = Box::pin(local.react(&id, &stage)).await {
                     tracing::warn!(%error, id, "a registration was not saved");
                 }
             }
         });
     }
 
-    async fn react(&self, id: &str, status: &watch::Receiver<Status>) -> Result<()> {
+    async fn react(&self, id: &str, stage: &watch::Receiver<Stage>) -> Result<()> {
         let _turn = self.turn(id).await;
-        let is_same = |own: &Registration| own.status().same_channel(status);
+        let is_same = |own: &Running| own.stage.same_channel(stage);
         let origin = (self.table().entries.get(id))
             .filter(|entry| entry.registration.as_ref().is_some_and(is_same))
             .map(|entry| entry.saved.origin);
         let Some(origin) = origin else { return Ok(()) };
-        let status = status.borrow().clone();
-        match status {
-            Status::Registered { lease } => {
+        let stage = stage.borrow().clone();
+        match stage {
+            Stage::Registered { lease } => {
                 self.table().logged.clear();
                 return self.save(id, Some(lease)).await;
             }
-            Status::Registering { error } => error.into_iter().for_each(|error| self.warn(id, error)),
-            Status::Replaced => {
+            Stage::Starting => {}
+            Stage::Retrying { why, .. } => self.warn(id, why),
+            Stage::Replaced => {
                 self.warn(id, "another agent has the same --node, and has registered this ID".to_owned())
             }
             // A declared instance returns when its checks pass.
-            Status::Dropped if origin == Origin::File => {}
-            Status::Dropped | Status::Deregistered => {
-                let why = if status == Status::Dropped {
+            Stage::Dropped if origin == Origin::File => {}
+            Stage::Dropped | Stage::Deregistered => {
+                let why = if stage == Stage::Dropped {
                     "its checks have failed for too long"
                 } else {
                     "it was deregistered"
@@ -294,16 +293,15 @@ impl Local {
         self.on_disk(move |dir| dir.remove(&name)).await?;
         let removed = self.table().remove(id);
         if let Some(registration) = removed.and_then(|entry| entry.registration) {
-            self.leave(&own.service, registration).await;
+            self.leave(&own.service, registration.handle).await;
         }
         Ok(Some(own))
     }
 
     /// Removes an instance from the cluster, and ends its maintenance. If the cluster does not answer, this is repeated in the background.
-    async fn leave(&self, service: &str, registration: Registration) {
-        let (services, service, id) =
-            (self.services.clone(), service.to_owned(), registration.id().to_owned());
-        let lease = registration.detach().await;
+    async fn leave(&self, service: &str, handle: Handle) {
+        let (services, service, id) = (self.services.clone(), service.to_owned(), handle.id().to_owned());
+        let lease = handle.detach().await;
         let leave = tokio::spawn(async move {
             // Without a lease, there is nothing to wait for. So an outage leaves at most one task for each listed instance.
             while let Err(ServiceError::Client(error)) = services.retire(&service, &id, lease).await
@@ -338,7 +336,7 @@ impl Local {
     }
 
     /// Passes on a report to a TTL check.
-    pub(super) async fn report(&self, check_id: &str, health: Result<&str, &str>) -> Result<Own> {
+    pub(super) async fn report(&self, check_id: &str, level: Level, output: &str) -> Result<Own> {
         let unknown = || {
             Problem::not_found(format!(
                 "Unknown check ID {check_id:?}; register its service with this agent. The default is `service:ID`"
@@ -355,12 +353,12 @@ impl Local {
                     "the check {check_id:?} has no TTL; the agent runs it itself"
                 )));
             }
-            let registration = entry.registration.as_ref().ok_or_else(unknown)?;
-            registration.report_to(index, health);
-            (entry.own(&self.node, &id), index, registration.outcomes.clone())
+            let handle = &entry.registration.as_ref().ok_or_else(unknown)?.handle;
+            handle.report(index, Outcome::new(level, output));
+            (entry.own(&self.node, &id), index, handle.outcomes.clone())
         };
         // The service may not report again for a long time, so a change is saved before the response.
-        let _ = timeout(RETRY_PAUSE, outcomes.reach(index, health)).await;
+        let _ = timeout(RETRY_PAUSE, outcomes.reach(index, level)).await;
         self.save(&id, None).await.map(|()| own)
     }
 
@@ -388,8 +386,7 @@ impl Local {
     pub(super) fn counts(&self) -> (usize, usize) {
         let table = self.table();
         let registrations = table.entries.values().filter_map(|entry| entry.registration.as_ref());
-        let missing =
-            registrations.filter(|one| !matches!(*one.status().borrow(), Status::Registered { .. }));
+        let missing = registrations.filter(|one| !one.stage.borrow().is_registered());
         (table.entries.len(), missing.count())
     }
 
@@ -402,7 +399,7 @@ impl Local {
             table.is_closed = true;
             std::mem::take(&mut table.entries)
         };
-        join_all(entries.into_values().filter_map(|entry| entry.registration).map(Registration::detach))
+        join_all(entries.into_values().filter_map(|entry| entry.registration).map(|one| one.handle.detach()))
             .await;
     }
 

@@ -1,13 +1,12 @@
-//! What a check does, how often, and how many results in a row change the health.
+//! The public types of a check. Their fields and variants cannot grow, so the crate converts them to a [`CheckSpec`], and uses only that.
 
-use std::time::Duration;
+use std::{str::FromStr, time::Duration};
 
-use percent_encoding::percent_decode_str;
-
-use super::instance::endpoint;
+use super::spec::{Action, CheckError, CheckSpec, Destination, Schedule};
 
 const HTTPS: &str = "https://";
 
+/// A check with the common options. [`CheckSpec`] has more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
     pub kind: Kind,
@@ -48,68 +47,35 @@ pub struct Target {
     pub path: String,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CheckError {
-    #[error("invalid target {target:?}: {why}")]
-    Target { target: String, why: &'static str },
-    #[error("the check needs a port, because the service has none")]
-    NoPort,
-    #[error("a time between two checks, a timeout and thresholds must be more than 0")]
-    Zero,
-    #[error("a service can have only one check that waits for reports")]
-    TwoReports,
-}
-
 impl Check {
     pub fn new(kind: Kind) -> Check {
-        Check {
-            kind,
-            every: Duration::from_secs(10),
-            timeout: Duration::from_secs(5),
-            fail: 3,
-            pass: 1,
-            drop_after: None,
-        }
+        Check::with(kind, Schedule::DEFAULT)
+    }
+
+    fn with(kind: Kind, Schedule { every, timeout, fail, pass, drop_after }: Schedule) -> Check {
+        Check { kind, every, timeout, fail, pass, drop_after }
     }
 
     /// `/path`, `:port/path`, `host:port/path` or a URL. For `https://`, see [`Services::check_tls`](super::Services::check_tls). A user and
     /// a password in the URL are sent with basic authentication.
     pub fn http(target: &str) -> Result<Check, CheckError> {
-        let parsed = Target::parse(target, "http")?;
-        if !target.is_empty() && !target.contains('/') && parsed.port.is_none() {
-            return Err(invalid(target, "write a path with a slash, such as /health"));
-        }
-        Ok(Check::new(Kind::Http(parsed)))
+        Ok(Check::new(Kind::Http(pack(Destination::http(target)?))))
     }
 
-    /// The same with TLS, unless the target starts with `http://`.
+    /// Like [`Check::http`] with TLS, unless the target starts with `http://`.
     pub fn https(target: &str) -> Result<Check, CheckError> {
-        let mut check = Check::http(target)?;
-        if let (Kind::Http(Target { host, .. }), None) = (&mut check.kind, split_scheme(target)) {
-            host.get_or_insert_default().insert_str(0, HTTPS);
-        }
-        Ok(check)
+        Ok(Check::new(Kind::Http(pack(Destination::https(target)?))))
     }
 
     /// Nothing for the port of the service, `:port` or `host:port`.
     pub fn tcp(target: &str) -> Result<Check, CheckError> {
-        let parsed = Target::parse(target, "tcp")?;
-        if !parsed.path.is_empty() {
-            return Err(invalid(target, "use HOST:PORT, without a path"));
-        }
-        Ok(Check::new(Kind::Tcp(parsed)))
+        Ok(Check::new(Kind::Tcp(pack(Destination::tcp(target)?))))
     }
 
     /// Nothing for the whole server, or the name of a gRPC service: `orders.v1.Orders`, `:port/orders.v1.Orders`. With TLS:
     /// `https://host:port/orders.v1.Orders`.
     pub fn grpc(target: &str) -> Result<Check, CheckError> {
-        let is_name = !target.contains(['/', ':']);
-        let target = if is_name {
-            Target { path: target.to_owned(), ..Target::default() }
-        } else {
-            Target::parse(target, "grpc")?
-        };
-        Ok(Check::new(Kind::Grpc(target)))
+        Ok(Check::new(Kind::Grpc(pack(Destination::grpc(target)?))))
     }
 
     pub fn command(command: impl Into<String>) -> Check {
@@ -118,97 +84,51 @@ impl Check {
 
     /// The service must report at least this often that it is healthy. Each report counts at once.
     pub fn reports(at_least_every: Duration) -> Check {
-        Check { timeout: at_least_every, fail: 1, ..Check::new(Kind::Report) }
-    }
-
-    pub(super) fn validate(&self) -> Result<(), CheckError> {
-        let is_zero = self.every.is_zero() || self.timeout.is_zero() || self.fail == 0 || self.pass == 0;
-        if is_zero { Err(CheckError::Zero) } else { Ok(()) }
+        Check::with(Kind::Report, CheckSpec::reports(at_least_every).schedule)
     }
 }
 
-impl Target {
-    fn parse(text: &str, scheme: &str) -> Result<Target, CheckError> {
-        let (secure, default_port, rest) = match split_scheme(text) {
-            Some((found, rest)) if found.eq_ignore_ascii_case(scheme) => {
-                ("", (scheme == "http").then_some(80), rest)
-            }
-            Some((found, rest)) if found.eq_ignore_ascii_case("https") && scheme != "tcp" => {
-                (HTTPS, Some(443), rest)
-            }
-            Some(_) => return Err(invalid(text, "the scheme does not belong to this check")),
-            None => ("", None, text),
+impl From<Check> for CheckSpec {
+    fn from(Check { kind, every, timeout, fail, pass, drop_after }: Check) -> CheckSpec {
+        let action = match kind {
+            Kind::Http(target) => Action::Http(unpack(target), Box::default()),
+            Kind::Tcp(target) => Action::Tcp(unpack(target)),
+            Kind::Grpc(target) => Action::Grpc(unpack(target)),
+            Kind::Command(command) => Action::Command(command),
+            Kind::Report => Action::Report,
         };
-        let rest = rest.split_once('#').map_or(rest, |(rest, _fragment)| rest);
-        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-        let (login, authority) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
-        if !login.is_empty() && scheme != "http" {
-            return Err(invalid(text, "only HTTP checks can have a user and a password"));
-        }
-        let is_number = !authority.is_empty() && authority.bytes().all(|byte| byte.is_ascii_digit());
-        // A colon inside of brackets belongs to an IPv6 address.
-        let (host, port) = match authority.rsplit_once(':') {
-            _ if is_number => ("", Some(authority)),
-            Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
-            _ => (authority, None),
+        CheckSpec { action, schedule: Schedule { every, timeout, fail, pass, drop_after }, tls: None }
+    }
+}
+
+impl FromStr for Check {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Check, String> {
+        // If the notation gains a kind or an option that `Check` lacks, it must be an error here.
+        let CheckSpec { action, schedule, tls: _ } = text.parse()?;
+        let kind = match action {
+            Action::Http(destination, _) => Kind::Http(pack(destination)),
+            Action::Tcp(destination) => Kind::Tcp(pack(destination)),
+            Action::Grpc(destination) => Kind::Grpc(pack(destination)),
+            Action::Command(command) => Kind::Command(command),
+            Action::Report => Kind::Report,
         };
-        let port = match port {
-            None | Some("") if default_port.is_some() && !host.is_empty() => default_port,
-            Some(port) => {
-                let port = port.parse().ok().filter(|port| *port != 0);
-                Some(port.ok_or_else(|| invalid(text, "the port must be a number from 1 to 65535"))?)
-            }
-            None => None,
-        };
-        if text.contains(|one: char| one.is_whitespace() || one.is_control()) {
-            return Err(invalid(text, "it must not contain spaces"));
-        }
-        let host = Some(format!("{secure}{login}{host}")).filter(|host| !host.is_empty());
-        Ok(Target { host, port, path: path.strip_prefix('/').unwrap_or(path).to_owned() })
-    }
-
-    /// Completes the target with the address and port of the service.
-    pub(crate) fn server(&self, address: &str, port: Option<u16>) -> Result<Server, CheckError> {
-        let text = self.host.as_deref().unwrap_or_default();
-        let rest = text.strip_prefix(HTTPS).unwrap_or(text);
-        let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let host =
-            if host.is_empty() { address.into() } else { percent_decode_str(host).decode_utf8_lossy() };
-        let colon = (!login.contains(':')).then_some(b':');
-        Ok(Server {
-            host: host.trim_matches(['[', ']']).to_owned(),
-            port: self.port.or(port).ok_or(CheckError::NoPort)?,
-            uses_tls: text.starts_with(HTTPS),
-            login: (!login.is_empty()).then(|| percent_decode_str(login).chain(colon).collect()),
-        })
+        Ok(Check::with(kind, schedule))
     }
 }
 
-/// What a check connects to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Server {
-    /// Without brackets.
-    pub(crate) host: String,
-    pub(super) port: u16,
-    pub(super) uses_tls: bool,
-    /// `user:password`
-    pub(super) login: Option<Vec<u8>>,
+/// A [`Target`] has no fields for TLS and the login, so its host begins with them.
+fn pack(Destination { uses_tls, login, host, port, path }: Destination) -> Target {
+    let scheme = if uses_tls { HTTPS } else { "" };
+    let login = login.map(|login| login + "@").unwrap_or_default();
+    Target { host: Some(format!("{scheme}{login}{host}")).filter(|host| !host.is_empty()), port, path }
 }
 
-impl Server {
-    /// `host:port`
-    pub(super) fn endpoint(&self) -> String {
-        endpoint(&self.host, self.port)
-    }
-}
-
-/// A path or a query can also contain `://`.
-fn split_scheme(text: &str) -> Option<(&str, &str)> {
-    text.split_once("://").filter(|(scheme, _)| !scheme.contains(['/', '?', '#']))
-}
-
-fn invalid(target: &str, why: &'static str) -> CheckError {
-    CheckError::Target { target: target.to_owned(), why }
+fn unpack(Target { host, port, path }: Target) -> Destination {
+    let text = host.unwrap_or_default();
+    let (login, host) = Destination::split_login(text.strip_prefix(HTTPS).unwrap_or(&text));
+    Destination { uses_tls: text.starts_with(HTTPS), login, host: host.to_owned(), port, path }
 }
 
 #[cfg(test)]
@@ -232,6 +152,7 @@ mod tests {
             ("", "10.0.0.7:8080", ""),
         ] {
             let Kind::Http(target) = Check::http(text).expect(text).kind else { panic!("not HTTP") };
+            let target = unpack(target);
             let found = target.server("10.0.0.7", Some(8080)).map(|server| server.endpoint());
             assert_eq!((found.as_deref(), target.path.as_str()), (Ok(endpoint), path), "{text}");
         }
@@ -252,6 +173,26 @@ mod tests {
         assert!(said(Check::tcp("localhost:http")).contains("from 1 to 65535"));
         assert!(said(Check::tcp("http://localhost:80")).contains("does not belong"));
         assert!(said(Check::tcp(":80/a")).contains("without a path"));
-        assert_eq!(Target::default().server("10.0.0.7", None), Err(CheckError::NoPort));
+        assert_eq!(unpack(Target::default()).server("10.0.0.7", None), Err(CheckError::NoPort));
+    }
+
+    #[test]
+    fn tls_and_the_login_in_a_public_host_keep_their_meaning() {
+        for (check, host, uses_tls, login) in [
+            (Check::http("http://db/"), Some("db"), false, None),
+            (Check::http("/a"), None, false, None),
+            (Check::https("/a"), Some("https://"), true, None),
+            (Check::https("http://me@db/"), Some("me@db"), false, Some("me:")),
+            (Check::http("https://me:p%40@s@db/"), Some("https://me:p%40@s@db"), true, Some("me:p@@s")),
+            (Check::http("http://@db/"), Some("@db"), false, None),
+        ] {
+            let Kind::Http(target) = check.unwrap().kind else { panic!("not HTTP") };
+            assert_eq!(target.host.as_deref(), host);
+            let server = unpack(target).server("db", Some(80)).unwrap();
+            assert_eq!(
+                (&*server.host, server.uses_tls, server.login),
+                ("db", uses_tls, login.map(Vec::from))
+            );
+        }
     }
 }

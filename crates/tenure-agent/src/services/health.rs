@@ -1,5 +1,8 @@
 //! Runs the checks of an instance again and again, and decides whether it is healthy.
 
+#[cfg(test)]
+mod tests;
+
 use std::{future::pending, sync::LazyLock, time::Duration};
 
 use tokio::{
@@ -9,30 +12,33 @@ use tokio::{
 };
 
 use super::{
-    check::Check,
-    instance::{Health, cut},
+    outcome::{Level, Outcome},
     probe::Probe,
+    spec::Schedule,
 };
-
-/// The output of a check or the text of a report; an error if it has failed.
-pub(crate) type Outcome = Result<String, String>;
-
-/// The output of a report begins with this if the instance is healthy, but has a problem.
-pub(crate) const WARNING: &str = "[warning] ";
 
 /// The worst phase of all checks is that of the instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
-    Healthy,
+    Passing,
+    Warning,
     Unchecked,
     Critical,
-    /// It has failed for so long that the instance leaves the list.
+    /// The check has failed for so long that the instance leaves the list.
     Dropped,
 }
 
 impl Phase {
-    pub(super) fn health(self) -> Health {
-        if self == Phase::Healthy { Health::Healthy } else { Health::Critical }
+    pub(super) fn of(level: Level) -> Phase {
+        match level {
+            Level::Passing => Phase::Passing,
+            Level::Warning => Phase::Warning,
+            Level::Critical => Phase::Critical,
+        }
+    }
+
+    pub(super) fn is_healthy(self) -> bool {
+        matches!(self, Phase::Passing | Phase::Warning)
     }
 }
 
@@ -44,25 +50,18 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub(super) fn of(outcome: Option<&Outcome>) -> Verdict {
-        match outcome {
-            Some(Ok(output)) => Verdict { phase: Phase::Healthy, output: cut(output) },
-            Some(Err(output)) => Verdict { phase: Phase::Critical, output: cut(output) },
-            None => UNCHECKED,
-        }
+    pub(super) fn of(Outcome { level, output }: Outcome) -> Verdict {
+        Verdict { phase: Phase::of(level), output }
     }
 
-    pub(super) fn outcome(&self) -> Option<Outcome> {
-        match self.phase {
-            Phase::Healthy => Some(Ok(self.output.clone())),
-            Phase::Critical | Phase::Dropped => Some(Err(self.output.clone())),
-            Phase::Unchecked => None,
-        }
-    }
-
-    /// Only a change of this is published.
-    pub(super) fn severity(&self) -> (Phase, bool) {
-        (self.phase, self.output.starts_with(WARNING.trim_end()))
+    /// A check without a result is critical.
+    pub(super) fn into_outcome(self) -> Outcome {
+        let level = match self.phase {
+            Phase::Passing => Level::Passing,
+            Phase::Warning => Level::Warning,
+            Phase::Unchecked | Phase::Critical | Phase::Dropped => Level::Critical,
+        };
+        Outcome { level, output: self.output }
     }
 }
 
@@ -79,7 +78,7 @@ impl Checks {
     /// A check without a probe waits for reports. Checks pause while the service is stopping, and then start anew. `earlier` has the
     /// results that they continue with.
     pub(super) fn start(
-        checks: Vec<(Check, Option<Probe>)>,
+        checks: Vec<(Schedule, Option<Probe>)>,
         earlier: &[Option<Outcome>],
         reports: &[watch::Sender<Option<Outcome>>],
         is_stopping: watch::Receiver<bool>,
@@ -90,12 +89,13 @@ impl Checks {
                 LazyLock::new(|| watch::channel(Vec::new()).1);
             return Checks { verdicts: NONE.clone(), is_stopping, _tasks: None };
         }
-        let first = (0..checks.len()).map(|index| Verdict::of(earlier.get(index).and_then(Option::as_ref)));
+        let first = (0..checks.len())
+            .map(|index| earlier.get(index).cloned().flatten().map_or(UNCHECKED, Verdict::of));
         let (sender, verdicts) = watch::channel(first.collect());
         let mut tasks = JoinSet::new();
-        for (index, (check, probe)) in checks.into_iter().enumerate() {
+        for (index, (schedule, probe)) in checks.into_iter().enumerate() {
             let checker = Checker {
-                check,
+                schedule,
                 probe,
                 reports: reports[index].subscribe(),
                 verdicts: sender.clone(),
@@ -112,9 +112,9 @@ impl Checks {
         if *self.is_stopping.borrow_and_update() {
             return Verdict { phase: Phase::Critical, output: "stopping".to_owned() };
         }
-        // The first of several.
-        let worst = verdicts.iter().rev().max_by_key(|verdict| verdict.severity());
-        worst.cloned().unwrap_or(Verdict { phase: Phase::Healthy, output: String::new() })
+        // Of several equally bad ones, this takes the first.
+        let worst = verdicts.iter().rev().max_by_key(|verdict| verdict.phase);
+        worst.cloned().unwrap_or(Verdict { phase: Phase::Passing, output: String::new() })
     }
 
     /// Waits until the last verdict may be out of date.
@@ -129,11 +129,11 @@ impl Checks {
 
 /// The task of one check.
 struct Checker {
-    check: Check,
+    schedule: Schedule,
     probe: Option<Probe>,
     reports: watch::Receiver<Option<Outcome>>,
     verdicts: watch::Sender<Vec<Verdict>>,
-    /// Its place in `verdicts`.
+    /// The position of this check in `verdicts`.
     index: usize,
 }
 
@@ -148,9 +148,9 @@ impl Checker {
     }
 
     async fn repeat(&mut self) {
-        let Check { every, timeout, .. } = self.check;
+        let Schedule { every, timeout, .. } = self.schedule;
         let phase = self.verdicts.borrow()[self.index].phase;
-        let mut judge = Judge { phase, ..Judge::new(&self.check, Instant::now()) };
+        let mut judge = Judge { phase, ..Judge::new(&self.schedule, Instant::now()) };
         let mut pause = every.mul_f64(rand::random());
         loop {
             let outcome = match &self.probe {
@@ -161,9 +161,10 @@ impl Checker {
                         .await
                 }
             };
-            let outcome = outcome.unwrap_or_else(|_| Err(format!("no result within {timeout:?}")));
-            let phase = judge.judge(outcome.is_ok(), Instant::now());
-            self.publish(Verdict { phase, output: cut(&outcome.unwrap_or_else(|output| output)) });
+            let outcome = outcome
+                .unwrap_or_else(|_| Outcome::new(Level::Critical, &format!("no result within {timeout:?}")));
+            let phase = judge.judge(outcome.level, Instant::now());
+            self.publish(Verdict { phase, output: outcome.output });
             if self.probe.is_some() {
                 time::sleep(pause).await;
                 pause = every;
@@ -171,8 +172,9 @@ impl Checker {
         }
     }
 
+    /// Only a change of the phase is published, because each one is a write to the cluster.
     fn publish(&self, verdict: Verdict) {
-        if self.verdicts.borrow()[self.index].severity() != verdict.severity() {
+        if self.verdicts.borrow()[self.index].phase != verdict.phase {
             self.verdicts.send_modify(|verdicts| verdicts[self.index] = verdict);
         }
     }
@@ -199,8 +201,8 @@ struct Judge {
 }
 
 impl Judge {
-    fn new(check: &Check, now: Instant) -> Judge {
-        let Check { fail, pass, drop_after, .. } = *check;
+    fn new(schedule: &Schedule, now: Instant) -> Judge {
+        let Schedule { fail, pass, drop_after, .. } = *schedule;
         Judge { fail, pass, drop_after, phase: Phase::Unchecked, against_count: 0, unhealthy_since: now }
     }
 
@@ -209,57 +211,22 @@ impl Judge {
         after.map_or(Duration::MAX, |after| after.saturating_sub(now.duration_since(self.unhealthy_since)))
     }
 
-    fn judge(&mut self, has_passed: bool, now: Instant) -> Phase {
-        let was_healthy = self.phase == Phase::Healthy;
+    fn judge(&mut self, level: Level, now: Instant) -> Phase {
+        let (has_passed, was_healthy) = (level != Level::Critical, self.phase.is_healthy());
         self.against_count = if has_passed == was_healthy { 0 } else { self.against_count + 1 };
         let needed = if was_healthy { self.fail } else { self.pass };
         if self.against_count >= needed {
             self.against_count = 0;
-            self.phase = if has_passed { Phase::Healthy } else { Phase::Critical };
+            self.phase = Phase::of(level);
             self.unhealthy_since = now;
-        } else if !has_passed && self.phase == Phase::Unchecked {
-            self.phase = Phase::Critical;
+        } else if (has_passed && was_healthy) || (!has_passed && self.phase == Phase::Unchecked) {
+            // Neither a warning nor the first failure changes the health, so they count at once.
+            self.phase = Phase::of(level);
         }
         let is_over = |after| now.duration_since(self.unhealthy_since) >= after;
         if self.phase == Phase::Critical && self.drop_after.is_some_and(is_over) {
             self.phase = Phase::Dropped;
         }
         self.phase
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn judge(fail: u32, pass: u32, results: &str) -> Vec<Phase> {
-        let check = Check { fail, pass, ..Check::command("true") };
-        let now = Instant::now();
-        let mut judge = Judge::new(&check, now);
-        results.chars().map(|result| judge.judge(result == '+', now)).collect()
-    }
-
-    #[test]
-    fn health_changes_after_enough_results_in_a_row() {
-        use Phase::{Critical as C, Healthy as H, Unchecked as U};
-        assert_eq!(judge(1, 1, "-+-+"), [C, H, C, H]);
-        assert_eq!(judge(3, 2, "+-++--+---+++"), [U, C, C, H, H, H, H, H, H, C, C, H, H]);
-    }
-
-    #[test]
-    fn an_instance_that_fails_for_too_long_is_dropped_until_it_passes() {
-        let check = Check { fail: 1, drop_after: Some(Duration::from_secs(60)), ..Check::command("true") };
-        let began = Instant::now();
-        let mut judge = Judge::new(&check, began);
-        for (second, has_passed, phase) in [
-            (0, true, Phase::Healthy),
-            (100, false, Phase::Critical),
-            (159, false, Phase::Critical),
-            (160, false, Phase::Dropped),
-            (161, false, Phase::Dropped),
-            (162, true, Phase::Healthy),
-        ] {
-            assert_eq!(judge.judge(has_passed, began + Duration::from_secs(second)), phase, "{second}");
-        }
     }
 }

@@ -51,7 +51,7 @@ pub struct Record {
     pub meta: BTreeMap<String, String>,
     #[serde(default)]
     pub health: Health,
-    /// The output of the check that has changed the health.
+    /// The output of the check that has changed the health; see also [`Record::outcome`].
     #[serde(default)]
     pub output: String,
 }
@@ -160,8 +160,12 @@ impl fmt::Display for InstanceName {
 
 /// Output of a check as it is stored: without white space around it, and not longer than the limit.
 pub(super) fn cut(output: &str) -> String {
+    shorten(output.trim())
+}
+
+/// Like [`cut`], but keeps white space.
+pub(super) fn shorten(output: &str) -> String {
     const MARK: &str = "…";
-    let output = output.trim();
     if output.len() <= OUTPUT_BYTES_MAX {
         return output.to_owned();
     }

@@ -2,21 +2,21 @@
 
 use std::{str::FromStr, time::Duration};
 
-use super::check::{Check, CheckError};
+use super::spec::{CheckError, CheckSpec, Schedule};
 
 const KINDS: &str = "use http=/PATH, tcp, grpc or command=TEXT";
 const OPTIONS: &str = "the options are every, timeout, fail, pass and drop_after";
 const NAMES: [&str; 8] = ["every", "interval", "timeout", "fail", "fall", "pass", "rise", "drop_after"];
 
-impl FromStr for Check {
+impl FromStr for CheckSpec {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Check, String> {
+    fn from_str(text: &str) -> Result<CheckSpec, String> {
         parse(text)
     }
 }
 
-fn parse(text: &str) -> Result<Check, String> {
+fn parse(text: &str) -> Result<CheckSpec, String> {
     let text = text.trim();
     let end = text.find(|one: char| !one.is_ascii_alphabetic()).unwrap_or(text.len());
     let (kind, rest) = text.split_at(end);
@@ -37,11 +37,11 @@ fn parse(text: &str) -> Result<Check, String> {
     };
     let mut check = match kind.as_str() {
         _ if is_command && target.is_empty() => return Err("the command is missing: command=TEXT".into()),
-        _ if is_command => Check::command(target),
-        "https" => Check::https(target).map_err(invalid)?,
-        "http" => Check::http(target).map_err(invalid)?,
-        "tcp" => Check::tcp(target).map_err(invalid)?,
-        "grpc" => Check::grpc(target).map_err(invalid)?,
+        _ if is_command => CheckSpec::command(target),
+        "https" => CheckSpec::https(target).map_err(invalid)?,
+        "http" => CheckSpec::http(target).map_err(invalid)?,
+        "tcp" => CheckSpec::tcp(target).map_err(invalid)?,
+        "grpc" => CheckSpec::grpc(target).map_err(invalid)?,
         "report" | "reports" | "ttl" => {
             return Err(format!(
                 "only Rust programs can report their own health, and others through `tenure agent`; {KINDS}"
@@ -50,7 +50,10 @@ fn parse(text: &str) -> Result<Check, String> {
         _ => return Err(format!("unknown check; {KINDS}")),
     };
     let hint = if is_http { "; if this is a part of the URL, end the URL with #" } else { "" };
-    options.iter().try_for_each(|(name, value)| set(&mut check, name, value)).map_err(|why| why + hint)?;
+    options
+        .iter()
+        .try_for_each(|(name, value)| set(&mut check.schedule, name, value))
+        .map_err(|why| why + hint)?;
     Ok(check)
 }
 
@@ -89,7 +92,7 @@ fn after_command(mut text: &str) -> (&str, Vec<(&str, &str)>) {
     (text.trim(), options)
 }
 
-fn set(check: &mut Check, name: &str, value: &str) -> Result<(), String> {
+fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<(), String> {
     let time = || -> Result<Duration, String> {
         match tenure_text::duration(value, Some("s")) {
             Ok(Duration::ZERO) => Err(format!("{name}={value}: must be more than 0")),
@@ -101,11 +104,11 @@ fn set(check: &mut Check, name: &str, value: &str) -> Result<(), String> {
         _ => Err(format!("{name}={value}: must be a whole number above 0")),
     };
     match normal(name).as_str() {
-        "every" | "interval" => check.every = time()?,
-        "timeout" => check.timeout = time()?,
-        "fail" | "fall" => check.fail = count()?,
-        "pass" | "rise" => check.pass = count()?,
-        "drop_after" => check.drop_after = Some(time()?),
+        "every" | "interval" => schedule.every = time()?,
+        "timeout" => schedule.timeout = time()?,
+        "fail" | "fall" => schedule.fail = count()?,
+        "pass" | "rise" => schedule.pass = count()?,
+        "drop_after" => schedule.drop_after = Some(time()?),
         _ => return Err(format!("unknown option {name:?}; {OPTIONS}")),
     }
     Ok(())
@@ -113,7 +116,13 @@ fn set(check: &mut Check, name: &str, value: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Kind, *};
+    use std::time::Duration;
+
+    use crate::services::{Check, Kind};
+
+    fn parse(text: &str) -> Result<Check, String> {
+        text.parse()
+    }
 
     #[test]
     fn checks_are_read_in_all_common_spellings() {

@@ -4,74 +4,96 @@ mod command;
 mod grpc;
 mod http;
 mod reach;
+#[cfg(test)]
+pub(super) mod script;
 
 use std::{ffi::OsString, net::SocketAddr, sync::Arc};
 
-use bytes::Bytes;
-use hyper::{HeaderMap, Method};
 use tenure_client::Tls;
 use tokio::net::{TcpStream, lookup_host};
 
 pub(crate) use self::reach::Reach;
-use super::check::{CheckError, Kind, Server};
+use super::{
+    outcome::{Level, Outcome},
+    spec::{Action, CheckError, CheckSpec, Destination, HttpRequest, Server},
+};
 
-/// How a check connects, and what it sends.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ProbeOptions {
-    pub(crate) tls: Tls,
-    pub(crate) method: Method,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
+/// What all checks of an instance have in common.
+pub(super) struct Defaults<'a> {
+    pub(super) address: &'a str,
+    pub(super) port: Option<u16>,
+    pub(super) supervisor: &'a [OsString],
+    pub(super) tls: &'a Tls,
+    pub(super) reach: Option<&'a Arc<Reach>>,
+}
+
+/// How a check connects.
+#[derive(Debug, Clone)]
+pub(super) struct ProbeOptions {
+    tls: Tls,
     /// Set if the author of the check is not trusted. Then the output also contains no text of the response.
-    pub(crate) reach: Option<Arc<Reach>>,
+    reach: Option<Arc<Reach>>,
 }
 
 /// A check with its complete target.
 #[derive(Debug, Clone)]
 pub(super) enum Probe {
-    Http { server: Server, options: Box<ProbeOptions>, path: String },
-    Tcp { server: Server, options: Box<ProbeOptions> },
-    Grpc { server: Server, options: Box<ProbeOptions>, service: String },
-    Command { supervisor: Vec<OsString>, command: String },
+    Http {
+        server: Server,
+        options: Box<ProbeOptions>,
+        path: String,
+        request: Box<HttpRequest>,
+    },
+    Tcp {
+        server: Server,
+        options: Box<ProbeOptions>,
+    },
+    Grpc {
+        server: Server,
+        options: Box<ProbeOptions>,
+        service: String,
+    },
+    Command {
+        supervisor: Vec<OsString>,
+        command: String,
+    },
+    #[cfg(test)]
+    Scripted(script::Script),
 }
 
 impl Probe {
     /// `None` for reports, which need no probe.
-    pub(super) fn new(
-        kind: &Kind,
-        address: &str,
-        port: Option<u16>,
-        supervisor: &[OsString],
-        options: ProbeOptions,
-    ) -> Result<Option<Probe>, CheckError> {
-        let options = Box::new(options);
-        Ok(Some(match kind {
-            Kind::Http(target) => Probe::Http {
-                server: target.server(address, port)?,
-                options,
-                path: format!("/{}", target.path),
-            },
-            Kind::Tcp(target) => Probe::Tcp { server: target.server(address, port)?, options },
-            Kind::Grpc(target) => {
-                Probe::Grpc { server: target.server(address, port)?, options, service: target.path.clone() }
+    pub(super) fn new(spec: CheckSpec, defaults: &Defaults) -> Result<Option<Probe>, CheckError> {
+        let tls = spec.tls.unwrap_or_else(|| defaults.tls.clone());
+        let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned() });
+        let server = |destination: &Destination| destination.server(defaults.address, defaults.port);
+        Ok(Some(match spec.action {
+            Action::Http(to, request) => {
+                Probe::Http { server: server(&to)?, options, path: format!("/{}", to.path), request }
             }
-            Kind::Command(command) => {
-                Probe::Command { supervisor: supervisor.to_vec(), command: command.clone() }
-            }
-            Kind::Report => return Ok(None),
+            Action::Tcp(to) => Probe::Tcp { server: server(&to)?, options },
+            Action::Grpc(to) => Probe::Grpc { server: server(&to)?, options, service: to.path },
+            Action::Command(command) => Probe::Command { supervisor: defaults.supervisor.to_vec(), command },
+            Action::Report => return Ok(None),
         }))
     }
 
-    /// The output, as an error if the check has failed.
-    pub(super) async fn run(&self) -> Result<String, String> {
-        match self {
-            Probe::Http { server, options, path } => http::check(server, options, path).await,
+    pub(super) async fn run(&self) -> Outcome {
+        let result = match self {
+            Probe::Http { server, options, path, request } => {
+                http::check(server, options, path, request).await
+            }
             Probe::Tcp { server, options } => {
-                connect(server, options).await?;
-                Ok(format!("{} accepts connections", server.endpoint()))
+                connect(server, options).await.map(|_| format!("{} accepts connections", server.endpoint()))
             }
             Probe::Grpc { server, options, service } => grpc::check(server, options, service).await,
             Probe::Command { supervisor, command } => command::run(supervisor, command).await,
+            #[cfg(test)]
+            Probe::Scripted(script) => script.run().await,
+        };
+        match result {
+            Ok(output) => Outcome::new(Level::Passing, &output),
+            Err(output) => Outcome::new(Level::Critical, &output),
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
         local::{Own, split_id},
         problem::{Problem, Result},
     },
-    services::{Instance, Record, ServiceError, WARNING},
+    services::{Instance, Level, Record, ServiceError},
 };
 
 /// Every agent keeps all instances in memory.
@@ -174,14 +174,13 @@ pub(in crate::serve) async fn update(mut call: Call) -> Result<Response> {
 
 async fn report(call: &Call, status: &str, output: &str) -> Result<Response> {
     check_parameters(call)?;
-    let warning = format!("{WARNING}{output}");
-    let health = match status {
-        "passing" => Ok(output.trim_start().trim_start_matches(WARNING.trim_end())),
-        "warning" => Ok(&*warning),
-        "critical" => Err(output),
+    let level = match status {
+        "passing" => Level::Passing,
+        "warning" => Level::Warning,
+        "critical" => Level::Critical,
         _ => return Err(Problem::invalid("field Status: use passing, warning or critical")),
     };
-    let own = call.agent.local.report(&call.path[0], health).await?;
+    let own = call.agent.local.report(&call.path[0], level, output).await?;
     // With several checks, the others may decide the status.
     if own.check_count == 1 {
         let is_reported = |found: Option<&Instance>| found.is_none_or(|one| instance::status(one) == status);

@@ -9,7 +9,7 @@ use crate::{
         instance::{WEIGHTS, details, status},
         local::{DETAILS, TaggedAddress, Weights, split_id},
     },
-    services::{Instance, State, WARNING},
+    services::{Instance, State},
 };
 
 /// How a response shows instances.
@@ -151,8 +151,7 @@ impl<'a> View<'a> {
             service_name: &instance.service,
             service_tags: &instance.record.tags,
         };
-        let output = &instance.record.output;
-        let output = output.strip_prefix(WARNING.trim_end()).map_or(&**output, str::trim_start);
+        let (_, output) = instance.record.outcome();
         let own =
             check("service", format!("Service '{}' check", instance.service), status(instance), "", output);
         let maintenance = |reason: &'a String| {

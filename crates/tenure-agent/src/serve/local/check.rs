@@ -15,7 +15,7 @@ use crate::{
         fields::Fields,
         problem::{Problem, Result},
     },
-    services::{Check, CheckError, Kind, ProbeOptions, Record},
+    services::{Action, CheckError, CheckSpec, HttpRequest, Reach, Record},
 };
 
 /// The shortest interval and TTL. More frequent checks would load the agent and the service.
@@ -34,6 +34,13 @@ pub(super) enum Origin {
     File,
 }
 
+impl Origin {
+    /// Where its checks may connect, if that is limited.
+    pub(super) fn reach(self, node: &Node) -> Option<&Arc<Reach>> {
+        (self == Origin::Http).then_some(&node.reach)
+    }
+}
+
 /// The instance that a check belongs to.
 pub(super) struct Owner<'a> {
     pub(super) origin: Origin,
@@ -43,8 +50,7 @@ pub(super) struct Owner<'a> {
 
 pub(super) struct Defined {
     id: Option<String>,
-    pub(super) check: Check,
-    pub(super) options: ProbeOptions,
+    pub(super) spec: CheckSpec,
     starts_healthy: bool,
     /// Set if the target is an address that the check may not connect to.
     pub(super) refusal: Option<Problem>,
@@ -61,7 +67,7 @@ impl Defined {
     pub(super) fn id(&self, default: impl FnOnce() -> String) -> CheckId {
         CheckId {
             id: self.id.clone().unwrap_or_else(default),
-            has_ttl: self.check.kind == Kind::Report,
+            has_ttl: self.spec.waits_for_reports(),
             starts_healthy: self.starts_healthy,
         }
     }
@@ -70,18 +76,20 @@ impl Defined {
 /// `name` is the field of `outer` that had the value.
 pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> Result<Defined> {
     let invalid = |why: String| outer.invalid(name, why);
-    let reach = (owner.origin == Origin::Http).then(|| Arc::clone(&owner.node.reach));
-    let mut options = ProbeOptions { tls: owner.node.check_tls.clone(), reach, ..ProbeOptions::default() };
+    let mut tls = owner.node.check_tls.clone();
     let (mut id, mut starts_healthy, mut server_name) = (None, false, None);
-    let check = match value {
+    let spec: CheckSpec = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
         value => {
             let mut fields = outer.inner(name, value)?;
-            let check = check(&mut fields, invalid)?;
+            let spec = spec(&mut fields, invalid)?;
             id = fields.text("CheckID")?.or(fields.text("ID")?);
             starts_healthy = is_passing(&mut fields)?;
             server_name = fields.text("TLSServerName")?;
-            read_options(&mut fields, &mut options)?;
+            let request = http_request(&mut fields)?;
+            if fields.or_default("TLSSkipVerify")? {
+                tls = tls.without_verification();
+            }
             // These only describe a check, or tune features that the agent lacks.
             for name in
                 ["Name", "Notes", "ServiceID", "FailuresBeforeWarning", "OutputMaxSize", "DisableRedirects"]
@@ -89,66 +97,67 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
                 fields.take(name);
             }
             fields.finish()?;
-            check
+            spec.request(|default| *default = request)
         }
     };
     let mut refusal = None;
-    match &check.kind {
-        Kind::Command(_) if owner.origin == Origin::Http => {
+    match &spec.action {
+        Action::Command(_) if owner.origin == Origin::Http => {
             return Err(invalid(
                 "commands never run from a request; declare the service with the agent's --services".into(),
             ));
         }
-        _ if check.every < INTERVAL_MIN => {
+        _ if spec.schedule.every < INTERVAL_MIN => {
             return Err(invalid(format!("the interval must be at least {INTERVAL_MIN:?}")));
         }
-        Kind::Http(target) | Kind::Tcp(target) | Kind::Grpc(target) => {
-            let server = target.server(&owner.record.address, owner.record.port);
+        Action::Http(to, _) | Action::Tcp(to) | Action::Grpc(to) => {
+            let server = to.server(&owner.record.address, owner.record.port);
             let host = server.map_err(|error| invalid(error.to_string()))?.host;
-            let reach = options.reach.as_ref().zip(host.parse().ok());
+            let reach = owner.origin.reach(owner.node).zip(host.parse().ok());
             refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid);
-            options.tls = options.tls.server_name(server_name.unwrap_or(host));
+            tls = tls.server_name(server_name.unwrap_or(host));
         }
-        Kind::Command(_) | Kind::Report => {}
+        Action::Command(_) | Action::Report => {}
     }
-    Ok(Defined { id, check, options, starts_healthy, refusal })
+    Ok(Defined { id, spec: spec.tls(tls), starts_healthy, refusal })
 }
 
-fn check(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Check> {
+fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
     let unsupported =
         ["UDP", "H2PING", "AliasNode", "AliasService", "DockerContainerID", "OSService", "TCPUseTLS"];
     if let Some(name) = unsupported.into_iter().find(|name| fields.is_set(name)) {
         return Err(fields.invalid(name, format!("is not supported; a check {KINDS}")));
     }
     let mut kinds = Vec::new();
-    let grpc_scheme = if fields.or_default("GRPCUseTLS")? { "https://" } else { "" };
-    let grpc = |target: &str| Check::grpc(&format!("{grpc_scheme}{target}"));
-    type Parse<'a> = &'a dyn Fn(&str) -> Result<Check, CheckError>;
-    for (name, parse) in [("HTTP", &Check::http as Parse), ("TCP", &Check::tcp), ("GRPC", &grpc)] {
+    type Parse = fn(&str) -> Result<CheckSpec, CheckError>;
+    let grpc: Parse =
+        if fields.or_default("GRPCUseTLS")? { CheckSpec::grpc_with_tls } else { CheckSpec::grpc };
+    for (name, parse) in [("HTTP", CheckSpec::http as Parse), ("TCP", CheckSpec::tcp), ("GRPC", grpc)] {
         let parsed = fields.text(name)?.map(|target| parse(&target)).transpose();
         kinds.extend(parsed.map_err(|error| fields.invalid(name, error))?);
     }
     for name in ["Args", "ScriptArgs"] {
         let words = fields.or_default::<Vec<String>>(name)?;
         let quoted: Vec<_> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
-        kinds.extend((!words.is_empty()).then(|| Check::command(quoted.join(" "))));
+        kinds.extend((!words.is_empty()).then(|| CheckSpec::command(quoted.join(" "))));
     }
-    kinds.extend(fields.text("Script")?.map(Check::command));
+    kinds.extend(fields.text("Script")?.map(CheckSpec::command));
     let mut duration = |name| duration(fields, name);
-    kinds.extend(duration("TTL")?.map(Check::reports));
+    kinds.extend(duration("TTL")?.map(CheckSpec::reports));
     let (interval, timeout, drop_after) =
         (duration("Interval")?, duration("Timeout")?, duration("DeregisterCriticalServiceAfter")?);
-    let Ok([mut check]) = <[Check; 1]>::try_from(kinds) else { return Err(invalid(KINDS.to_owned())) };
+    let Ok([mut spec]) = <[CheckSpec; 1]>::try_from(kinds) else { return Err(invalid(KINDS.to_owned())) };
     let fail = fields.or_default::<u32>("FailuresBeforeCritical")?.max(1);
     let pass = fields.or_default::<u32>("SuccessBeforePassing")?.max(1);
-    if check.kind != Kind::Report {
+    if !spec.waits_for_reports() {
         let every =
             interval.ok_or_else(|| fields.invalid("Interval", "is missing; use a duration such as 10s"))?;
-        check = Check { every, timeout: timeout.unwrap_or(TIMEOUT), fail, pass, ..check };
-    } else if check.timeout < INTERVAL_MIN {
+        spec = spec.every(every).timeout(timeout.unwrap_or(TIMEOUT)).fail(fail).pass(pass);
+    } else if spec.schedule.timeout < INTERVAL_MIN {
         return Err(fields.invalid("TTL", format!("must be at least {INTERVAL_MIN:?}")));
     }
-    Ok(Check { drop_after, ..check })
+    spec.schedule.drop_after = drop_after;
+    Ok(spec)
 }
 
 /// Consul reads a number as nanoseconds. A small one is more likely a mistake.
@@ -168,19 +177,15 @@ fn is_passing(fields: &mut Fields) -> Result<bool> {
     }
 }
 
-fn read_options(fields: &mut Fields, options: &mut ProbeOptions) -> Result<()> {
-    if let Some(method) = fields.text("Method")? {
-        let method = method.to_ascii_uppercase().parse().ok().filter(|method| method != Method::CONNECT);
-        options.method =
-            method.ok_or_else(|| fields.invalid("Method", "use a method such as GET or POST"))?;
-    }
-    let headers = headers(fields.or_default("Header")?);
-    options.headers = headers.map_err(|error| fields.invalid("Header", error))?;
-    options.body = fields.or_default::<String>("Body")?.into();
-    if fields.or_default("TLSSkipVerify")? {
-        options.tls = options.tls.clone().without_verification();
-    }
-    Ok(())
+fn http_request(fields: &mut Fields) -> Result<HttpRequest> {
+    let method =
+        fields.text("Method")?.map_or(Some(Method::GET), |text| text.to_ascii_uppercase().parse().ok());
+    let method = method.filter(|method| method != Method::CONNECT);
+    Ok(HttpRequest {
+        method: method.ok_or_else(|| fields.invalid("Method", "use a method such as GET or POST"))?,
+        headers: headers(fields.or_default("Header")?).map_err(|error| fields.invalid("Header", error))?,
+        body: fields.or_default::<String>("Body")?.into(),
+    })
 }
 
 fn headers(given: BTreeMap<String, Vec<String>>) -> hyper::http::Result<HeaderMap> {

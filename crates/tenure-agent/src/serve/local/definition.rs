@@ -17,7 +17,7 @@ use crate::{
         fields::{Fields, is_empty},
         problem::{Problem, Result},
     },
-    services::{Health, Instance, Outcome, Prepared, Record, Service, Services, State, check_name},
+    services::{Health, Instance, Level, Outcome, Prepared, Record, Service, Services, State, check_name},
 };
 
 /// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
@@ -65,7 +65,7 @@ impl Definition {
     /// What the checks start with: the result of an earlier check with the same ID, or else their `Status`.
     pub(super) fn outcomes(&self, earlier: &BTreeMap<String, Outcome>) -> Vec<Option<Outcome>> {
         let first = |check: &CheckId| {
-            earlier.get(&check.id).cloned().or(check.starts_healthy.then(|| Ok(String::new())))
+            earlier.get(&check.id).cloned().or(check.starts_healthy.then(|| Outcome::new(Level::Passing, "")))
         };
         self.check_ids.iter().map(first).collect()
     }
@@ -109,7 +109,6 @@ impl Definition {
             port,
             tags,
             meta,
-            checks: checks.iter().map(|check| check.check.clone()).collect(),
             ttl: node.ttl,
             grace: node.grace,
             ..Service::new(&name, address)
@@ -128,7 +127,8 @@ impl Definition {
             check_ids,
             refusal: checks.iter().find_map(|check| check.refusal.clone()),
         };
-        Ok((definition, services.prepare(service, checks.into_iter().map(|check| check.options))?))
+        let specs = checks.into_iter().map(|check| check.spec).collect();
+        Ok((definition, services.prepare(service, specs, origin.reach(node))?))
     }
 }
 

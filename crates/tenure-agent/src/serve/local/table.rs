@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
 use tenure_client::LeaseId;
+use tokio::sync::watch;
 
 use super::{
     check::{CheckId, Origin},
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     serve::problem::{Problem, Result},
-    services::{Outcome, Registration},
+    services::{Handle, Outcome, Stage},
 };
 
 /// How many IDs of removed instances are remembered.
@@ -34,9 +35,15 @@ pub(super) struct Entry {
     pub(super) service: String,
     pub(super) check_ids: Vec<CheckId>,
     /// `None` while it waits for its predecessor to stop.
-    pub(super) registration: Option<Registration>,
+    pub(super) registration: Option<Running>,
     pub(super) saved: Saved,
     pub(super) is_on_disk: bool,
+}
+
+/// The task that keeps an instance registered.
+pub(super) struct Running {
+    pub(super) handle: Handle,
+    pub(super) stage: watch::Receiver<Stage>,
 }
 
 /// The content of an instance's file.
@@ -113,7 +120,7 @@ impl Table {
 
 impl Entry {
     pub(super) fn outcomes(&self) -> BTreeMap<String, Outcome> {
-        let outcomes = self.registration.iter().flat_map(|registration| registration.outcomes.now());
+        let outcomes = self.registration.iter().flat_map(|registration| registration.handle.outcomes.now());
         self.check_ids
             .iter()
             .zip(outcomes)

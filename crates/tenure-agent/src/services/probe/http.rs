@@ -8,13 +8,18 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{ProbeOptions, READ_BYTES_MAX, Server, connect};
+use super::{HttpRequest, ProbeOptions, READ_BYTES_MAX, Server, connect};
 
 /// Browsers accept these characters in URLs, and encode them, like all that are not ASCII.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>').add(b'`');
 
-pub(super) async fn check(server: &Server, options: &ProbeOptions, path: &str) -> Result<String, String> {
-    let request = request(server, options, path).map_err(|error| format!("invalid path {path}: {error}"))?;
+pub(super) async fn check(
+    server: &Server,
+    options: &ProbeOptions,
+    path: &str,
+    parts: &HttpRequest,
+) -> Result<String, String> {
+    let request = request(server, path, parts).map_err(|error| format!("invalid path {path}: {error}"))?;
     let stream = connect(server, options).await?;
     let shows_body = options.reach.is_none();
     if server.uses_tls {
@@ -26,17 +31,17 @@ pub(super) async fn check(server: &Server, options: &ProbeOptions, path: &str) -
     }
 }
 
-fn request(server: &Server, options: &ProbeOptions, path: &str) -> hyper::http::Result<Request<Full<Bytes>>> {
+fn request(server: &Server, path: &str, parts: &HttpRequest) -> hyper::http::Result<Request<Full<Bytes>>> {
     let mut request = Request::get(utf8_percent_encode(path, ENCODED).to_string())
-        .method(options.method.clone())
+        .method(parts.method.clone())
         .header(header::HOST, server.endpoint())
         .header(header::USER_AGENT, "tenure")
         .header(header::CONNECTION, "close");
     if let Some(login) = &server.login {
         request = request.header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)));
     }
-    let mut request = request.body(Full::new(options.body.clone()))?;
-    request.headers_mut().extend(options.headers.clone());
+    let mut request = request.body(Full::new(parts.body.clone()))?;
+    request.headers_mut().extend(parts.headers.clone());
     Ok(request)
 }
 

@@ -51,12 +51,11 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         port,
         tags: tag,
         meta: meta.into_iter().collect(),
-        checks: check,
         ttl,
         grace,
         ..services::Service::new(name, address.clone())
     };
-    let registration = services.clone().check_tls(tls).register(service).map_err(failure)?;
+    let registration = services.clone().check_tls(tls).register_with(service, check).map_err(failure)?;
     let mut teller = Teller {
         name: shown(format!("{}/{}", registration.service(), registration.id()).as_bytes()),
         endpoint: port.map_or(address.clone(), |port| services::endpoint(&address, port)),

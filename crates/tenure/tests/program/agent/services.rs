@@ -91,6 +91,30 @@ fn reports_and_maintenance_change_the_status() {
 }
 
 #[test]
+fn an_output_that_looks_like_a_warning_changes_neither_the_status_nor_itself() {
+    let server = Server::start();
+    let file = server.file("db.json");
+    let db = json!({"name": "db", "check": {"args": ["echo", "[warning] old flag"], "interval": "1h"}});
+    fs::write(&file, db.to_string()).expect("a file");
+    let mut agent = Agent::start(&server, &[&format!("--services={}", file.display())]);
+    wait_for_ids(&agent, "db?passing", &["db"]);
+
+    register(&agent, json!({"Name": "web", "Check": {"TTL": "1h"}}));
+    let output = "[warning] [warning] a";
+    let shows = |agent: &Agent, status| {
+        wait_for("the report is listed", || statuses(agent) == [json!(["service:web", status, output])]);
+    };
+    for status in ["critical", "warning", "passing"] {
+        agent.put("/v1/agent/check/update/service:web", json!({"Status": status, "Output": output})).ok();
+        shows(&agent, status);
+    }
+    agent.restart();
+    agent.wait_until_healthy();
+    register(&agent, json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}));
+    shows(&agent, "passing");
+}
+
+#[test]
 fn a_change_ends_only_the_blocked_queries_for_its_service() {
     let server = Server::start();
     let agent = Agent::start(&server.admin(), &[]);

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{Read, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::TcpListener,
     sync::{
         Arc,
@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use tenure_agent::services::{Check, Registration, Service, Services, State};
+use tenure_agent::services::{Check, CheckSpec, Level, Registration, Service, Services, State};
 
 use super::listed;
 use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually, free_port, is_alive, wait_for};
@@ -50,6 +50,44 @@ fn http_server(is_healthy: Arc<AtomicBool>) -> u16 {
         }
     });
     port
+}
+
+#[test]
+fn built_checks_send_their_request_and_reports_have_three_levels() {
+    let server = Server::start();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = listener.local_addr().expect("it is bound").port();
+    let request = thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("a check");
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let request: Vec<_> = lines.take_while(|line| line != "ping").collect();
+        stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").expect("an answer");
+        request
+    });
+    block_on(async {
+        let services = Services::new(server.client());
+        let http = CheckSpec::http("/health").expect("valid").timeout(PATIENCE).fail(u32::MAX).body("ping\n");
+        let http = http.method("POST".parse().unwrap()).header("x-a".parse().unwrap(), "1".parse().unwrap());
+        let checks = vec![Check::reports(10 * PATIENCE)];
+        let web = Service { port: Some(port), checks, ..Service::new("web", "127.0.0.1") };
+        assert!(services.register_with(web.clone(), [CheckSpec::reports(PATIENCE)]).is_err());
+        let registration = services.register_with(web, [http]).expect("valid");
+        let shows = async |outcome: (Level, &str)| {
+            eventually(&format!("it shows {outcome:?}"), async || {
+                let listed = services.list(Some("web")).await.expect("a list");
+                listed.iter().any(|instance| instance.record.outcome() == outcome)
+            })
+            .await;
+        };
+        registration.report(Ok("[warning] slow"));
+        shows((Level::Warning, "slow")).await;
+        for level in [Level::Passing, Level::Warning, Level::Critical] {
+            registration.report_level(level, "[warning] a");
+            shows((level, "[warning] a")).await;
+        }
+    });
+    let request = request.join().expect("it has answered");
+    assert!(request[0] == "POST /health HTTP/1.1" && request.contains(&"x-a: 1".to_owned()), "{request:?}");
 }
 
 #[test]

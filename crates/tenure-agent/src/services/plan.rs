@@ -1,0 +1,150 @@
+//! Decides what a round of a registration does, without I/O. `reconcile.rs` reads the facts, and carries out the plan.
+
+#[cfg(test)]
+mod tests;
+
+use tenure_client::{ClientError, LeaseId};
+
+use super::{
+    health::{Phase, Verdict},
+    lease::End,
+    outcome::Outcome,
+    status::Stage,
+    succession::{Rival, Role},
+};
+
+/// The key of the instance, as the round has read it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Found {
+    /// The revision of its last change, or 0 if it is missing.
+    pub(super) revision: i64,
+    pub(super) lease: Option<LeaseId>,
+    /// The key exists, and its value says that the instance is healthy.
+    pub(super) reads_healthy: bool,
+    pub(super) is_stand_in: bool,
+    /// Its lease is late. This is looked up only for a healthy key of another process.
+    pub(super) is_late: bool,
+}
+
+/// What one round leaves to the next.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    role: Role,
+    /// What was reported last.
+    pub(super) stage: Stage,
+    /// The last lease that was attached to the key, or may have been.
+    pub(super) attached: Option<LeaseId>,
+    /// The revision of the last write that is known to have succeeded.
+    pub(super) written: i64,
+    /// What is listed until the checks have a result.
+    pub(super) assumed: Option<Verdict>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub(super) step: Step,
+    /// The key wrongly reads healthy, so it must be deleted if the step fails.
+    pub(super) withdraws_on_error: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// List the instance.
+    Write(Entry),
+    /// Leave the key to another process, and report this stage.
+    StandBy(Stage),
+    /// Take the instance off the list, because its checks have failed for too long.
+    Leave { deletes_key: bool },
+}
+
+/// How to list an instance.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) outcome: Outcome,
+    pub(super) is_stand_in: bool,
+    /// What has happened to the key. It is reported before the write.
+    pub(super) damage: Option<&'static str>,
+    /// The lease to end after the write, unless the instance is listed with it.
+    pub(super) replaces: Option<LeaseId>,
+}
+
+/// Returns what to do, and notes in `memory` what the key shows.
+pub(super) fn plan(found: &Found, memory: &mut Memory, verdict: Verdict) -> Plan {
+    memory.assumed.take_if(|_| verdict.phase != Phase::Unchecked);
+    let verdict = memory.assumed.clone().unwrap_or(verdict);
+    let is_healthy = verdict.phase.is_healthy();
+    let rival = (memory.is_foreign(found)).then_some(Rival {
+        is_healthy: found.reads_healthy && !found.is_late,
+        is_stand_in: found.is_stand_in,
+    });
+    if let Some(rival) = rival {
+        memory.role = memory.role.beside(rival);
+    }
+    let step = match rival {
+        _ if verdict.phase == Phase::Dropped => {
+            Step::Leave { deletes_key: found.revision != 0 && rival.is_none() }
+        }
+        Some(rival) if !memory.role.displaces(is_healthy, rival) => {
+            Step::StandBy(waiting(memory.role, rival))
+        }
+        _ => Step::Write(entry(found, memory, verdict)),
+    };
+    Plan { step, withdraws_on_error: found.reads_healthy && !is_healthy && rival.is_none() }
+}
+
+fn waiting(role: Role, rival: Rival) -> Stage {
+    match rival.is_healthy && role == Role::StandIn {
+        true => Stage::Replaced,
+        false => Stage::problem("another process is listed with this ID, and this one is not healthy"),
+    }
+}
+
+fn entry(found: &Found, memory: &mut Memory, verdict: Verdict) -> Entry {
+    let is_own = found.lease.is_some() && found.lease == memory.attached;
+    if is_own {
+        // The answer to the last write may have been lost.
+        memory.written = found.revision;
+    }
+    let damage = if found.revision == 0 { "its key was deleted" } else { "its key was overwritten" };
+    let is_stand_in = memory.role == Role::StandIn;
+    Entry {
+        is_stand_in,
+        damage: (!is_own && memory.stage.is_registered()).then_some(damage),
+        replaces: found.lease.filter(|_| verdict.phase.is_healthy() && !is_stand_in),
+        outcome: verdict.into_outcome(),
+    }
+}
+
+impl Memory {
+    /// Notes the revision of the cluster, and how the lease has ended, if it has. Returns the stage to report.
+    pub(super) fn after_read(&mut self, revision: i64, end: Option<End>) -> Option<Stage> {
+        let has_lost_data = revision < self.written;
+        self.written = self.written.min(revision);
+        match end? {
+            End::Deregistered if has_lost_data => Some(Stage::problem("the cluster has lost its lease")),
+            End::Deregistered => Some(Stage::Deregistered),
+            End::Lost(why) => Some(Stage::problem(why)),
+            End::Replaced => {
+                self.role = Role::StandIn;
+                None
+            }
+        }
+    }
+
+    /// Notes that the instance is listed.
+    pub(super) fn after_write(&mut self) {
+        self.role = self.role.listed();
+    }
+
+    /// The stage to report after a round has failed. An outage alone does not change it, because the instance may still be listed.
+    pub(super) fn after_error(&self, error: &ClientError, is_lease_lost: bool) -> Option<Stage> {
+        let is_registering = matches!(self.stage, Stage::Starting | Stage::Retrying { .. });
+        (is_registering || is_lease_lost || !error.is_transient()).then(|| Stage::failed(error))
+    }
+
+    /// Whether another process has written the key. No process stands behind a key without a lease. A key from before the last write has
+    /// come back with a restore.
+    pub(super) fn is_foreign(&self, found: &Found) -> bool {
+        found.lease.is_some() && found.lease != self.attached && found.revision > self.written
+    }
+}

@@ -1,0 +1,134 @@
+//! Tables of what a registration decides in each situation.
+
+use tenure_client::Reason;
+use tonic::Code;
+
+use super::{Phase::*, Role::*, *};
+use crate::services::outcome::Level;
+
+const OWN_LEASE: LeaseId = LeaseId(1);
+const WRITTEN: i64 = 10;
+
+const MISSING: Found =
+    Found { revision: 0, lease: None, reads_healthy: false, is_stand_in: false, is_late: false };
+const OWN: Found = Found { revision: WRITTEN, lease: Some(OWN_LEASE), reads_healthy: true, ..MISSING };
+const RIVAL: Found = Found { revision: WRITTEN + 1, lease: Some(LeaseId(2)), ..OWN };
+const FAILING_RIVAL: Found = Found { reads_healthy: false, ..RIVAL };
+
+/// A newcomer has done nothing yet. An owner is listed, and a stand-in was.
+fn memory(role: Role) -> Memory {
+    let stage = match role {
+        Newcomer => return Memory::default(),
+        Owner => Stage::Registered { lease: OWN_LEASE },
+        StandIn => Stage::Replaced,
+    };
+    Memory { role, stage, attached: Some(OWN_LEASE), written: WRITTEN, assumed: None }
+}
+
+fn verdict(phase: Phase) -> Verdict {
+    Verdict { phase, output: String::new() }
+}
+
+/// A plan in words.
+fn words(Plan { step, withdraws_on_error }: Plan) -> String {
+    let mut parts = match step {
+        Step::Write(Entry { outcome, is_stand_in, damage, replaces }) => vec![
+            damage.map(str::to_owned),
+            Some(format!("write {:?}", outcome.level)),
+            is_stand_in.then(|| "as stand-in".into()),
+            replaces.filter(|lease| *lease != OWN_LEASE).map(|_| "end its lease".into()),
+        ],
+        Step::StandBy(Stage::Replaced) => vec![Some("replaced".into())],
+        Step::StandBy(_) => vec![Some("wait".into())],
+        Step::Leave { deletes_key } => vec![Some("leave".into()), deletes_key.then(|| "delete".into())],
+    };
+    parts.push(withdraws_on_error.then(|| "or withdraw".into()));
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn the_plan_follows_from_the_key_the_role_and_the_health() {
+    let by_hand = Found { lease: None, ..RIVAL };
+    let restored = Found { revision: WRITTEN - 1, ..RIVAL };
+    let late = Found { is_late: true, ..RIVAL };
+    let stand_in = Found { is_stand_in: true, ..RIVAL };
+    for (role, phase, found, expected) in [
+        // No other process has the key.
+        (Newcomer, Unchecked, MISSING, "write Critical"),
+        (Newcomer, Passing, MISSING, "write Passing"),
+        (Newcomer, Unchecked, by_hand, "write Critical, or withdraw"),
+        (Owner, Passing, OWN, "write Passing"),
+        (Owner, Warning, OWN, "write Warning"),
+        (Owner, Critical, OWN, "write Critical, or withdraw"),
+        (Owner, Critical, Found { reads_healthy: false, ..OWN }, "write Critical"),
+        (Owner, Passing, MISSING, "its key was deleted, write Passing"),
+        (Owner, Passing, by_hand, "its key was overwritten, write Passing"),
+        (Owner, Passing, restored, "its key was overwritten, write Passing, end its lease"),
+        (StandIn, Passing, MISSING, "write Passing, as stand-in"),
+        // A healthy process comes first, and then the newer one.
+        (Newcomer, Passing, RIVAL, "write Passing, end its lease"),
+        (Newcomer, Warning, RIVAL, "write Warning, end its lease"),
+        (Newcomer, Unchecked, RIVAL, "wait"),
+        (Newcomer, Critical, FAILING_RIVAL, "write Critical"),
+        (Newcomer, Critical, late, "write Critical"),
+        (Owner, Passing, RIVAL, "replaced"),
+        (Owner, Critical, FAILING_RIVAL, "wait"),
+        (Owner, Passing, FAILING_RIVAL, "its key was overwritten, write Passing, as stand-in"),
+        (Owner, Passing, stand_in, "its key was overwritten, write Passing, end its lease"),
+        (Owner, Critical, stand_in, "wait"),
+        (StandIn, Passing, RIVAL, "replaced"),
+        (StandIn, Passing, late, "write Passing, as stand-in"),
+        // The checks have failed for too long.
+        (Owner, Dropped, OWN, "leave, delete, or withdraw"),
+        (Owner, Dropped, MISSING, "leave"),
+        (Owner, Dropped, RIVAL, "leave"),
+    ] {
+        let planned = words(plan(&found, &mut memory(role), verdict(phase)));
+        assert_eq!(planned, expected, "{role:?}, {phase:?}, {found:?}");
+    }
+}
+
+#[test]
+fn a_resumed_instance_keeps_its_health_until_the_first_result() {
+    let mut memory = Memory { assumed: Some(verdict(Warning)), ..memory(Owner) };
+    for (phase, level) in
+        [(Unchecked, Level::Warning), (Passing, Level::Passing), (Unchecked, Level::Critical)]
+    {
+        let Step::Write(entry) = plan(&OWN, &mut memory, verdict(phase)).step else { panic!("no write") };
+        assert_eq!(entry.outcome.level, level);
+    }
+}
+
+#[test]
+fn a_write_without_an_answer_counts_once_it_is_found() {
+    let mut memory = memory(Owner);
+    plan(&Found { revision: WRITTEN + 5, ..OWN }, &mut memory, verdict(Passing));
+    assert_eq!(memory.written, WRITTEN + 5);
+}
+
+#[test]
+fn only_a_deregistration_by_a_cluster_that_has_all_data_is_final() {
+    for (revision, end, stage, role) in [
+        (WRITTEN, None, None, Owner),
+        (WRITTEN, Some(End::Deregistered), Some(Stage::Deregistered), Owner),
+        (WRITTEN - 1, Some(End::Deregistered), Some(Stage::problem("the cluster has lost its lease")), Owner),
+        (WRITTEN, Some(End::Lost("expired".into())), Some(Stage::problem("expired")), Owner),
+        (WRITTEN, Some(End::Replaced), None, StandIn),
+    ] {
+        let mut memory = memory(Owner);
+        assert_eq!((memory.after_read(revision, end), memory.role, memory.written), (stage, role, revision));
+    }
+}
+
+#[test]
+fn an_outage_is_reported_only_if_the_instance_is_not_listed() {
+    let outage = ClientError::Connect { tried: Vec::new() };
+    assert_eq!(memory(Owner).after_error(&outage, false), None);
+    assert!(memory(Owner).after_error(&outage, true).is_some());
+    assert!(memory(Newcomer).after_error(&outage, false).is_some());
+
+    let why = "etcdserver: permission denied".to_owned();
+    let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone() };
+    let reason = Some(Reason::PermissionDenied);
+    assert_eq!(memory(Owner).after_error(&refusal, false), Some(Stage::Retrying { why, reason }));
+}

@@ -1,0 +1,194 @@
+//! The model of a check: what it does, how often, and how many results in a row change the health.
+//!
+//! Its fields are private to the crate, so it can grow. A new kind of check needs an [`Action`] with a constructor here, and a probe that
+//! runs it. `notation.rs` and `serve/local/check.rs` read checks from text and from Consul's format.
+
+mod destination;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::{
+    HeaderMap, Method,
+    header::{HeaderName, HeaderValue},
+};
+use tenure_client::Tls;
+
+pub(crate) use self::destination::{Destination, Server};
+
+/// A builder for a check; see [`Services::register_with`](super::Services::register_with). It has all options of a
+/// [`Check`](super::Check) and more, and only it gains new kinds and options. It also parses texts such as `http=/health,every=5s`.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use tenure_agent::services::CheckSpec;
+/// let check = CheckSpec::https(":8443/health")?
+///     .method("POST".parse()?)
+///     .header("x-probe".parse()?, "1".parse()?)
+///     .every(Duration::from_secs(2));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "a check does nothing until its service is registered"]
+pub struct CheckSpec {
+    pub(crate) action: Action,
+    pub(crate) schedule: Schedule,
+    /// `None` for the settings of [`Services`](super::Services).
+    pub(super) tls: Option<Tls>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Action {
+    Http(Destination, Box<HttpRequest>),
+    Tcp(Destination),
+    Grpc(Destination),
+    Command(String),
+    Report,
+}
+
+/// What an HTTP check sends.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct HttpRequest {
+    pub(crate) method: Method,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+/// When a check runs, and how its results count. The setters of [`CheckSpec`] explain the fields.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Schedule {
+    pub(crate) every: Duration,
+    pub(crate) timeout: Duration,
+    pub(super) fail: u32,
+    pub(super) pass: u32,
+    pub(crate) drop_after: Option<Duration>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CheckError {
+    #[error("invalid target {target:?}: {why}")]
+    Target { target: String, why: &'static str },
+    #[error("the check needs a port, because the service has none")]
+    NoPort,
+    #[error("a time between two checks, a timeout and thresholds must be more than 0")]
+    Zero,
+    #[error("a service can have only one check that waits for reports")]
+    TwoReports,
+}
+
+impl CheckSpec {
+    fn new(action: Action) -> CheckSpec {
+        CheckSpec { action, schedule: Schedule::DEFAULT, tls: None }
+    }
+
+    /// A request must return a status from 200 to 299. [`Check::http`](super::Check::http) describes the target.
+    pub fn http(target: &str) -> Result<CheckSpec, CheckError> {
+        Ok(CheckSpec::new(Action::Http(Destination::http(target)?, Box::default())))
+    }
+
+    /// Like [`CheckSpec::http`] with TLS, unless the target starts with `http://`.
+    pub fn https(target: &str) -> Result<CheckSpec, CheckError> {
+        Ok(CheckSpec::new(Action::Http(Destination::https(target)?, Box::default())))
+    }
+
+    /// The port must accept a connection. [`Check::tcp`](super::Check::tcp) describes the target.
+    pub fn tcp(target: &str) -> Result<CheckSpec, CheckError> {
+        Ok(CheckSpec::new(Action::Tcp(Destination::tcp(target)?)))
+    }
+
+    /// `grpc.health.v1` must report SERVING. [`Check::grpc`](super::Check::grpc) describes the target.
+    pub fn grpc(target: &str) -> Result<CheckSpec, CheckError> {
+        Ok(CheckSpec::new(Action::Grpc(Destination::grpc(target)?)))
+    }
+
+    /// Like [`CheckSpec::grpc`] with TLS. The target is `host:port/service`, and each part is optional. A host has the default port 443.
+    pub fn grpc_with_tls(target: &str) -> Result<CheckSpec, CheckError> {
+        Ok(CheckSpec::new(Action::Grpc(Destination::grpc_with_tls(target)?)))
+    }
+
+    /// A shell command must exit with code 0.
+    pub fn command(command: impl Into<String>) -> CheckSpec {
+        CheckSpec::new(Action::Command(command.into()))
+    }
+
+    /// The service must [report](super::Registration::report) at least this often that it is healthy. Each report counts at once.
+    pub fn reports(at_least_every: Duration) -> CheckSpec {
+        CheckSpec::new(Action::Report).timeout(at_least_every).fail(1)
+    }
+
+    /// The pause between two checks; 10 s by default. The first check runs at once, and the second after a random part of the pause.
+    pub fn every(mut self, pause: Duration) -> CheckSpec {
+        self.schedule.every = pause;
+        self
+    }
+
+    /// A check without a result after this time has failed; 5 s by default.
+    pub fn timeout(mut self, timeout: Duration) -> CheckSpec {
+        self.schedule.timeout = timeout;
+        self
+    }
+
+    /// This many failures in a row make a healthy instance critical; 3 by default.
+    pub fn fail(mut self, count: u32) -> CheckSpec {
+        self.schedule.fail = count;
+        self
+    }
+
+    /// This many successes in a row make a critical instance healthy; 1 by default.
+    pub fn pass(mut self, count: u32) -> CheckSpec {
+        self.schedule.pass = count;
+        self
+    }
+
+    /// An instance whose check has failed for this time leaves the list until its checks pass. By default, it stays.
+    pub fn drop_after(mut self, time: Duration) -> CheckSpec {
+        self.schedule.drop_after = Some(time);
+        self
+    }
+
+    /// The settings if this check uses TLS, instead of those of [`Services::check_tls`](super::Services::check_tls).
+    pub fn tls(self, tls: Tls) -> CheckSpec {
+        CheckSpec { tls: Some(tls), ..self }
+    }
+
+    /// The method of an HTTP check; GET by default. Other kinds ignore it.
+    pub fn method(self, method: Method) -> CheckSpec {
+        self.request(|request| request.method = method)
+    }
+
+    /// Adds a header to an HTTP check. It replaces a default header such as `Host`. Other kinds ignore it.
+    pub fn header(self, name: HeaderName, value: HeaderValue) -> CheckSpec {
+        self.request(|request| _ = request.headers.append(name, value))
+    }
+
+    /// The body of the request of an HTTP check. Other kinds ignore it.
+    pub fn body(self, body: impl Into<Bytes>) -> CheckSpec {
+        self.request(|request| request.body = body.into())
+    }
+
+    pub(crate) fn request(mut self, change: impl FnOnce(&mut HttpRequest)) -> CheckSpec {
+        if let Action::Http(_, request) = &mut self.action {
+            change(request);
+        }
+        self
+    }
+
+    pub(crate) fn waits_for_reports(&self) -> bool {
+        matches!(self.action, Action::Report)
+    }
+}
+
+impl Schedule {
+    pub(super) const DEFAULT: Schedule = Schedule {
+        every: Duration::from_secs(10),
+        timeout: Duration::from_secs(5),
+        fail: 3,
+        pass: 1,
+        drop_after: None,
+    };
+
+    pub(super) fn validate(&self) -> Result<(), CheckError> {
+        let is_zero = self.every.is_zero() || self.timeout.is_zero() || self.fail == 0 || self.pass == 0;
+        if is_zero { Err(CheckError::Zero) } else { Ok(()) }
+    }
+}
