@@ -11,9 +11,6 @@
 //!
 //! The feature `serve` adds the server of `tenure agent`, which offers them over HTTP and DNS.
 
-// Only `serve` uses some of the crate's internal functions.
-#![cfg_attr(not(feature = "serve"), allow(dead_code, unused_imports))]
-
 mod atomic_file;
 pub mod config;
 pub mod cron;

@@ -267,6 +267,7 @@ impl Services {
     }
 
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.
+    #[cfg(feature = "serve")]
     pub(crate) async fn retire(
         &self,
         service: &str,

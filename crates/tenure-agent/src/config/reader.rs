@@ -82,6 +82,7 @@ impl Reader {
         self.latest.borrow().clone()
     }
 
+    #[cfg(feature = "serve")]
     pub(crate) fn subscribe(&self) -> watch::Receiver<Latest> {
         self.latest.clone()
     }
@@ -122,6 +123,7 @@ impl ConfigSet {
     }
 
     /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items.
+    #[cfg(feature = "serve")]
     pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
         let latest = match self.read().await {
             Err(ConfigError::NoSet(_)) => Latest::missing(0),
