@@ -59,8 +59,9 @@ impl Destination {
         }
     }
 
+    /// Any scheme is ignored, because the caller has chosen the protocol.
     pub(super) fn grpc_with_tls(text: &str) -> Result<Destination, CheckError> {
-        Ok(Destination { uses_tls: true, ..Destination::parse(text, "grpc", Some("https"))? })
+        Destination::parse(split_scheme(text).map_or(text, |(_, rest)| rest), "grpc", Some("https"))
     }
 
     /// `scheme` is that of the check without TLS. A text without a scheme is read as if it had `implied`.
@@ -154,6 +155,11 @@ mod tests {
                 "{text}"
             );
         }
-        assert!(Destination::grpc_with_tls("grpc://db:90").unwrap().uses_tls);
+        for scheme in ["grpc", "https", "http", "dns"] {
+            assert_eq!(
+                Destination::grpc_with_tls(&format!("{scheme}://db:90")),
+                Destination::grpc("https://db:90")
+            );
+        }
     }
 }
