@@ -7,14 +7,15 @@ import { saveSetting, setting } from './settings.js';
 const TIME_MAX_MS = 20_000;
 
 export class Refusal extends Error {
-  /** @param {number} status 0 if the agent has not answered. @param {string} message */
-  constructor(status, message) {
+  /** @param {number} status 0 if the agent has not answered. @param {string} message @param {string} [reason] */
+  constructor(status, message, reason) {
     super(message);
     this.status = status;
+    this.reason = reason;
   }
 
   /** Whether the same request may succeed later. */
-  get isPassing() {
+  get isTransient() {
     return [0, 429, 502, 503, 504].includes(this.status);
   }
 }
@@ -42,7 +43,7 @@ export async function send(method, route, { json, body, revision, isLong } = {})
   const response = await request.catch(unanswered);
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
-  throw new Refusal(response.status, problem.error ?? `HTTP ${response.status}`);
+  throw new Refusal(response.status, problem.error ?? `HTTP ${response.status}`, problem.reason);
 }
 
 /** @param {string} route @returns {Promise<{data: any, headers: Headers}>} */

@@ -57,7 +57,7 @@ export class Live {
       const isChanged = version !== this.#version && this.#version !== undefined && credit > 0;
       // Without reports of changes, the data is read more often. These reads leave credit for changes.
       const isOld = pause > (watch && version === null ? Math.min(every, RETRY_MS) : every) && credit > CREDIT_MAX_MS / 2;
-      if (this.isDue || (this.error?.isPassing ? pause > RETRY_MS : isChanged || isOld)) {
+      if (this.isDue || (this.error?.isTransient ? pause > RETRY_MS : isChanged || isOld)) {
         [this.isDue, this.#version] = [false, version];
         this.#credit = Math.max(CREDIT_MIN_MS, credit - (await this.#read()));
         this.#triedAt = performance.now();
@@ -74,7 +74,7 @@ export class Live {
       return this.#options.isCheap ? 0 : Number(headers.get('Server-Timing')?.split('dur=')[1] ?? 0);
     } catch (error) {
       this.error = error instanceof Refusal ? error : new Refusal(502, String(error));
-      if (!this.error.isPassing) this.data = undefined;
+      if (!this.error.isTransient) this.data = undefined;
       return 0;
     } finally {
       if (!this.isClosed) listeners.forEach((listener) => listener());

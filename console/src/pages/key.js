@@ -27,7 +27,7 @@ export function key(view) {
   /** @type {import('../lib/live.js').Live<Key>} */
   const live = read(url('key', { key, revision }), revision ? { every: Infinity } : keys(key));
   const found = live.data;
-  const compacted = live.error?.message.includes('has been compacted') && empty(t('Older versions are not kept.'));
+  const compacted = live.error?.reason === 'compacted' && empty(t('Older versions are not kept.'));
   const missing = compacted || (live.error?.status === 404 && empty(t('This key does not exist.'), `tenure put ${operand(key)} hello`));
   const current = revision && h('a', { href: view.with({ revision: null }) }, t('Current version'));
   return {

@@ -613,7 +613,14 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}
     Error:
       description: An error message that describes the problem and how to fix it
-      content: {application/json: {schema: {type: object, required: [error], properties: {error: {type: string}}}}}
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [error]
+            properties:
+              error: {type: string}
+              reason: {type: string, description: "For programs: `compacted` if the history of the requested revision is deleted."}
     ConsulList:
       description: A list in Consul's format
       headers:

@@ -14,13 +14,15 @@ use crate::{
 pub(super) struct Problem {
     pub(super) status: StatusCode,
     pub(super) message: String,
+    /// The cluster's reason, if the cluster has refused the request.
+    pub(super) reason: Option<Reason>,
 }
 
 pub(super) type Result<T, E = Problem> = std::result::Result<T, E>;
 
 impl Problem {
     pub(super) fn new(status: StatusCode, message: impl ToString) -> Problem {
-        Problem { status, message: message.to_string() }
+        Problem { status, message: message.to_string(), reason: None }
     }
 
     pub(super) fn invalid(message: impl ToString) -> Problem {
@@ -82,7 +84,7 @@ impl From<ClientError> for Problem {
             Some(Code::FailedPrecondition | Code::AlreadyExists) => StatusCode::CONFLICT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Problem::new(status, text)
+        Problem { reason, ..Problem::new(status, text) }
     }
 }
 

@@ -16,6 +16,7 @@ use hyper::{
 use matchit::Router;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
+use tenure_client::Reason;
 
 use super::{
     api, console, consul,
@@ -223,6 +224,9 @@ fn explain(problem: &Problem, is_consul: bool) -> Response {
     let message = format!("{:.MESSAGE_LEN_MAX$}", problem.message);
     let response = match is_consul {
         true => content("text/plain; charset=utf-8", message + "\n"),
+        false if problem.reason == Some(Reason::Compacted) => {
+            json(&json!({"error": message, "reason": "compacted"}))
+        }
         false => json(&json!({"error": message})),
     };
     match problem.status {
