@@ -103,6 +103,8 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("authentication is not enabled", Reason::AuthNotEnabled),
     ("user name is empty", Reason::LoginRequired),
     ("authentication failed, invalid user ID or password", Reason::LoginFailed),
+    // Only etcd sends this one.
+    ("authentication failed, password was given for no password user", Reason::LoginFailed),
     ("invalid auth token", Reason::InvalidToken),
     ("revision of auth store is old", Reason::OldToken),
     ("permission denied", Reason::PermissionDenied),
@@ -126,6 +128,7 @@ pub(crate) mod words {
     pub const PORT_WITHOUT_TLS: &str = "is it a port without TLS?";
     pub const NEEDS_HTTPS: &str = "If it uses TLS, the endpoint needs https";
     pub const HTTP1_OR_TLS: &str = "it answers with HTTP/1 or TLS";
+    pub const NO_HTTP2: &str = "the server does not offer HTTP/2 on this port, so it is not for gRPC";
     pub const OTHER_TLS_VERSION: &str = "the server supports neither TLS 1.2 nor TLS 1.3";
 }
 
@@ -216,6 +219,7 @@ fn of_connections<'a>(whys: impl Iterator<Item = &'a String> + Clone) -> Option<
         (words::HTTP1_OR_TLS, Reason::ServerMayNeedTls),
         (words::SERVER_CERTIFICATE, Reason::OtherTlsFailure),
         (words::OTHER_TLS_VERSION, Reason::OtherTlsFailure),
+        (words::NO_HTTP2, Reason::OtherTlsFailure),
         // The sentences of rustls.
         ("certificate", Reason::OtherTlsFailure),
     ];
@@ -316,6 +320,7 @@ mod tests {
         for (message, reason) in [
             ("etcdserver: mvcc: database space exceeded", Reason::StoreFull),
             ("mvcc: required revision has been compacted", Reason::Compacted),
+            ("auth: authentication failed, password was given for no password user", Reason::LoginFailed),
             ("auth: permission denied", Reason::PermissionDenied),
             ("rpc error: code = Unauthenticated desc = etcdserver: invalid auth token", Reason::InvalidToken),
         ] {

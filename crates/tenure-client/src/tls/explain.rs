@@ -6,7 +6,7 @@ use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
 use super::reason;
 use crate::error::reason::words::{
-    CLIENT_CERTIFICATE, OTHER_TLS_VERSION, PORT_WITHOUT_TLS, SERVER_CERTIFICATE,
+    CLIENT_CERTIFICATE, NO_HTTP2, OTHER_TLS_VERSION, PORT_WITHOUT_TLS, SERVER_CERTIFICATE,
 };
 
 /// Why the handshake failed.
@@ -38,9 +38,11 @@ pub fn alert(error: &io::Error) -> Option<String> {
             format!("the server does not accept the {CLIENT_CERTIFICATE}")
         }
         ProtocolVersion => OTHER_TLS_VERSION.to_owned(),
-        NoApplicationProtocol => {
-            "the server does not offer HTTP/2 on this port, so it is not for gRPC".to_owned()
-        }
+        // With TLS 1.2, Go's servers send this if there is no certificate.
+        HandshakeFailure => format!(
+            "the server refuses the handshake; it may require a {CLIENT_CERTIFICATE}, or other ciphers"
+        ),
+        NoApplicationProtocol => NO_HTTP2.to_owned(),
         _ => return None,
     })
 }
@@ -61,11 +63,19 @@ mod tests {
             let why = handshake(&io::Error::other(Error::AlertReceived(alert)));
             ClientError::Connect { tried: vec![(String::new(), why)] }.reason()
         };
-        for alert in [CertificateRequired, BadCertificate, UnknownCA, CertificateExpired, AccessDenied] {
+        for alert in [
+            CertificateRequired,
+            BadCertificate,
+            UnknownCA,
+            CertificateExpired,
+            AccessDenied,
+            HandshakeFailure,
+        ] {
             assert_eq!(reason(alert), Some(Reason::ClientCertificateRefused), "{alert:?}");
         }
         // Its words "nor TLS" do not mean that the endpoint lacks TLS.
         assert_eq!(reason(ProtocolVersion), Some(Reason::OtherTlsFailure));
+        assert_eq!(reason(NoApplicationProtocol), Some(Reason::OtherTlsFailure));
         assert_eq!(reason(InternalError), None);
     }
 }
