@@ -83,8 +83,11 @@ pub(crate) async fn queue(
 ) -> Result<Rows<Queued>, ReportError> {
     let page = match locks::queue_page(client, name, from, limit).await {
         Err(ReportError::Free { .. }) => return Ok(Rows::default()),
-        Err(ReportError::Client(error)) if error.is_permission_denied() => {
-            return visible_queue(client, name, from, limit).await;
+        Err(ReportError::Client(denial)) if denial.is_permission_denied() => {
+            return match visible_queue(client, name, from, limit).await {
+                Err(ReportError::Client(error)) if error.needs_upgrade() => Err(denial.into()),
+                rows => rows,
+            };
         }
         page => page?,
     };

@@ -3,6 +3,7 @@
 
 use std::{net::TcpListener, thread};
 
+use axum::{body::Body, routing::post};
 use serde_json::json;
 use tenure_client::etcdserverpb::{
     self as pb,
@@ -12,6 +13,7 @@ use tenure_client::etcdserverpb::{
 use tonic::{
     Request, Response, Status, Streaming,
     codegen::BoxStream,
+    service::Routes,
     transport::{Channel, server::TcpIncoming},
 };
 
@@ -62,7 +64,7 @@ impl Lease for OnlyEtcd {
     }
 }
 
-/// Returns the URL of a server in front of this one. It runs until the tests end.
+/// Returns the URL of a server in front of this one, which denies access to all keys. It runs until the tests end.
 fn only_etcd(server: &Server) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     listener.set_nonblocking(true).expect("a socket can be told so");
@@ -72,7 +74,11 @@ fn only_etcd(server: &Server) -> String {
         runtime().block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener).expect("it does not block");
             let service = LeaseServer::new(OnlyEtcd(LeaseClient::new(endpoint.connect_lazy())));
-            let serving = tonic::transport::Server::builder().add_service(service);
+            let deny =
+                async || Status::permission_denied("etcdserver: permission denied").into_http::<Body>();
+            let routes =
+                Routes::new(service).into_axum_router().route("/etcdserverpb.KV/{method}", post(deny));
+            let serving = tonic::transport::Server::builder().add_routes(routes.into());
             serving.serve_with_incoming(TcpIncoming::from(listener)).await.expect("it serves");
         });
     });
@@ -148,6 +154,13 @@ fn the_agent_lists_leases_through_etcds_api() {
 
     assert_eq!(agent.get(&format!("/api/v1/leases/{first}")).json()["ttl"], 3600);
     agent.get("/api/v1/leases/0000000000000009").fails(404, "is unknown");
+}
+
+#[test]
+fn a_lock_that_the_user_may_not_read_is_forbidden_on_etcd_too() {
+    let mut server = Server::start_open(&[]);
+    server.endpoint = only_etcd(&server);
+    Agent::launch(&server, &[]).get("/api/v1/lock?name=m").fails(403, "permission denied");
 }
 
 #[test]
