@@ -109,8 +109,10 @@ pub(crate) fn open(log: &Path, restart: Restart, options: &StorageOptions) -> io
         None => log.join(reserve::UNNAMED_SEGMENT),
     };
     let file = private(File::options().read(true).write(true).create(true).truncate(false)).open(&unnamed)?;
-    file.write_all_at(&image, 0)?;
-    fill(&file, capacity)?;
+    // An incomplete file would keep the disk full.
+    file.write_all_at(&image, 0)
+        .and_then(|()| fill(&file, capacity))
+        .inspect_err(|_| _ = fs::remove_file(&unnamed))?;
     if sync {
         file.sync_all()?;
     }

@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use tenure_storage::{
     Layout,
     inspect::{self, BadEntry, Exported, Finding, InspectError, Report},
@@ -127,8 +127,18 @@ pub fn export(args: &Export) -> Result<()> {
         Some(path) => {
             let atomic_file = AtomicFile::begin(path, args.overwrite)?;
             let mut file = BufWriter::new(atomic_file.create()?);
-            let exported = export(&mut file)?;
-            let file = file.into_inner().map_err(|error| error.into_error())?;
+            let is_full = |error: &io::Error| {
+                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            };
+            let exported =
+                export(&mut file).map_err(|error| match error.downcast_ref().is_some_and(is_full) {
+                    true => error.context(atomic_file.cannot_write()),
+                    false => error,
+                })?;
+            let file = file
+                .into_inner()
+                .map_err(|error| error.into_error())
+                .with_context(|| atomic_file.cannot_write())?;
             atomic_file.finish(&file)?;
             exported
         }

@@ -9,7 +9,7 @@ use std::{
 
 use tenure_client::Put;
 
-use crate::harness::{ServerProcess, SmallDisk, block_on, done, left_out, program, succeeds};
+use crate::harness::{ServerProcess, SmallDisk, block_on, done, left_out, program, run, succeeds, tenure};
 
 const FIRST: &str = "log/0000000000000001.wal";
 const MIDDLE: &str = "log/0000000000000002.wal";
@@ -155,6 +155,24 @@ fn a_disk_that_cannot_be_written_is_refused() {
     server.kill();
     assert!(succeeds(&["mount", "-o", "remount,ro", disk.root().to_str().expect("text")]));
     refused(&dir, &[], 1, &["must be writable by user"]);
+}
+
+#[test]
+fn a_start_and_an_export_that_do_not_fit_say_so_and_leave_the_space_free() {
+    let Some(disk) = SmallDisk::mount() else {
+        return left_out("no file system can be mounted here");
+    };
+    let (status, log) =
+        ServerProcess::spawn(&disk.root().join("data"), &["--wal-segment-bytes=67108864"]).ends();
+    assert!(status.code() == Some(1) && log.contains("No space left on device"), "{status}: {log}");
+    fs::write(disk.root().join("other"), vec![1; 16 << 20]).expect("the start has left the space free");
+
+    let dir = tempfile::tempdir().expect("a directory");
+    written(dir.path(), false);
+    let _ = fs::write(disk.root().join("filler"), vec![1; 32 << 20]);
+    let (code, _, error) =
+        run(tenure(&["export"]).arg(dir.path()).arg("--out").arg(disk.root().join("all.json")));
+    assert!(code == Some(1) && error.contains("all.json.part: No space left on device"), "{code:?}: {error}");
 }
 
 /// Computes CRC32C, to give a file of a newer format a valid checksum.
