@@ -16,17 +16,18 @@ use super::{
     wait::wait_for,
 };
 
-/// Small files, frequent checkpoints, and a port that the system chooses. Later flags replace these.
-const FLAGS: [&str; 5] = [
+/// Small files, frequent checkpoints, cheap passwords, and a port that the system chooses. Later flags replace these.
+const FLAGS: [&str; 6] = [
     "--listen-client-urls=http://127.0.0.1:0",
     "--wal-segment-bytes=1048576",
     "--wal-spare-segments=1",
     "--ballast-bytes=1048576",
     "--checkpoint-interval=100ms",
+    "--bcrypt-cost=4",
 ];
 
-/// Saves time in tests that do not depend on the disk: no fsync, checkpoints at the normal interval, and cheap passwords.
-pub(super) const LIGHT: [&str; 3] = ["--unsafe-no-fsync", "--checkpoint-interval=5s", "--bcrypt-cost=4"];
+/// Saves time in tests that do not depend on the disk: no fsync, and checkpoints at the normal interval.
+pub(super) const LIGHT: [&str; 2] = ["--unsafe-no-fsync", "--checkpoint-interval=5s"];
 
 pub struct ServerProcess(Process);
 

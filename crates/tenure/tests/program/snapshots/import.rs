@@ -36,7 +36,7 @@ fn three_imported_members_keep_queues_and_trees_and_give_higher_tokens() {
 
 #[test]
 fn logins_stay_required_and_the_printed_commands_set_new_passwords() {
-    let mut server = Server::start_durable(&["--bcrypt-cost=4"]);
+    let mut server = Server::start_durable(&[]);
     server.done(&["user", "add", "robot", "--no-password"]);
     server.add_users(&["app/"]);
     server.kill();
