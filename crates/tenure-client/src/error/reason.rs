@@ -103,8 +103,6 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("authentication is not enabled", Reason::AuthNotEnabled),
     ("user name is empty", Reason::LoginRequired),
     ("authentication failed, invalid user ID or password", Reason::LoginFailed),
-    // Only etcd sends this one.
-    ("authentication failed, password was given for no password user", Reason::LoginFailed),
     ("invalid auth token", Reason::InvalidToken),
     ("revision of auth store is old", Reason::OldToken),
     ("permission denied", Reason::PermissionDenied),
@@ -117,6 +115,10 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("role is not granted to the user", Reason::RoleNotGranted),
     ("permission is not granted to the role", Reason::PermissionNotGranted),
 ];
+
+/// The messages that etcd sends, but Tenure does not.
+const OF_ETCD: &[(&str, Reason)] =
+    &[("authentication failed, password was given for no password user", Reason::LoginFailed)];
 
 const ETCD: &str = "etcdserver: ";
 
@@ -182,14 +184,18 @@ impl Reason {
     /// [`Session::refusal`](crate::Session::refusal). Otherwise, use [`ClientError::reason`].
     pub fn quoted_in(text: &str) -> Option<Reason> {
         text.split(ETCD).skip(1).map(without_prefixes).find_map(|quote| {
-            OF_SERVERS.iter().find(|(known, _)| quote.starts_with(known)).map(|(_, reason)| *reason)
+            OF_SERVERS
+                .iter()
+                .chain(OF_ETCD)
+                .find(|(known, _)| quote.starts_with(known))
+                .map(|(_, reason)| *reason)
         })
     }
 
     /// The reason of one message of a server.
     pub(crate) fn of_message(message: &str) -> Option<Reason> {
         let message = without_prefixes(message);
-        OF_SERVERS.iter().find(|(known, _)| message == *known).map(|(_, reason)| *reason)
+        OF_SERVERS.iter().chain(OF_ETCD).find(|(known, _)| message == *known).map(|(_, reason)| *reason)
     }
 
     /// Whether the server did not execute the request because of its token. It ignores the token, and asks for a login, if authentication
