@@ -1,4 +1,4 @@
-//! Rules for the Cargo.toml files: which crates may depend on which.
+//! Rules for the Cargo.toml files: which crates may depend on which, and how they are optimized.
 
 use crate::repository::Repository;
 use crate::{Complaints, judge};
@@ -389,4 +389,24 @@ fn every_fuzz_target_has_all_its_parts() {
         ],
         &[(FUZZ, manifest), lib, target, input],
     );
+}
+
+/// `dist` inherits the low levels of `release`, so it must raise each of them again.
+fn dist_optimizes_everything(repository: &Repository) -> Complaints {
+    let manifest = repository.text("Cargo.toml").unwrap_or_default();
+    let levels = |profile: &str| {
+        let lines =
+            manifest.lines().skip_while(|line| *line != format!("[profile.{profile}.package]")).skip(1);
+        lines.map_while(|line| line.split_once(".opt-level = ")).collect::<Vec<_>>()
+    };
+    let dist = levels("dist");
+    let slow = levels("release").into_iter().filter(|(name, _)| !dist.contains(&(name, "3")));
+    slow.map(|(name, _)| format!("Cargo.toml: the profile dist lacks `{name}.opt-level = 3`")).collect()
+}
+
+#[test]
+fn released_programs_are_fully_optimized() {
+    let release = "[profile.release.package]\na.opt-level = 0\n";
+    let both = format!("{release}\n[profile.dist.package]\na.opt-level = 3\n");
+    judge(dist_optimizes_everything, &[&[("Cargo.toml", release)]], &[("Cargo.toml", &both)]);
 }
