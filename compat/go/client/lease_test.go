@@ -332,14 +332,19 @@ func TestLeaseKeepAliveMany(t *testing.T) {
 // TestLeaseKeepAliveThousands renews so many leases that their small frames fill the connection's window. No lease is
 // lost, and the connection stays open.
 func TestLeaseKeepAliveThousands(t *testing.T) {
-	_, client, ctx := own(t)
+	server, client, ctx := own(t)
 	const count = 6000
 	ids := make(chan clientv3.LeaseID, count)
+	// On a busy machine, the grants take longer than the TTL. Another client renews the leases until all exist.
+	keeper := harness.Client(t, server.Endpoint)
 	var granting sync.WaitGroup
 	for range 32 {
 		granting.Go(func() {
 			for len(ids) < count-32 {
 				granted, err := client.Grant(ctx, 20)
+				if err == nil {
+					_, err = keeper.KeepAlive(ctx, granted.ID)
+				}
 				if err != nil {
 					t.Error(err)
 					return
@@ -349,6 +354,7 @@ func TestLeaseKeepAliveThousands(t *testing.T) {
 		})
 	}
 	granting.Wait()
+	keeper.Close()
 	close(ids)
 	var renewing sync.WaitGroup
 	renewed, stop := 0, make(chan struct{})
