@@ -97,7 +97,7 @@ stage_console() { with_program scripts/console.sh test; }
 
 fetch_console() {
 	need_node
-	need chromium chromium
+	need chromium-headless-shell chromium-headless-shell || need chromium chromium
 }
 
 # Lints and tests the client libraries and the example for Java.

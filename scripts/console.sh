@@ -11,7 +11,7 @@
 #   TENURE_BIN             the program to test. If not set, it is built
 #   CONSOLE_FROM_DISK=1    the browser gets the files of console/src instead of those in the program, so a change needs no build
 #   CONSOLE_DEADLINE_MS    how long a test waits for a condition before it fails [60000]
-#   CHROMIUM_BIN           the browser [chromium, chromium-browser or google-chrome on the PATH]
+#   CHROMIUM_BIN           the browser [chromium-headless-shell, chromium, chromium-browser or google-chrome on the PATH]
 #   ETCD_BIN               etcd for the tests. If not set, it is built, which needs Go
 #
 # Without Node 20.19 or 22.12 and npm, it installs them with micromamba.
@@ -32,10 +32,12 @@ packages() {
 	(cd console && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed)
 }
 
+# The headless shell is Chromium without its own windows. The tests need half the CPU time with it.
+browser() { command -v chromium-headless-shell || command -v chromium || command -v chromium-browser || command -v google-chrome; }
+
 # programs debug|release
 programs() {
-	CHROMIUM_BIN="${CHROMIUM_BIN:-$(command -v chromium || command -v chromium-browser || command -v google-chrome)}" ||
-		{ echo "error: Chromium is missing. Install it, or set CHROMIUM_BIN." >&2 && exit 2; }
+	CHROMIUM_BIN="${CHROMIUM_BIN:-$(browser)}" || { echo "error: Chromium is missing. Install it, or set CHROMIUM_BIN." >&2 && exit 2; }
 	if [ -z "${TENURE_BIN:-}" ]; then
 		cargo build --bin tenure --profile "${1/debug/dev}"
 		TENURE_BIN="$(realpath "${CARGO_TARGET_DIR:-target}/$1/tenure")"
