@@ -25,6 +25,7 @@ mod store;
 pub use checkpoint::Done;
 pub use datadir::{DirError, DirIdentity, Layout, Note, owner_of};
 pub use error::OpenError;
+pub use files::is_full;
 pub use incoming::{Arrived, Incoming, IncomingError, Receiving};
 pub use load::{Phase, Progress};
 pub use options::{Force, Fresh, Observe, StorageOptions, Tell, Timings};

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use tenure_storage::{
     Layout,
     inspect::{self, BadEntry, Exported, Finding, InspectError, Report},
+    is_full,
 };
 
 use super::{atomic_file::AtomicFile, replay::first_bad_entry};
@@ -127,9 +128,6 @@ pub fn export(args: &Export) -> Result<()> {
         Some(path) => {
             let atomic_file = AtomicFile::begin(path, args.overwrite)?;
             let mut file = BufWriter::new(atomic_file.create()?);
-            let is_full = |error: &io::Error| {
-                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-            };
             let exported =
                 export(&mut file).map_err(|error| match error.downcast_ref().is_some_and(is_full) {
                     true => error.context(atomic_file.cannot_write()),
