@@ -183,19 +183,14 @@ impl Reason {
     /// The reason of the first refusal by a server that a text quotes. Use it where only the text of an error is left, such as in
     /// [`Session::refusal`](crate::Session::refusal). Otherwise, use [`ClientError::reason`].
     pub fn quoted_in(text: &str) -> Option<Reason> {
-        text.split(ETCD).skip(1).map(without_prefixes).find_map(|quote| {
-            OF_SERVERS
-                .iter()
-                .chain(OF_ETCD)
-                .find(|(known, _)| quote.starts_with(known))
-                .map(|(_, reason)| *reason)
-        })
+        let mut quotes = text.split(ETCD).skip(1).map(without_prefixes);
+        quotes.find_map(|quote| look_up(|known| quote.starts_with(known)))
     }
 
     /// The reason of one message of a server.
     pub(crate) fn of_message(message: &str) -> Option<Reason> {
         let message = without_prefixes(message);
-        OF_SERVERS.iter().chain(OF_ETCD).find(|(known, _)| message == *known).map(|(_, reason)| *reason)
+        look_up(|known| message == known)
     }
 
     /// Whether the server did not execute the request because of its token. It ignores the token, and asks for a login, if authentication
@@ -203,6 +198,11 @@ impl Reason {
     pub(crate) fn refuses_token(self) -> bool {
         matches!(self, Reason::InvalidToken | Reason::OldToken | Reason::LoginRequired)
     }
+}
+
+/// The reason of the first known message that matches.
+fn look_up(matches: impl Fn(&str) -> bool) -> Option<Reason> {
+    OF_SERVERS.iter().chain(OF_ETCD).find(|(known, _)| matches(known)).map(|(_, reason)| *reason)
 }
 
 /// etcd begins a message with the names of its packages, which differ between versions and calls.
