@@ -32,7 +32,7 @@ pub(crate) struct Server {
 
 impl Destination {
     pub(in crate::services) fn http(text: &str) -> Result<Destination, CheckError> {
-        let parsed = Destination::parse(text, "http", None)?;
+        let parsed = Destination::parse(text, "http")?;
         if !text.is_empty() && !text.contains('/') && parsed.port.is_none() {
             return Err(invalid(text, "write a path with a slash, such as /health"));
         }
@@ -45,7 +45,7 @@ impl Destination {
     }
 
     pub(in crate::services) fn tcp(text: &str) -> Result<Destination, CheckError> {
-        let parsed = Destination::parse(text, "tcp", None)?;
+        let parsed = Destination::parse(text, "tcp")?;
         if !parsed.path.is_empty() {
             return Err(invalid(text, "use HOST:PORT, without a path"));
         }
@@ -54,19 +54,20 @@ impl Destination {
 
     pub(in crate::services) fn grpc(text: &str) -> Result<Destination, CheckError> {
         match text.contains(['/', ':']) {
-            true => Destination::parse(text, "grpc", None),
+            true => Destination::parse(text, "grpc"),
             false => Ok(Destination { path: text.to_owned(), ..Destination::default() }),
         }
     }
 
     /// Any scheme is ignored, because the caller has chosen the protocol.
     pub(super) fn grpc_with_tls(text: &str) -> Result<Destination, CheckError> {
-        Destination::parse(split_scheme(text).map_or(text, |(_, rest)| rest), "grpc", Some("https"))
+        let rest = split_scheme(text).map_or(text, |(_, rest)| rest);
+        Destination::grpc(&format!("https://{rest}"))
     }
 
-    /// `scheme` is that of the check without TLS. A text without a scheme is read as if it had `implied`.
-    fn parse(text: &str, scheme: &str, implied: Option<&str>) -> Result<Destination, CheckError> {
-        let (uses_tls, default_port, rest) = match split_scheme(text).or(implied.zip(Some(text))) {
+    /// `scheme` is that of the check without TLS.
+    fn parse(text: &str, scheme: &str) -> Result<Destination, CheckError> {
+        let (uses_tls, default_port, rest) = match split_scheme(text) {
             Some((found, rest)) if found.eq_ignore_ascii_case(scheme) => {
                 (false, (scheme == "http").then_some(80), rest)
             }
