@@ -11,6 +11,7 @@ export const CHINESE = {
   Jobs: '定时任务',
   Sessions: '会话',
   Keys: '键',
+  Count: '数量',
   Cluster: '集群',
   Sections: '导航',
   'Skip to content': '跳到正文',

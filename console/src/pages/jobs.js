@@ -34,7 +34,7 @@ const runners = ({ runners }) => (runners?.length === 0 ? badge('bad', t('nobody
 export function jobTable(rows) {
   return table(rows, (one) => one.job, [
     [t('Job'), ({ job }) => link('job', { name: job }, job)],
-    [t('Schedule'), (one) => h('code', {}, data(one.every)), 'wide'],
+    [t('Schedule'), (one) => h('code', {}, data(one.every)), 'wide.tight'],
     [t('Last result'), (one) => (one.last_result ? badge(...result(one.last_result)) : none())],
     [t('Last run'), (one) => time(one.last_run && one.last_run.scheduled * 1000), 'wide.number.tight'],
     [t('Next run'), (one) => time(one.next && one.next * 1000), 'number.tight'],

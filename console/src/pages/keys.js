@@ -36,7 +36,7 @@ export function keyTable(rows, start = 0) {
   const hasKeys = rows.some((row) => 'key' in row);
   return table(rows, (row) => ('key' in row ? shown(row.key) : [shown(row.prefix)]), [
     [t('Key'), name, 'mono'],
-    rows.some((row) => 'count' in row) && [t('Keys'), (row) => 'count' in row && count(row.count), 'number.tight'],
+    rows.some((row) => 'count' in row) && [t('Count'), (row) => 'count' in row && count(row.count), 'number.tight'],
     rows.some((row) => 'lease' in row) && [t('Lease'), (row) => 'lease' in row && leaseLink(row.lease), 'wide.tight'],
     hasKeys && [t('Version'), (row) => 'key' in row && row.version, 'wide.number.tight'],
     hasKeys && [t('Revision'), (row) => 'key' in row && row.mod_revision, 'number.tight'],

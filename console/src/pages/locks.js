@@ -33,7 +33,7 @@ export function lockTable(rows) {
   return table(rows, (lock) => lock.name, [
     [t('Lock'), ({ name }) => link('lock', { name }, name)],
     [t('Holder'), (lock) => [data(lock.holder), lock.holders > 1 && h('span.muted', {}, ` +${lock.holders - 1}`)]],
-    [t('Lease'), (lock) => leaseLink(lock.lease), 'wide'],
+    [t('Lease'), (lock) => leaseLink(lock.lease), 'wide.tight'],
     [t('Token'), (lock) => lock.token, 'wide.number.tight'],
     [t('Waiting'), (lock) => (lock.waiting ? badge('info', count(lock.waiting)) : none()), 'number.tight'],
     may() && [t('Actions'), action, 'wide.actions'],
@@ -83,7 +83,7 @@ function queueTable(name, leases, at) {
   return table(leases, (lease) => [lease.id, claim(lease).token], [
     [t('Place'), (lease) => (claim(lease).ahead ? (claim(lease).ahead ?? 0) + 1 : badge('good', t('holds'))), 'tight'],
     [t('Holder'), (lease) => data(lease.holder)],
-    [t('Lease'), (lease) => leaseLink(lease.id), 'wide'],
+    [t('Lease'), (lease) => leaseLink(lease.id), 'wide.tight'],
     [t('Time left'), leaseBars(leases, at), 'wide.timer'],
     [t('Token'), (lease) => claim(lease).token, 'number.tight'],
     may() && [t('Actions'), action, 'actions'],

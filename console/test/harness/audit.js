@@ -26,6 +26,12 @@ function overflows() {
   return tooWide.map((one) => `overflow: ${one.localName} has ${one.scrollWidth} of ${one.clientWidth} px`);
 }
 
+/** Runs in the browser. A narrow column can squeeze a button until it has one letter on each line. */
+function squeezed() {
+  const buttons = [...document.querySelectorAll('td button')].filter((one) => one.offsetHeight > one.offsetWidth);
+  return buttons.map((one) => `squeezed: the button "${one.textContent}" has ${one.offsetWidth} by ${one.offsetHeight} px`);
+}
+
 /** Returns the violations. The themes differ only in their colours. */
 export async function audit(page, name) {
   await page.emulateMedia({ colorScheme: 'light' });
@@ -33,7 +39,7 @@ export async function audit(page, name) {
   await page.emulateMedia({ colorScheme: 'dark' });
   found.push(...(await violations(page, { runOnly: ['color-contrast', 'link-in-text-block'] })).map((text) => `dark: ${text}`));
   await page.setViewportSize(PHONE);
-  found.push(...(await page.evaluate(overflows)));
+  found.push(...(await page.evaluate(overflows)), ...(await page.evaluate(squeezed)));
   await page.setViewportSize(DESKTOP);
   return found.map((text) => `${name}: ${text}`);
 }
