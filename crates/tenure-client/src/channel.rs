@@ -500,8 +500,11 @@ impl Client {
         }
     }
 
-    /// The error for a timeout before any endpoint has answered. Nothing was sent.
+    /// The error for a timeout before any endpoint has answered, or during a login. Nothing was sent.
     pub(crate) fn nobody_within(&self, after: Duration) -> ClientError {
+        if let Some(trouble) = self.account.as_ref().and_then(Account::trouble) {
+            return trouble;
+        }
         let why = format!("no answer within {after:?}");
         ClientError::Connect { tried: self.endpoints().map(|name| (name.to_owned(), why.clone())).collect() }
     }

@@ -7,13 +7,13 @@
 use std::{fmt, pin::Pin, sync::Arc, time::Duration};
 
 use tenure_proto::etcdserverpb::{AuthenticateRequest, auth_client::AuthClient};
-use tokio::sync::{Mutex, OwnedMutexGuard};
-use tonic::Code;
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tonic::{Code, Status};
 
 use super::{Client, Repeat, client_channel::Token};
 use crate::{
     clock::{Deadline, Moment},
-    error::{ClientError, Reason},
+    error::{ClientError, Failure, Reason},
 };
 
 /// The pause after a refused password. It starts with the minimum and doubles up to the maximum.
@@ -60,6 +60,8 @@ pub(super) struct User {
     /// Without a login. With all endpoints, because a client for a single member may not reach it.
     client: Client,
     state: Arc<Mutex<State>>,
+    /// The server's answer to the last attempt of the current login, if it failed.
+    trouble: watch::Sender<Option<Status>>,
 }
 
 #[derive(Default)]
@@ -84,7 +86,8 @@ impl Account {
             Proof::Password { user, .. } if user.is_empty() => Err(refuse("the user name is empty")),
             Proof::Password { user, password } => {
                 let request = AuthenticateRequest { name: user, password };
-                Ok(Account::User(Arc::new(User { request, client, state: Arc::default() })))
+                let (state, trouble) = Default::default();
+                Ok(Account::User(Arc::new(User { request, client, state, trouble })))
             }
             Proof::Token(text) => {
                 let token = Token::new(&text)
@@ -92,6 +95,13 @@ impl Account {
                 Ok(Account::Token(Arc::new(token)))
             }
         }
+    }
+
+    /// Why a login has not succeeded yet, although the server answers.
+    pub(super) fn trouble(&self) -> Option<ClientError> {
+        let Account::User(user) = self else { return None };
+        let status = user.trouble.borrow().clone()?;
+        Some(ClientError::Server { code: status.code(), message: status.message().to_owned() })
     }
 
     /// The token for the next request. Logs in if there is none.
@@ -121,10 +131,17 @@ fn log_in(
 ) -> Pin<Box<dyn Future<Output = Result<Arc<Token>, ClientError>> + Send>> {
     Box::pin(async move {
         let answer = user.client.unary(Repeat::Harmless, |channel| {
-            let request = user.request.clone();
-            async move { AuthClient::new(channel).authenticate(request).await }
+            let (request, trouble) = (user.request.clone(), &user.trouble);
+            async move {
+                let answer = AuthClient::new(channel).authenticate(request).await;
+                let refusal = answer.as_ref().err().filter(|status| Failure::of(status) == Failure::Answered);
+                trouble.send_replace(refusal.cloned());
+                answer
+            }
         });
-        let token = match answer.await {
+        let answer = answer.await;
+        user.trouble.send_replace(None);
+        let token = match answer {
             Ok(response) => Token::new(&response.token)
                 .ok_or(ClientError::Protocol { what: "the server returned an invalid token" })?,
             Err(error) if error.reason() == Some(Reason::AuthNotEnabled) => Token::not_needed(),

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use tenure_client::{
-    Client, ClientError, Get, Hold, Login, Notice, Put, Watch, etcdserverpb::WatchResponse, leases::NewLease,
+    Client, ClientError, Get, Hold, Login, Notice, Put, Reason, Watch, etcdserverpb::WatchResponse,
+    leases::NewLease,
 };
 use tokio::task::JoinSet;
-use tonic::Code;
+use tonic::{Code, Status};
 
-use super::{client, within};
+use super::{client, impatient, within};
 use crate::fake::{Fake, Guard, Script};
 
 const RIGHT: &str = "pass:wörd with spaces";
@@ -38,6 +39,15 @@ async fn all_clones_share_a_login() {
         answer.expect("no panic").expect("it is logged in");
     }
     assert_eq!(first.script().guard.logins + second.script().guard.logins, 1);
+}
+
+#[tokio::test]
+async fn a_login_that_waits_for_a_leader_says_so() {
+    let member = guarded();
+    member.script().guard.refusal = Some(Status::unavailable("etcdserver: no leader"));
+    let client = impatient(&[&member]).with_login(Login::password("alice", RIGHT)).expect("a name");
+    let error = client.get(Get::key("k")).await.expect_err("there is no leader");
+    assert_eq!(error.reason(), Some(Reason::NoLeader), "{error}");
 }
 
 #[tokio::test]

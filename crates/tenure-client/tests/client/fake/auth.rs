@@ -17,6 +17,8 @@ pub struct Guard {
     pub logins: usize,
     /// How long the member checks a password.
     pub delay: Duration,
+    /// The error for all logins, if set.
+    pub refusal: Option<Status>,
 }
 
 impl Member {
@@ -52,6 +54,9 @@ impl Auth for Member {
         tokio::time::sleep(delay).await;
         let guard = &mut self.script().guard;
         guard.logins += 1;
+        if let Some(status) = &guard.refusal {
+            return Err(status.clone());
+        }
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         match guard.password {
             None => Err(Status::failed_precondition("etcdserver: authentication is not enabled")),
