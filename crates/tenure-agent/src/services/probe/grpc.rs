@@ -1,6 +1,7 @@
 //! gRPC checks, with the standard health service.
 
 use std::{
+    error::Error,
     future::Future,
     sync::{Arc, Mutex},
 };
@@ -21,7 +22,7 @@ pub(super) async fn check(server: &Server, options: &ProbeOptions, service: &str
     let connecting = Endpoint::try_from(format!("http://{endpoint}"))
         .map_err(|error| format!("invalid address {endpoint}: {error}"))?
         .executor(tasks);
-    let failed = |error: &dyn std::error::Error| {
+    let failed = |error: &dyn Error| {
         let why = error.source().map_or(error.to_string(), ToString::to_string);
         format!("cannot connect to {endpoint}: {why}")
     };
@@ -39,6 +40,10 @@ pub(super) async fn check(server: &Server, options: &ProbeOptions, service: &str
         }
         Err(status) if status.code() == Code::Unimplemented => {
             Err("the server does not implement grpc.health.v1".to_owned())
+        }
+        // Only errors of the connection have a source.
+        Err(status) if status.source().is_some() && !server.uses_tls => {
+            Err(format!("{endpoint} does not answer with gRPC; does it need TLS?"))
         }
         Err(status) if options.reach.is_some() => Err(status.code().to_string()),
         Err(status) => Err(format!("{}: {}", status.code(), status.message())),

@@ -125,6 +125,11 @@ fn tcp_and_grpc_checks_connect_to_the_port() {
         fails_with(&services, "does not know").await;
         web.deregister().await;
 
+        let web =
+            register(&services, vec![quick(Check::grpc("").expect("valid"))], http_server(Arc::default()));
+        fails_with(&services, "does not answer with gRPC").await;
+        web.deregister().await;
+
         let closed = free_port();
         let _web = register(&services, vec![quick(Check::tcp("").expect("valid"))], closed);
         fails_with(&services, "refused").await;
