@@ -94,12 +94,15 @@ def test_etcdutl_reads_a_backup(image, network):
     serving(container)
 
 
-@pytest.mark.parametrize("server", [["tenure", "serve"], ["etcd"]], ids=" ".join)
-def test_the_retention_also_applies_with_other_flags(image, network, server):
+def test_the_retention_also_applies_with_other_flags(image, network):
     # A test cannot wait for an hour. This flag makes the server report the retention that it has read.
+    flag, report = "--auto-compaction-mode=revision", 'ETCD_AUTO_COMPACTION_RETENTION "1h"'
     with pytest.raises(subprocess.CalledProcessError) as refusal:
-        Container(image, network, "server").exec(*server, "--auto-compaction-mode=revision")
-    assert 'ETCD_AUTO_COMPACTION_RETENTION "1h"' in refusal.value.stderr
+        Container(image, network, "refusing").exec("tenure", "serve", flag)
+    assert report in refusal.value.stderr
+    # etcd accepts these settings, so the server only warns under that name.
+    server = Container(image, network, "warning", ["etcd", flag]).start()
+    server.wait_for("the warning", lambda: report in server.stderr.read_text().replace('\\"', '"') or None)
 
 
 @pytest.mark.parametrize(
