@@ -13,6 +13,7 @@
 # - hold: leases with a key each, renewed every third of their TTL for three TTLs or more, then left to expire.
 # - expire: leases that expire together or one by one (--apart), while another client puts keys.
 # - watch: many watchers of a prefix, with a constant rate of events.
+# - cache: one put at a time, in turn below 100 strict caches, below 100 watchers, and elsewhere. Each has its own connection.
 #
 # Method:
 # - CPU time is the server's user and system time, divided by completed operations. It depends less on other load than throughput does. It
@@ -377,7 +378,10 @@ run clients clients --duration $clients_time "${cpu}0.6" --goal 'disk_gb_per_day
 run_three three-clients all clients --duration $clients_time "${cpu}0.5" --goal 'disk_gb_per_day<=10' "${holding[@]}"
 run_tls tls-clients clients --duration $rate_time "${holding[@]}"
 run clients-once clients --stream-per-renewal --duration $rate_time "${holding[@]}"
-run_three three-clients-once all clients --stream-per-renewal --duration $rate_time "${holding[@]}"
+cheap=(--duration "$clients_time" --goal 'disk_gb_per_day<=10' "${holding[@]}")
+run_three three-clients-once all clients --stream-per-renewal "${cheap[@]}" "${cpu}0.6"
+run_three three-clients-http all clients --http "${cheap[@]}" "${cpu}0.5"
+run_three three-clients-connect all clients --http --connection-per-renewal "${cheap[@]}" "${cpu}0.6"
 run put-rate put --rate 50 --duration $rate_time "${cpu}0.45"
 run_three three-put-rate all put --rate 50 "${evenly[@]}" --duration $rate_time "${cpu}0.55"
 run get-rate get --rate 200 --keys 1000 --duration $rate_time "${cpu}0.4"
@@ -409,6 +413,7 @@ run keepalive-1024 keepalive --in-flight 1024 --duration $time "${cpu}0.3"
 run lock lock --duration $time "${cpu}0.35"
 run_alone lock-waiters lock --waiters 1000 --duration $time --goal 'latency_p99_ms<=10'
 run watch watch --duration $time "${cpu}0.3"
+run_three three-cache all cache --duration $time --goal 'stale<=0' --goal 'read_ns<=1000' --goal 'write_per_watch<=3'
 run_tls tls-put put --duration $time "${cpu}0.45"
 run_tls tls-get get --duration $time "${cpu}0.45"
 run_tls tls-keepalive-1024 keepalive --in-flight 1024 --duration $time "${cpu}0.45"

@@ -16,6 +16,7 @@ ci)
 	sim --locks --seeds 30
 	sim --users --seeds 30
 	sim --full --seeds 30
+	sim --caches --seeds 60
 	sim --pairs --seeds 403
 	;;
 long)
@@ -24,6 +25,7 @@ long)
 	sim --locks --minutes "$(((${2:-60} + 4) / 5))"
 	sim --users --minutes "$(((${2:-60} + 9) / 10))"
 	sim --full --minutes "$(((${2:-60} + 9) / 10))"
+	sim --caches --minutes "$(((${2:-60} + 4) / 5))"
 	sim --pairs --minutes "$(((${2:-60} + 4) / 5))"
 	;;
 *) usage >&2 && exit 2 ;;

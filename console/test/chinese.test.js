@@ -64,3 +64,20 @@ test('a Chinese browser gets Chinese explanations and dialogs', async (t) => {
   await page.reload();
   await see(page, 'Timeline');
 });
+
+test('releases and broken locks are explained in both languages', async (t) => {
+  const id = await cluster.grant('--holder', '丁', '--on', '门');
+  const child = await cluster.grant('--parent', id);
+  await cluster.json('lock', 'break', '门', '--reason', '卡住了');
+  await cluster.json('lease', 'revoke', id, '--release');
+  const page = await open(t, agent, `lease?id=${id}`, { locale: 'zh-CN' });
+  await see(page.locator('.lead'), `丁 的租约 ${id} 已被其持有者释放。此前，它的锁 门 被强制释放，原因是“卡住了”。`);
+  await see(page.locator('.timeline'), /门 被强制释放，原因是“卡住了”[^]*租约被释放/);
+  await go(page, `lease?id=${child}`);
+  await see(page.locator('.lead'), `已随父租约一同结束：丁 的租约 ${id} 已被其持有者释放。`);
+  await press(page, 'English');
+  await go(page, `lease?id=${id}`);
+  await see(page.locator('.lead'), 'was released by its holder. Before that, its lock 门 was broken with the reason "卡住了".');
+  await go(page, 'leases?state=ended');
+  await see(page.locator('tbody'), /门 \(broken\)\s*released\s*released by its holder/);
+});

@@ -137,3 +137,17 @@ function wrongDate(offset) {
     }
   };
 }
+
+test('the table shows who waits for a lock, and who has a strict cache', async (t) => {
+  await cluster.grant('--on', 'locks/busy', '--holder', 'ahead');
+  const waiter = cluster.spawn('lock', 'run', 'locks/busy', '--holder', 'behind', '--ttl', '10m', '--', 'true');
+  t.after(() => waiter.stop());
+  await cluster.json('cache', 'allow', '/sessions/');
+  await cluster.agent('--strict-sessions');
+  const page = await open(t, agent, 'leases?state=waiting');
+  await see(row(page, 'behind'), 'waiting');
+  await gone(row(page, 'ahead'));
+  await see(page.locator('.same'), 'tenure lease ls --waiting');
+  await go(page, 'leases?holder=agent');
+  await see(page.locator('tbody'), '/sessions/ (cache)');
+});

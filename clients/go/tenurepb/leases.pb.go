@@ -137,7 +137,7 @@ func (x End_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use End_Cause.Descriptor instead.
 func (End_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{3, 0}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{4, 0}
 }
 
 // The same fields as etcdserverpb.ResponseHeader. This file imports nothing, so its code can be loaded beside that of any client for etcd.
@@ -243,6 +243,18 @@ type Lease struct {
 	// Set if the lease has more than 32 claims. `claims` then has only those that the response is about: on the resource that it was granted with,
 	// on the resource that another lease was refused, or on those that have just passed to it. List never omits claims.
 	ClaimsOmitted bool `protobuf:"varint,18,opt,name=claims_omitted,json=claimsOmitted,proto3" json:"claims_omitted,omitempty"`
+	// Its renewals need its secret.
+	HolderOnly bool `protobuf:"varint,19,opt,name=holder_only,json=holderOnly,proto3" json:"holder_only,omitempty"`
+	// Only in the response to its grant.
+	Secret string `protobuf:"bytes,20,opt,name=secret,proto3" json:"secret,omitempty"`
+	// It has claims, but holds none of their resources. This does not change its state. All holders of a shared lock or a semaphore hold it.
+	Waiting bool `protobuf:"varint,21,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The last claim that was taken from it with Break.
+	Broken *Broken `protobuf:"bytes,22,opt,name=broken,proto3" json:"broken,omitempty"`
+	// The prefix of which its holder has a strict cache.
+	CachePrefix []byte `protobuf:"bytes,23,opt,name=cache_prefix,json=cachePrefix,proto3" json:"cache_prefix,omitempty"`
+	// No key with this prefix has changed after this revision. The cache can rely on `remaining_ms` once its copy has reached the revision.
+	CacheRevision int64 `protobuf:"varint,24,opt,name=cache_revision,json=cacheRevision,proto3" json:"cache_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -403,6 +415,126 @@ func (x *Lease) GetClaimsOmitted() bool {
 	return false
 }
 
+func (x *Lease) GetHolderOnly() bool {
+	if x != nil {
+		return x.HolderOnly
+	}
+	return false
+}
+
+func (x *Lease) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *Lease) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+func (x *Lease) GetBroken() *Broken {
+	if x != nil {
+		return x.Broken
+	}
+	return nil
+}
+
+func (x *Lease) GetCachePrefix() []byte {
+	if x != nil {
+		return x.CachePrefix
+	}
+	return nil
+}
+
+func (x *Lease) GetCacheRevision() int64 {
+	if x != nil {
+		return x.CacheRevision
+	}
+	return 0
+}
+
+type Broken struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Resource []byte                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Token    int64                  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Reason   string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The user who broke it. Empty if the client had not logged in.
+	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	// By the same clock as the other times of the lease.
+	AtUnixMs      int64 `protobuf:"varint,5,opt,name=at_unix_ms,json=atUnixMs,proto3" json:"at_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Broken) Reset() {
+	*x = Broken{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Broken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Broken) ProtoMessage() {}
+
+func (x *Broken) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Broken.ProtoReflect.Descriptor instead.
+func (*Broken) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Broken) GetResource() []byte {
+	if x != nil {
+		return x.Resource
+	}
+	return nil
+}
+
+func (x *Broken) GetToken() int64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *Broken) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Broken) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Broken) GetAtUnixMs() int64 {
+	if x != nil {
+		return x.AtUnixMs
+	}
+	return 0
+}
+
 // A lease's place in the queue for a resource.
 type Claim struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -417,7 +549,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[2]
+	mi := &file_tenure_v1_leases_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -429,7 +561,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[2]
+	mi := &file_tenure_v1_leases_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -442,7 +574,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{2}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Claim) GetResource() []byte {
@@ -483,14 +615,16 @@ type End struct {
 	// Why renewals were refused between the last successful one and the end. Empty if the answering member knows of none. For people to read.
 	Refused string `protobuf:"bytes,8,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The user who revoked it or the lease above it. Empty if the client had not logged in, or a member ran an older version.
-	RevokedBy     string `protobuf:"bytes,9,opt,name=revoked_by,json=revokedBy,proto3" json:"revoked_by,omitempty"`
+	RevokedBy string `protobuf:"bytes,9,opt,name=revoked_by,json=revokedBy,proto3" json:"revoked_by,omitempty"`
+	// Its holder revoked it: with `release`, or through etcd's API on the connection that renewed it.
+	Released      bool `protobuf:"varint,10,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[3]
+	mi := &file_tenure_v1_leases_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +636,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[3]
+	mi := &file_tenure_v1_leases_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +649,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{3}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *End) GetCause() End_Cause {
@@ -581,6 +715,13 @@ func (x *End) GetRevokedBy() string {
 	return ""
 }
 
+func (x *End) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
 type Connection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client's address.
@@ -593,7 +734,7 @@ type Connection struct {
 
 func (x *Connection) Reset() {
 	*x = Connection{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[4]
+	mi := &file_tenure_v1_leases_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -605,7 +746,7 @@ func (x *Connection) String() string {
 func (*Connection) ProtoMessage() {}
 
 func (x *Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[4]
+	mi := &file_tenure_v1_leases_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -618,7 +759,7 @@ func (x *Connection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connection.ProtoReflect.Descriptor instead.
 func (*Connection) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{4}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Connection) GetAddress() string {
@@ -661,14 +802,22 @@ type NewLease struct {
 	Forget bool `protobuf:"varint,11,opt,name=forget,proto3" json:"forget,omitempty"`
 	// Only this user and the role `root` may renew the lease, revoke it, and attach keys. Refused while authentication is disabled. Send it
 	// with GrantReserved.
-	Reserved      bool `protobuf:"varint,12,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	Reserved bool `protobuf:"varint,12,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	// Only renewals that have its secret renew the lease, also without authentication. It needs a TTL. Send it with GrantHolderOnly.
+	HolderOnly bool `protobuf:"varint,13,opt,name=holder_only,json=holderOnly,proto3" json:"holder_only,omitempty"`
+	// The secret of a holder-only lease: random text of 16 to 256 bytes. Several leases can share it. If it is empty, the server chooses, but
+	// then a retry of the grant is refused.
+	Secret string `protobuf:"bytes,14,opt,name=secret,proto3" json:"secret,omitempty"`
+	// Grants the lease of a strict cache of this prefix. It is holder-only, and its TTL is fixed: at most 4000, and 2000 if `ttl_ms` is 0. It
+	// has no parent, children, resource, keys, grace period or lifetime. Send it with GrantHolderOnly.
+	CachePrefix   []byte `protobuf:"bytes,15,opt,name=cache_prefix,json=cachePrefix,proto3" json:"cache_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NewLease) Reset() {
 	*x = NewLease{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[5]
+	mi := &file_tenure_v1_leases_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +829,7 @@ func (x *NewLease) String() string {
 func (*NewLease) ProtoMessage() {}
 
 func (x *NewLease) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[5]
+	mi := &file_tenure_v1_leases_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +842,7 @@ func (x *NewLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewLease.ProtoReflect.Descriptor instead.
 func (*NewLease) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{5}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NewLease) GetId() int64 {
@@ -780,6 +929,27 @@ func (x *NewLease) GetReserved() bool {
 	return false
 }
 
+func (x *NewLease) GetHolderOnly() bool {
+	if x != nil {
+		return x.HolderOnly
+	}
+	return false
+}
+
+func (x *NewLease) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *NewLease) GetCachePrefix() []byte {
+	if x != nil {
+		return x.CachePrefix
+	}
+	return nil
+}
+
 type KeyValue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -790,7 +960,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[6]
+	mi := &file_tenure_v1_leases_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +972,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[6]
+	mi := &file_tenure_v1_leases_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +985,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{6}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -841,7 +1011,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[7]
+	mi := &file_tenure_v1_leases_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +1023,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[7]
+	mi := &file_tenure_v1_leases_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +1036,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{7}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GrantRequest) GetLeases() []*NewLease {
@@ -886,7 +1056,7 @@ type GrantResponse struct {
 
 func (x *GrantResponse) Reset() {
 	*x = GrantResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[8]
+	mi := &file_tenure_v1_leases_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1068,7 @@ func (x *GrantResponse) String() string {
 func (*GrantResponse) ProtoMessage() {}
 
 func (x *GrantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[8]
+	mi := &file_tenure_v1_leases_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1081,7 @@ func (x *GrantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantResponse.ProtoReflect.Descriptor instead.
 func (*GrantResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{8}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GrantResponse) GetHeader() *ResponseHeader {
@@ -941,7 +1111,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[9]
+	mi := &file_tenure_v1_leases_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1123,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[9]
+	mi := &file_tenure_v1_leases_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1136,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{9}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Result) GetResult() isResult_Result {
@@ -1019,9 +1189,9 @@ type Refusal struct {
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The holder of the resource, if only_if_free was set and it is still held.
 	HeldBy *Lease `protobuf:"bytes,3,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
-	// RESOURCE_HELD, PARENT_NOT_FOUND, TREE_TOO_DEEP, LEASE_DIFFERS, CLAIM_EXISTS, AUTH_NOT_ENABLED, INVALID or OTHER. Later versions may add
-	// more; for these, use `code`. Empty on older servers. They refuse a held resource with FAILED_PRECONDITION and a message that begins with
-	// "resource ".
+	// RESOURCE_HELD, PARENT_NOT_FOUND, TREE_TOO_DEEP, LEASE_DIFFERS, CLAIM_EXISTS, AUTH_NOT_ENABLED, CACHES_NOT_ALLOWED, TOO_MANY_CACHES,
+	// INVALID or OTHER. Later versions may add more; for these, use `code`. Empty on older servers. They refuse a held resource with
+	// FAILED_PRECONDITION and a message that begins with "resource ".
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1029,7 +1199,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[10]
+	mi := &file_tenure_v1_leases_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1211,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[10]
+	mi := &file_tenure_v1_leases_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1224,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{10}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Refusal) GetCode() uint32 {
@@ -1091,14 +1261,19 @@ type KeepAliveRequest struct {
 	Ids []int64 `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
 	// The new TTL of these leases. At least 100. 0: unchanged. The remaining time is never shortened, because the holder relies on it.
 	// A lease that the user may not revoke keeps its TTL if that is longer.
-	TtlMs         uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// The secret of the holder-only leases among them. Other leases are renewed too, but that takes longer.
+	Secret string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The TTL that the client counts on. Leases that get less are exceptions, so it notices if somebody else has shortened their TTL. Older
+	// servers ignore it.
+	ExpectedTtlMs uint64 `protobuf:"varint,4,opt,name=expected_ttl_ms,json=expectedTtlMs,proto3" json:"expected_ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[11]
+	mi := &file_tenure_v1_leases_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1285,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[11]
+	mi := &file_tenure_v1_leases_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1298,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{11}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeepAliveRequest) GetIds() []int64 {
@@ -1140,11 +1315,26 @@ func (x *KeepAliveRequest) GetTtlMs() uint64 {
 	return 0
 }
 
+func (x *KeepAliveRequest) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *KeepAliveRequest) GetExpectedTtlMs() uint64 {
+	if x != nil {
+		return x.ExpectedTtlMs
+	}
+	return 0
+}
+
 type KeepAliveResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Header     *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Exceptions []*Lease               `protobuf:"bytes,2,rep,name=exceptions,proto3" json:"exceptions,omitempty"`
-	// The exceptions that exist, but that the user may not renew. Others of which only `id` is set were not found.
+	// The exceptions that exist, but that the user may not renew, or whose secret is missing. Others of which only `id` is set were not
+	// found.
 	Refused       []int64 `protobuf:"varint,3,rep,packed,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1152,7 +1342,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[12]
+	mi := &file_tenure_v1_leases_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1354,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[12]
+	mi := &file_tenure_v1_leases_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1367,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{12}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeepAliveResponse) GetHeader() *ResponseHeader {
@@ -1205,14 +1395,18 @@ type RevokeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ids   []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
 	// Kept with the ended leases, so that people can see why. At most 256 bytes.
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The client is the holder of these leases. A cache must have stopped answering from its copy.
+	Release bool `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"`
+	// Without it, the release of a holder-only lease counts as a revocation.
+	Secret        string `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[13]
+	mi := &file_tenure_v1_leases_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1418,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[13]
+	mi := &file_tenure_v1_leases_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1431,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{13}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RevokeRequest) GetIds() []int64 {
@@ -1254,6 +1448,20 @@ func (x *RevokeRequest) GetReason() string {
 	return ""
 }
 
+func (x *RevokeRequest) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
+func (x *RevokeRequest) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
 type RevokeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1264,7 +1472,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[14]
+	mi := &file_tenure_v1_leases_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1484,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[14]
+	mi := &file_tenure_v1_leases_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1497,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{14}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RevokeResponse) GetHeader() *ResponseHeader {
@@ -1306,12 +1514,135 @@ func (x *RevokeResponse) GetNotFound() []int64 {
 	return nil
 }
 
+type BreakRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Resource []byte                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Lease    int64                  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	// The fencing token. A later claim of the same lease is not affected.
+	Token int64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// At most 256 bytes.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BreakRequest) Reset() {
+	*x = BreakRequest{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BreakRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BreakRequest) ProtoMessage() {}
+
+func (x *BreakRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
+func (*BreakRequest) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *BreakRequest) GetResource() []byte {
+	if x != nil {
+		return x.Resource
+	}
+	return nil
+}
+
+func (x *BreakRequest) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *BreakRequest) GetToken() int64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *BreakRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type BreakResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Whether the claim existed.
+	Broken        bool `protobuf:"varint,2,opt,name=broken,proto3" json:"broken,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BreakResponse) Reset() {
+	*x = BreakResponse{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BreakResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BreakResponse) ProtoMessage() {}
+
+func (x *BreakResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
+func (*BreakResponse) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *BreakResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *BreakResponse) GetBroken() bool {
+	if x != nil {
+		return x.Broken
+	}
+	return false
+}
+
 // Lists the leases that match all conditions that are set.
 type ListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 10,000.
 	Ids []int64 `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
-	// The queue for this resource, in order.
+	// The queue for this resource, in order. Ended leases are also found by the resource of their broken claim.
 	Resource []byte `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
 	Holder   string `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Leases that have a key with this prefix.
@@ -1335,14 +1666,16 @@ type ListRequest struct {
 	// Only leases whose holder begins with this text. Like `holder`, it finds no hidden leases. Older servers ignore this condition.
 	HolderPrefix string `protobuf:"bytes,12,opt,name=holder_prefix,json=holderPrefix,proto3" json:"holder_prefix,omitempty"`
 	// Also return `live_counts` and `totals`. They do not depend on the conditions or the page. Refused with `ended`.
-	Counts        bool `protobuf:"varint,13,opt,name=counts,proto3" json:"counts,omitempty"`
+	Counts bool `protobuf:"varint,13,opt,name=counts,proto3" json:"counts,omitempty"`
+	// Only leases that are `waiting`. Refused with `ended`. Older servers ignore this condition.
+	Waiting       bool `protobuf:"varint,14,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[15]
+	mi := &file_tenure_v1_leases_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1687,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[15]
+	mi := &file_tenure_v1_leases_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1700,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{15}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRequest) GetIds() []int64 {
@@ -1461,6 +1794,13 @@ func (x *ListRequest) GetCounts() bool {
 	return false
 }
 
+func (x *ListRequest) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
 type ListResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1477,7 +1817,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	mi := &file_tenure_v1_leases_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1829,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	mi := &file_tenure_v1_leases_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1842,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{16}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListResponse) GetHeader() *ResponseHeader {
@@ -1542,17 +1882,19 @@ func (x *ListResponse) GetTotals() *Totals {
 
 // The number of live leases in each state.
 type LiveCounts struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Active        uint64                 `protobuf:"varint,1,opt,name=active,proto3" json:"active,omitempty"`
-	Pending       uint64                 `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
-	Late          uint64                 `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Active  uint64                 `protobuf:"varint,1,opt,name=active,proto3" json:"active,omitempty"`
+	Pending uint64                 `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	Late    uint64                 `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
+	// The leases that are `waiting`. They also count in their states.
+	Waiting       uint64 `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LiveCounts) Reset() {
 	*x = LiveCounts{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	mi := &file_tenure_v1_leases_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1906,7 @@ func (x *LiveCounts) String() string {
 func (*LiveCounts) ProtoMessage() {}
 
 func (x *LiveCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	mi := &file_tenure_v1_leases_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1919,7 @@ func (x *LiveCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveCounts.ProtoReflect.Descriptor instead.
 func (*LiveCounts) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{17}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LiveCounts) GetActive() uint64 {
@@ -1601,6 +1943,13 @@ func (x *LiveCounts) GetLate() uint64 {
 	return 0
 }
 
+func (x *LiveCounts) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
 // The counters of the answering member since it started, as in its metrics. They differ between members. Children that end with their
 // parent count as expired if it expired, but not as revoked.
 type Totals struct {
@@ -1614,7 +1963,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[18]
+	mi := &file_tenure_v1_leases_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1975,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[18]
+	mi := &file_tenure_v1_leases_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1988,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{18}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Totals) GetGranted() uint64 {
@@ -1680,7 +2029,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[19]
+	mi := &file_tenure_v1_leases_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +2041,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[19]
+	mi := &file_tenure_v1_leases_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +2054,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{19}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListQueuesRequest) GetPrefix() []byte {
@@ -1749,7 +2098,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[20]
+	mi := &file_tenure_v1_leases_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +2110,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[20]
+	mi := &file_tenure_v1_leases_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +2123,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{20}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListQueuesResponse) GetHeader() *ResponseHeader {
@@ -1817,7 +2166,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[21]
+	mi := &file_tenure_v1_leases_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1829,7 +2178,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[21]
+	mi := &file_tenure_v1_leases_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1842,7 +2191,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{21}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Queue) GetResource() []byte {
@@ -1900,7 +2249,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[22]
+	mi := &file_tenure_v1_leases_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +2261,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[22]
+	mi := &file_tenure_v1_leases_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2274,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{22}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchRequest) GetIds() []int64 {
@@ -1964,7 +2313,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[23]
+	mi := &file_tenure_v1_leases_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1976,7 +2325,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[23]
+	mi := &file_tenure_v1_leases_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1989,7 +2338,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{23}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchResponse) GetHeader() *ResponseHeader {
@@ -2020,6 +2369,352 @@ func (x *WatchResponse) GetHistoryLost() bool {
 	return false
 }
 
+type AllowRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 256 bytes. Up to 100 prefixes can allow caches.
+	Prefix        []byte `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowRequest) Reset() {
+	*x = AllowRequest{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowRequest) ProtoMessage() {}
+
+func (x *AllowRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowRequest.ProtoReflect.Descriptor instead.
+func (*AllowRequest) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *AllowRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+type AllowResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowResponse) Reset() {
+	*x = AllowResponse{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowResponse) ProtoMessage() {}
+
+func (x *AllowResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowResponse.ProtoReflect.Descriptor instead.
+func (*AllowResponse) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *AllowResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+type ListPrefixesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPrefixesRequest) Reset() {
+	*x = ListPrefixesRequest{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPrefixesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPrefixesRequest) ProtoMessage() {}
+
+func (x *ListPrefixesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPrefixesRequest.ProtoReflect.Descriptor instead.
+func (*ListPrefixesRequest) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{29}
+}
+
+type ListPrefixesResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// In ascending order.
+	Prefixes      []*CachePrefix `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPrefixesResponse) Reset() {
+	*x = ListPrefixesResponse{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPrefixesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPrefixesResponse) ProtoMessage() {}
+
+func (x *ListPrefixesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPrefixesResponse.ProtoReflect.Descriptor instead.
+func (*ListPrefixesResponse) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ListPrefixesResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ListPrefixesResponse) GetPrefixes() []*CachePrefix {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+type CachePrefix struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// At most 1,000, and 10,000 for all prefixes together.
+	CacheCount uint32 `protobuf:"varint,2,opt,name=cache_count,json=cacheCount,proto3" json:"cache_count,omitempty"`
+	// No key with the prefix has changed after this revision.
+	Revision      int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CachePrefix) Reset() {
+	*x = CachePrefix{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CachePrefix) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CachePrefix) ProtoMessage() {}
+
+func (x *CachePrefix) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CachePrefix.ProtoReflect.Descriptor instead.
+func (*CachePrefix) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *CachePrefix) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *CachePrefix) GetCacheCount() uint32 {
+	if x != nil {
+		return x.CacheCount
+	}
+	return 0
+}
+
+func (x *CachePrefix) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type ConfirmRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lease of the cache, and its secret.
+	Id     int64  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The readers of the cache see all changes up to this revision.
+	Revision      int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmRequest) Reset() {
+	*x = ConfirmRequest{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmRequest) ProtoMessage() {}
+
+func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmRequest) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *ConfirmRequest) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ConfirmRequest) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *ConfirmRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type ConfirmResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmResponse) Reset() {
+	*x = ConfirmResponse{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmResponse) ProtoMessage() {}
+
+func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmResponse) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ConfirmResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
 var File_tenure_v1_leases_proto protoreflect.FileDescriptor
 
 const file_tenure_v1_leases_proto_rawDesc = "" +
@@ -2030,7 +2725,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1b\n" +
-	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\xad\x04\n" +
+	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\xf5\x05\n" +
 	"\x05Lease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12&\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x10.tenure.v1.StateR\x05state\x12\x15\n" +
@@ -2051,11 +2746,25 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\alate_ms\x18\x0f \x01(\x04R\x06lateMs\x12!\n" +
 	"\freserved_for\x18\x10 \x01(\tR\vreservedFor\x12\x16\n" +
 	"\x06hidden\x18\x11 \x01(\bR\x06hidden\x12%\n" +
-	"\x0eclaims_omitted\x18\x12 \x01(\bR\rclaimsOmitted\"O\n" +
+	"\x0eclaims_omitted\x18\x12 \x01(\bR\rclaimsOmitted\x12\x1f\n" +
+	"\vholder_only\x18\x13 \x01(\bR\n" +
+	"holderOnly\x12\x16\n" +
+	"\x06secret\x18\x14 \x01(\tR\x06secret\x12\x18\n" +
+	"\awaiting\x18\x15 \x01(\bR\awaiting\x12)\n" +
+	"\x06broken\x18\x16 \x01(\v2\x11.tenure.v1.BrokenR\x06broken\x12!\n" +
+	"\fcache_prefix\x18\x17 \x01(\fR\vcachePrefix\x12%\n" +
+	"\x0ecache_revision\x18\x18 \x01(\x03R\rcacheRevision\"\x80\x01\n" +
+	"\x06Broken\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\x12\x1c\n" +
+	"\n" +
+	"at_unix_ms\x18\x05 \x01(\x03R\batUnixMs\"O\n" +
 	"\x05Claim\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x14\n" +
-	"\x05ahead\x18\x03 \x01(\rR\x05ahead\"\xbd\x03\n" +
+	"\x05ahead\x18\x03 \x01(\rR\x05ahead\"\xd9\x03\n" +
 	"\x03End\x12*\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x14.tenure.v1.End.CauseR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -2069,7 +2778,9 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"connection\x12\x18\n" +
 	"\arefused\x18\b \x01(\tR\arefused\x12\x1d\n" +
 	"\n" +
-	"revoked_by\x18\t \x01(\tR\trevokedBy\"k\n" +
+	"revoked_by\x18\t \x01(\tR\trevokedBy\x12\x1a\n" +
+	"\breleased\x18\n" +
+	" \x01(\bR\breleased\"k\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vNOT_RENEWED\x10\x01\x12\x15\n" +
@@ -2079,7 +2790,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\n" +
 	"Connection\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12(\n" +
-	"\x10closed_ms_before\x18\x02 \x01(\x04R\x0eclosedMsBefore\"\xce\x02\n" +
+	"\x10closed_ms_before\x18\x02 \x01(\x04R\x0eclosedMsBefore\"\xaa\x03\n" +
 	"\bNewLease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x16\n" +
@@ -2095,7 +2806,11 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"lifetimeMs\x12\x16\n" +
 	"\x06forget\x18\v \x01(\bR\x06forget\x12\x1a\n" +
-	"\breserved\x18\f \x01(\bR\breserved\"2\n" +
+	"\breserved\x18\f \x01(\bR\breserved\x12\x1f\n" +
+	"\vholder_only\x18\r \x01(\bR\n" +
+	"holderOnly\x12\x16\n" +
+	"\x06secret\x18\x0e \x01(\tR\x06secret\x12!\n" +
+	"\fcache_prefix\x18\x0f \x01(\fR\vcachePrefix\"2\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\";\n" +
@@ -2112,22 +2827,34 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12)\n" +
 	"\aheld_by\x18\x03 \x01(\v2\x10.tenure.v1.LeaseR\x06heldBy\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\";\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"{\n" +
 	"\x10KeepAliveRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x15\n" +
-	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"\x92\x01\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x16\n" +
+	"\x06secret\x18\x03 \x01(\tR\x06secret\x12&\n" +
+	"\x0fexpected_ttl_ms\x18\x04 \x01(\x04R\rexpectedTtlMs\"\x92\x01\n" +
 	"\x11KeepAliveResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x120\n" +
 	"\n" +
 	"exceptions\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\n" +
 	"exceptions\x12\x18\n" +
-	"\arefused\x18\x03 \x03(\x03R\arefused\"9\n" +
+	"\arefused\x18\x03 \x03(\x03R\arefused\"k\n" +
 	"\rRevokeRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"`\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\arelease\x18\x03 \x01(\bR\arelease\x12\x16\n" +
+	"\x06secret\x18\x04 \x01(\tR\x06secret\"`\n" +
 	"\x0eRevokeResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x1b\n" +
-	"\tnot_found\x18\x02 \x03(\x03R\bnotFound\"\xe4\x02\n" +
+	"\tnot_found\x18\x02 \x03(\x03R\bnotFound\"n\n" +
+	"\fBreakRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
+	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x03R\x05token\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"Z\n" +
+	"\rBreakResponse\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x16\n" +
+	"\x06broken\x18\x02 \x01(\bR\x06broken\"\xfe\x02\n" +
 	"\vListRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\fR\bresource\x12\x16\n" +
@@ -2144,19 +2871,21 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"withClaims\x12&\n" +
 	"\x05state\x18\v \x01(\x0e2\x10.tenure.v1.StateR\x05state\x12#\n" +
 	"\rholder_prefix\x18\f \x01(\tR\fholderPrefix\x12\x16\n" +
-	"\x06counts\x18\r \x01(\bR\x06counts\"\xeb\x01\n" +
+	"\x06counts\x18\r \x01(\bR\x06counts\x12\x18\n" +
+	"\awaiting\x18\x0e \x01(\bR\awaiting\"\xeb\x01\n" +
 	"\fListResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12(\n" +
 	"\x06leases\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\x06leases\x12\x1b\n" +
 	"\tnext_page\x18\x03 \x01(\fR\bnextPage\x126\n" +
 	"\vlive_counts\x18\x04 \x01(\v2\x15.tenure.v1.LiveCountsR\n" +
 	"liveCounts\x12)\n" +
-	"\x06totals\x18\x05 \x01(\v2\x11.tenure.v1.TotalsR\x06totals\"R\n" +
+	"\x06totals\x18\x05 \x01(\v2\x11.tenure.v1.TotalsR\x06totals\"l\n" +
 	"\n" +
 	"LiveCounts\x12\x16\n" +
 	"\x06active\x18\x01 \x01(\x04R\x06active\x12\x18\n" +
 	"\apending\x18\x02 \x01(\x04R\apending\x12\x12\n" +
-	"\x04late\x18\x03 \x01(\x04R\x04late\"V\n" +
+	"\x04late\x18\x03 \x01(\x04R\x04late\x12\x18\n" +
+	"\awaiting\x18\x04 \x01(\x04R\awaiting\"V\n" +
 	"\x06Totals\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\x04R\agranted\x12\x18\n" +
 	"\aexpired\x18\x02 \x01(\x04R\aexpired\x12\x18\n" +
@@ -2187,7 +2916,26 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12(\n" +
 	"\x06leases\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\x06leases\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x04R\bposition\x12!\n" +
-	"\fhistory_lost\x18\x04 \x01(\bR\vhistoryLost*[\n" +
+	"\fhistory_lost\x18\x04 \x01(\bR\vhistoryLost\"&\n" +
+	"\fAllowRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\"B\n" +
+	"\rAllowResponse\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\"\x15\n" +
+	"\x13ListPrefixesRequest\"}\n" +
+	"\x14ListPrefixesResponse\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x122\n" +
+	"\bprefixes\x18\x02 \x03(\v2\x16.tenure.v1.CachePrefixR\bprefixes\"b\n" +
+	"\vCachePrefix\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
+	"\vcache_count\x18\x02 \x01(\rR\n" +
+	"cacheCount\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\"T\n" +
+	"\x0eConfirmRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\"D\n" +
+	"\x0fConfirmResponse\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header*[\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aPENDING\x10\x01\x12\n" +
@@ -2195,16 +2943,23 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06ACTIVE\x10\x02\x12\b\n" +
 	"\x04LATE\x10\x03\x12\v\n" +
 	"\aEXPIRED\x10\x04\x12\v\n" +
-	"\aREVOKED\x10\x052\xd5\x03\n" +
+	"\aREVOKED\x10\x052\xd7\x04\n" +
 	"\x06Leases\x12:\n" +
 	"\x05Grant\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12B\n" +
-	"\rGrantReserved\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12J\n" +
+	"\rGrantReserved\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12D\n" +
+	"\x0fGrantHolderOnly\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12J\n" +
 	"\tKeepAlive\x12\x1b.tenure.v1.KeepAliveRequest\x1a\x1c.tenure.v1.KeepAliveResponse(\x010\x01\x12=\n" +
-	"\x06Revoke\x12\x18.tenure.v1.RevokeRequest\x1a\x19.tenure.v1.RevokeResponse\x127\n" +
+	"\x06Revoke\x12\x18.tenure.v1.RevokeRequest\x1a\x19.tenure.v1.RevokeResponse\x12:\n" +
+	"\x05Break\x12\x17.tenure.v1.BreakRequest\x1a\x18.tenure.v1.BreakResponse\x127\n" +
 	"\x04List\x12\x16.tenure.v1.ListRequest\x1a\x17.tenure.v1.ListResponse\x12I\n" +
 	"\n" +
 	"ListQueues\x12\x1c.tenure.v1.ListQueuesRequest\x1a\x1d.tenure.v1.ListQueuesResponse\x12<\n" +
-	"\x05Watch\x12\x17.tenure.v1.WatchRequest\x1a\x18.tenure.v1.WatchResponse0\x01BK\n" +
+	"\x05Watch\x12\x17.tenure.v1.WatchRequest\x1a\x18.tenure.v1.WatchResponse0\x012\x9a\x02\n" +
+	"\x06Caches\x12:\n" +
+	"\x05Allow\x12\x17.tenure.v1.AllowRequest\x1a\x18.tenure.v1.AllowResponse\x12=\n" +
+	"\bDisallow\x12\x17.tenure.v1.AllowRequest\x1a\x18.tenure.v1.AllowResponse\x12O\n" +
+	"\fListPrefixes\x12\x1e.tenure.v1.ListPrefixesRequest\x1a\x1f.tenure.v1.ListPrefixesResponse\x12D\n" +
+	"\aConfirm\x12\x19.tenure.v1.ConfirmRequest\x1a\x1a.tenure.v1.ConfirmResponse(\x010\x01BK\n" +
 	"\fio.tenure.v1B\vLeasesProtoP\x01Z,github.com/tenure/tenure/clients/go/tenurepbb\x06proto3"
 
 var (
@@ -2220,79 +2975,107 @@ func file_tenure_v1_leases_proto_rawDescGZIP() []byte {
 }
 
 var file_tenure_v1_leases_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_tenure_v1_leases_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_tenure_v1_leases_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_tenure_v1_leases_proto_goTypes = []any{
-	(State)(0),                 // 0: tenure.v1.State
-	(End_Cause)(0),             // 1: tenure.v1.End.Cause
-	(*ResponseHeader)(nil),     // 2: tenure.v1.ResponseHeader
-	(*Lease)(nil),              // 3: tenure.v1.Lease
-	(*Claim)(nil),              // 4: tenure.v1.Claim
-	(*End)(nil),                // 5: tenure.v1.End
-	(*Connection)(nil),         // 6: tenure.v1.Connection
-	(*NewLease)(nil),           // 7: tenure.v1.NewLease
-	(*KeyValue)(nil),           // 8: tenure.v1.KeyValue
-	(*GrantRequest)(nil),       // 9: tenure.v1.GrantRequest
-	(*GrantResponse)(nil),      // 10: tenure.v1.GrantResponse
-	(*Result)(nil),             // 11: tenure.v1.Result
-	(*Refusal)(nil),            // 12: tenure.v1.Refusal
-	(*KeepAliveRequest)(nil),   // 13: tenure.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),  // 14: tenure.v1.KeepAliveResponse
-	(*RevokeRequest)(nil),      // 15: tenure.v1.RevokeRequest
-	(*RevokeResponse)(nil),     // 16: tenure.v1.RevokeResponse
-	(*ListRequest)(nil),        // 17: tenure.v1.ListRequest
-	(*ListResponse)(nil),       // 18: tenure.v1.ListResponse
-	(*LiveCounts)(nil),         // 19: tenure.v1.LiveCounts
-	(*Totals)(nil),             // 20: tenure.v1.Totals
-	(*ListQueuesRequest)(nil),  // 21: tenure.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil), // 22: tenure.v1.ListQueuesResponse
-	(*Queue)(nil),              // 23: tenure.v1.Queue
-	(*WatchRequest)(nil),       // 24: tenure.v1.WatchRequest
-	(*WatchResponse)(nil),      // 25: tenure.v1.WatchResponse
+	(State)(0),                   // 0: tenure.v1.State
+	(End_Cause)(0),               // 1: tenure.v1.End.Cause
+	(*ResponseHeader)(nil),       // 2: tenure.v1.ResponseHeader
+	(*Lease)(nil),                // 3: tenure.v1.Lease
+	(*Broken)(nil),               // 4: tenure.v1.Broken
+	(*Claim)(nil),                // 5: tenure.v1.Claim
+	(*End)(nil),                  // 6: tenure.v1.End
+	(*Connection)(nil),           // 7: tenure.v1.Connection
+	(*NewLease)(nil),             // 8: tenure.v1.NewLease
+	(*KeyValue)(nil),             // 9: tenure.v1.KeyValue
+	(*GrantRequest)(nil),         // 10: tenure.v1.GrantRequest
+	(*GrantResponse)(nil),        // 11: tenure.v1.GrantResponse
+	(*Result)(nil),               // 12: tenure.v1.Result
+	(*Refusal)(nil),              // 13: tenure.v1.Refusal
+	(*KeepAliveRequest)(nil),     // 14: tenure.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),    // 15: tenure.v1.KeepAliveResponse
+	(*RevokeRequest)(nil),        // 16: tenure.v1.RevokeRequest
+	(*RevokeResponse)(nil),       // 17: tenure.v1.RevokeResponse
+	(*BreakRequest)(nil),         // 18: tenure.v1.BreakRequest
+	(*BreakResponse)(nil),        // 19: tenure.v1.BreakResponse
+	(*ListRequest)(nil),          // 20: tenure.v1.ListRequest
+	(*ListResponse)(nil),         // 21: tenure.v1.ListResponse
+	(*LiveCounts)(nil),           // 22: tenure.v1.LiveCounts
+	(*Totals)(nil),               // 23: tenure.v1.Totals
+	(*ListQueuesRequest)(nil),    // 24: tenure.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),   // 25: tenure.v1.ListQueuesResponse
+	(*Queue)(nil),                // 26: tenure.v1.Queue
+	(*WatchRequest)(nil),         // 27: tenure.v1.WatchRequest
+	(*WatchResponse)(nil),        // 28: tenure.v1.WatchResponse
+	(*AllowRequest)(nil),         // 29: tenure.v1.AllowRequest
+	(*AllowResponse)(nil),        // 30: tenure.v1.AllowResponse
+	(*ListPrefixesRequest)(nil),  // 31: tenure.v1.ListPrefixesRequest
+	(*ListPrefixesResponse)(nil), // 32: tenure.v1.ListPrefixesResponse
+	(*CachePrefix)(nil),          // 33: tenure.v1.CachePrefix
+	(*ConfirmRequest)(nil),       // 34: tenure.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),      // 35: tenure.v1.ConfirmResponse
 }
 var file_tenure_v1_leases_proto_depIdxs = []int32{
 	0,  // 0: tenure.v1.Lease.state:type_name -> tenure.v1.State
-	4,  // 1: tenure.v1.Lease.claims:type_name -> tenure.v1.Claim
-	5,  // 2: tenure.v1.Lease.end:type_name -> tenure.v1.End
-	1,  // 3: tenure.v1.End.cause:type_name -> tenure.v1.End.Cause
-	6,  // 4: tenure.v1.End.connection:type_name -> tenure.v1.Connection
-	8,  // 5: tenure.v1.NewLease.keys:type_name -> tenure.v1.KeyValue
-	7,  // 6: tenure.v1.GrantRequest.leases:type_name -> tenure.v1.NewLease
-	2,  // 7: tenure.v1.GrantResponse.header:type_name -> tenure.v1.ResponseHeader
-	11, // 8: tenure.v1.GrantResponse.results:type_name -> tenure.v1.Result
-	3,  // 9: tenure.v1.Result.lease:type_name -> tenure.v1.Lease
-	12, // 10: tenure.v1.Result.refusal:type_name -> tenure.v1.Refusal
-	3,  // 11: tenure.v1.Refusal.held_by:type_name -> tenure.v1.Lease
-	2,  // 12: tenure.v1.KeepAliveResponse.header:type_name -> tenure.v1.ResponseHeader
-	3,  // 13: tenure.v1.KeepAliveResponse.exceptions:type_name -> tenure.v1.Lease
-	2,  // 14: tenure.v1.RevokeResponse.header:type_name -> tenure.v1.ResponseHeader
-	0,  // 15: tenure.v1.ListRequest.state:type_name -> tenure.v1.State
-	2,  // 16: tenure.v1.ListResponse.header:type_name -> tenure.v1.ResponseHeader
-	3,  // 17: tenure.v1.ListResponse.leases:type_name -> tenure.v1.Lease
-	19, // 18: tenure.v1.ListResponse.live_counts:type_name -> tenure.v1.LiveCounts
-	20, // 19: tenure.v1.ListResponse.totals:type_name -> tenure.v1.Totals
-	2,  // 20: tenure.v1.ListQueuesResponse.header:type_name -> tenure.v1.ResponseHeader
-	23, // 21: tenure.v1.ListQueuesResponse.queues:type_name -> tenure.v1.Queue
-	2,  // 22: tenure.v1.WatchResponse.header:type_name -> tenure.v1.ResponseHeader
-	3,  // 23: tenure.v1.WatchResponse.leases:type_name -> tenure.v1.Lease
-	9,  // 24: tenure.v1.Leases.Grant:input_type -> tenure.v1.GrantRequest
-	9,  // 25: tenure.v1.Leases.GrantReserved:input_type -> tenure.v1.GrantRequest
-	13, // 26: tenure.v1.Leases.KeepAlive:input_type -> tenure.v1.KeepAliveRequest
-	15, // 27: tenure.v1.Leases.Revoke:input_type -> tenure.v1.RevokeRequest
-	17, // 28: tenure.v1.Leases.List:input_type -> tenure.v1.ListRequest
-	21, // 29: tenure.v1.Leases.ListQueues:input_type -> tenure.v1.ListQueuesRequest
-	24, // 30: tenure.v1.Leases.Watch:input_type -> tenure.v1.WatchRequest
-	10, // 31: tenure.v1.Leases.Grant:output_type -> tenure.v1.GrantResponse
-	10, // 32: tenure.v1.Leases.GrantReserved:output_type -> tenure.v1.GrantResponse
-	14, // 33: tenure.v1.Leases.KeepAlive:output_type -> tenure.v1.KeepAliveResponse
-	16, // 34: tenure.v1.Leases.Revoke:output_type -> tenure.v1.RevokeResponse
-	18, // 35: tenure.v1.Leases.List:output_type -> tenure.v1.ListResponse
-	22, // 36: tenure.v1.Leases.ListQueues:output_type -> tenure.v1.ListQueuesResponse
-	25, // 37: tenure.v1.Leases.Watch:output_type -> tenure.v1.WatchResponse
-	31, // [31:38] is the sub-list for method output_type
-	24, // [24:31] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	5,  // 1: tenure.v1.Lease.claims:type_name -> tenure.v1.Claim
+	6,  // 2: tenure.v1.Lease.end:type_name -> tenure.v1.End
+	4,  // 3: tenure.v1.Lease.broken:type_name -> tenure.v1.Broken
+	1,  // 4: tenure.v1.End.cause:type_name -> tenure.v1.End.Cause
+	7,  // 5: tenure.v1.End.connection:type_name -> tenure.v1.Connection
+	9,  // 6: tenure.v1.NewLease.keys:type_name -> tenure.v1.KeyValue
+	8,  // 7: tenure.v1.GrantRequest.leases:type_name -> tenure.v1.NewLease
+	2,  // 8: tenure.v1.GrantResponse.header:type_name -> tenure.v1.ResponseHeader
+	12, // 9: tenure.v1.GrantResponse.results:type_name -> tenure.v1.Result
+	3,  // 10: tenure.v1.Result.lease:type_name -> tenure.v1.Lease
+	13, // 11: tenure.v1.Result.refusal:type_name -> tenure.v1.Refusal
+	3,  // 12: tenure.v1.Refusal.held_by:type_name -> tenure.v1.Lease
+	2,  // 13: tenure.v1.KeepAliveResponse.header:type_name -> tenure.v1.ResponseHeader
+	3,  // 14: tenure.v1.KeepAliveResponse.exceptions:type_name -> tenure.v1.Lease
+	2,  // 15: tenure.v1.RevokeResponse.header:type_name -> tenure.v1.ResponseHeader
+	2,  // 16: tenure.v1.BreakResponse.header:type_name -> tenure.v1.ResponseHeader
+	0,  // 17: tenure.v1.ListRequest.state:type_name -> tenure.v1.State
+	2,  // 18: tenure.v1.ListResponse.header:type_name -> tenure.v1.ResponseHeader
+	3,  // 19: tenure.v1.ListResponse.leases:type_name -> tenure.v1.Lease
+	22, // 20: tenure.v1.ListResponse.live_counts:type_name -> tenure.v1.LiveCounts
+	23, // 21: tenure.v1.ListResponse.totals:type_name -> tenure.v1.Totals
+	2,  // 22: tenure.v1.ListQueuesResponse.header:type_name -> tenure.v1.ResponseHeader
+	26, // 23: tenure.v1.ListQueuesResponse.queues:type_name -> tenure.v1.Queue
+	2,  // 24: tenure.v1.WatchResponse.header:type_name -> tenure.v1.ResponseHeader
+	3,  // 25: tenure.v1.WatchResponse.leases:type_name -> tenure.v1.Lease
+	2,  // 26: tenure.v1.AllowResponse.header:type_name -> tenure.v1.ResponseHeader
+	2,  // 27: tenure.v1.ListPrefixesResponse.header:type_name -> tenure.v1.ResponseHeader
+	33, // 28: tenure.v1.ListPrefixesResponse.prefixes:type_name -> tenure.v1.CachePrefix
+	2,  // 29: tenure.v1.ConfirmResponse.header:type_name -> tenure.v1.ResponseHeader
+	10, // 30: tenure.v1.Leases.Grant:input_type -> tenure.v1.GrantRequest
+	10, // 31: tenure.v1.Leases.GrantReserved:input_type -> tenure.v1.GrantRequest
+	10, // 32: tenure.v1.Leases.GrantHolderOnly:input_type -> tenure.v1.GrantRequest
+	14, // 33: tenure.v1.Leases.KeepAlive:input_type -> tenure.v1.KeepAliveRequest
+	16, // 34: tenure.v1.Leases.Revoke:input_type -> tenure.v1.RevokeRequest
+	18, // 35: tenure.v1.Leases.Break:input_type -> tenure.v1.BreakRequest
+	20, // 36: tenure.v1.Leases.List:input_type -> tenure.v1.ListRequest
+	24, // 37: tenure.v1.Leases.ListQueues:input_type -> tenure.v1.ListQueuesRequest
+	27, // 38: tenure.v1.Leases.Watch:input_type -> tenure.v1.WatchRequest
+	29, // 39: tenure.v1.Caches.Allow:input_type -> tenure.v1.AllowRequest
+	29, // 40: tenure.v1.Caches.Disallow:input_type -> tenure.v1.AllowRequest
+	31, // 41: tenure.v1.Caches.ListPrefixes:input_type -> tenure.v1.ListPrefixesRequest
+	34, // 42: tenure.v1.Caches.Confirm:input_type -> tenure.v1.ConfirmRequest
+	11, // 43: tenure.v1.Leases.Grant:output_type -> tenure.v1.GrantResponse
+	11, // 44: tenure.v1.Leases.GrantReserved:output_type -> tenure.v1.GrantResponse
+	11, // 45: tenure.v1.Leases.GrantHolderOnly:output_type -> tenure.v1.GrantResponse
+	15, // 46: tenure.v1.Leases.KeepAlive:output_type -> tenure.v1.KeepAliveResponse
+	17, // 47: tenure.v1.Leases.Revoke:output_type -> tenure.v1.RevokeResponse
+	19, // 48: tenure.v1.Leases.Break:output_type -> tenure.v1.BreakResponse
+	21, // 49: tenure.v1.Leases.List:output_type -> tenure.v1.ListResponse
+	25, // 50: tenure.v1.Leases.ListQueues:output_type -> tenure.v1.ListQueuesResponse
+	28, // 51: tenure.v1.Leases.Watch:output_type -> tenure.v1.WatchResponse
+	30, // 52: tenure.v1.Caches.Allow:output_type -> tenure.v1.AllowResponse
+	30, // 53: tenure.v1.Caches.Disallow:output_type -> tenure.v1.AllowResponse
+	32, // 54: tenure.v1.Caches.ListPrefixes:output_type -> tenure.v1.ListPrefixesResponse
+	35, // 55: tenure.v1.Caches.Confirm:output_type -> tenure.v1.ConfirmResponse
+	43, // [43:56] is the sub-list for method output_type
+	30, // [30:43] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_tenure_v1_leases_proto_init() }
@@ -2300,7 +3083,7 @@ func file_tenure_v1_leases_proto_init() {
 	if File_tenure_v1_leases_proto != nil {
 		return
 	}
-	file_tenure_v1_leases_proto_msgTypes[9].OneofWrappers = []any{
+	file_tenure_v1_leases_proto_msgTypes[10].OneofWrappers = []any{
 		(*Result_Lease)(nil),
 		(*Result_Refusal)(nil),
 	}
@@ -2310,9 +3093,9 @@ func file_tenure_v1_leases_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenure_v1_leases_proto_rawDesc), len(file_tenure_v1_leases_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   34,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_tenure_v1_leases_proto_goTypes,
 		DependencyIndexes: file_tenure_v1_leases_proto_depIdxs,

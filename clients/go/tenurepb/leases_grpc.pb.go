@@ -22,13 +22,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Leases_Grant_FullMethodName         = "/tenure.v1.Leases/Grant"
-	Leases_GrantReserved_FullMethodName = "/tenure.v1.Leases/GrantReserved"
-	Leases_KeepAlive_FullMethodName     = "/tenure.v1.Leases/KeepAlive"
-	Leases_Revoke_FullMethodName        = "/tenure.v1.Leases/Revoke"
-	Leases_List_FullMethodName          = "/tenure.v1.Leases/List"
-	Leases_ListQueues_FullMethodName    = "/tenure.v1.Leases/ListQueues"
-	Leases_Watch_FullMethodName         = "/tenure.v1.Leases/Watch"
+	Leases_Grant_FullMethodName           = "/tenure.v1.Leases/Grant"
+	Leases_GrantReserved_FullMethodName   = "/tenure.v1.Leases/GrantReserved"
+	Leases_GrantHolderOnly_FullMethodName = "/tenure.v1.Leases/GrantHolderOnly"
+	Leases_KeepAlive_FullMethodName       = "/tenure.v1.Leases/KeepAlive"
+	Leases_Revoke_FullMethodName          = "/tenure.v1.Leases/Revoke"
+	Leases_Break_FullMethodName           = "/tenure.v1.Leases/Break"
+	Leases_List_FullMethodName            = "/tenure.v1.Leases/List"
+	Leases_ListQueues_FullMethodName      = "/tenure.v1.Leases/ListQueues"
+	Leases_Watch_FullMethodName           = "/tenure.v1.Leases/Watch"
 )
 
 // LeasesClient is the client API for Leases service.
@@ -40,11 +42,17 @@ type LeasesClient interface {
 	Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// The same as Grant. Use it if any lease is `reserved`: older servers refuse this call, but their Grant ignores the field.
 	GrantReserved(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
+	// The same as Grant. Use it if any lease is `holder_only` or has a `cache_prefix`, for the same reason.
+	GrantHolderOnly(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// Renews up to 10,000 leases per message. Each message gets one response, in order. It lists only the leases that did not get their full
-	// TTL, that kept their old TTL, that lost their claim, or that were not renewed. Of the latter, only `id` is set.
+	// TTL, that kept their old TTL, that lost their claim, that belong to a cache, or that were not renewed. Of the latter, only `id`
+	// is set.
 	KeepAlive(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveRequest, KeepAliveResponse], error)
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
+	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim. Older servers refuse this
+	// call.
+	Break(ctx context.Context, in *BreakRequest, opts ...grpc.CallOption) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Returns a page of the resources that have claims, such as locks. Older servers refuse this call.
@@ -82,6 +90,16 @@ func (c *leasesClient) GrantReserved(ctx context.Context, in *GrantRequest, opts
 	return out, nil
 }
 
+func (c *leasesClient) GrantHolderOnly(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GrantResponse)
+	err := c.cc.Invoke(ctx, Leases_GrantHolderOnly_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *leasesClient) KeepAlive(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveRequest, KeepAliveResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Leases_ServiceDesc.Streams[0], Leases_KeepAlive_FullMethodName, cOpts...)
@@ -99,6 +117,16 @@ func (c *leasesClient) Revoke(ctx context.Context, in *RevokeRequest, opts ...gr
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RevokeResponse)
 	err := c.cc.Invoke(ctx, Leases_Revoke_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *leasesClient) Break(ctx context.Context, in *BreakRequest, opts ...grpc.CallOption) (*BreakResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BreakResponse)
+	err := c.cc.Invoke(ctx, Leases_Break_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -153,11 +181,17 @@ type LeasesServer interface {
 	Grant(context.Context, *GrantRequest) (*GrantResponse, error)
 	// The same as Grant. Use it if any lease is `reserved`: older servers refuse this call, but their Grant ignores the field.
 	GrantReserved(context.Context, *GrantRequest) (*GrantResponse, error)
+	// The same as Grant. Use it if any lease is `holder_only` or has a `cache_prefix`, for the same reason.
+	GrantHolderOnly(context.Context, *GrantRequest) (*GrantResponse, error)
 	// Renews up to 10,000 leases per message. Each message gets one response, in order. It lists only the leases that did not get their full
-	// TTL, that kept their old TTL, that lost their claim, or that were not renewed. Of the latter, only `id` is set.
+	// TTL, that kept their old TTL, that lost their claim, that belong to a cache, or that were not renewed. Of the latter, only `id`
+	// is set.
 	KeepAlive(grpc.BidiStreamingServer[KeepAliveRequest, KeepAliveResponse]) error
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error)
+	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim. Older servers refuse this
+	// call.
+	Break(context.Context, *BreakRequest) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Returns a page of the resources that have claims, such as locks. Older servers refuse this call.
@@ -181,11 +215,17 @@ func (UnimplementedLeasesServer) Grant(context.Context, *GrantRequest) (*GrantRe
 func (UnimplementedLeasesServer) GrantReserved(context.Context, *GrantRequest) (*GrantResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GrantReserved not implemented")
 }
+func (UnimplementedLeasesServer) GrantHolderOnly(context.Context, *GrantRequest) (*GrantResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GrantHolderOnly not implemented")
+}
 func (UnimplementedLeasesServer) KeepAlive(grpc.BidiStreamingServer[KeepAliveRequest, KeepAliveResponse]) error {
 	return status.Error(codes.Unimplemented, "method KeepAlive not implemented")
 }
 func (UnimplementedLeasesServer) Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Revoke not implemented")
+}
+func (UnimplementedLeasesServer) Break(context.Context, *BreakRequest) (*BreakResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Break not implemented")
 }
 func (UnimplementedLeasesServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
@@ -253,6 +293,24 @@ func _Leases_GrantReserved_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Leases_GrantHolderOnly_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GrantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LeasesServer).GrantHolderOnly(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Leases_GrantHolderOnly_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LeasesServer).GrantHolderOnly(ctx, req.(*GrantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Leases_KeepAlive_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(LeasesServer).KeepAlive(&grpc.GenericServerStream[KeepAliveRequest, KeepAliveResponse]{ServerStream: stream})
 }
@@ -274,6 +332,24 @@ func _Leases_Revoke_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LeasesServer).Revoke(ctx, req.(*RevokeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Leases_Break_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BreakRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LeasesServer).Break(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Leases_Break_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LeasesServer).Break(ctx, req.(*BreakRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -341,8 +417,16 @@ var Leases_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Leases_GrantReserved_Handler,
 		},
 		{
+			MethodName: "GrantHolderOnly",
+			Handler:    _Leases_GrantHolderOnly_Handler,
+		},
+		{
 			MethodName: "Revoke",
 			Handler:    _Leases_Revoke_Handler,
+		},
+		{
+			MethodName: "Break",
+			Handler:    _Leases_Break_Handler,
 		},
 		{
 			MethodName: "List",
@@ -364,6 +448,231 @@ var Leases_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Watch",
 			Handler:       _Leases_Watch_Handler,
 			ServerStreams: true,
+		},
+	},
+	Metadata: "tenure/v1/leases.proto",
+}
+
+const (
+	Caches_Allow_FullMethodName        = "/tenure.v1.Caches/Allow"
+	Caches_Disallow_FullMethodName     = "/tenure.v1.Caches/Disallow"
+	Caches_ListPrefixes_FullMethodName = "/tenure.v1.Caches/ListPrefixes"
+	Caches_Confirm_FullMethodName      = "/tenure.v1.Caches/Confirm"
+)
+
+// CachesClient is the client API for Caches service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Strict caches: once a write is acknowledged, none of them returns an older value. Each has a lease with a `cache_prefix`. See
+// docs/reference/clients.md.
+type CachesClient interface {
+	// Allows strict caches of a prefix. It needs write permission for the whole prefix. Each of its readers can then delay its writes by 4 s.
+	Allow(ctx context.Context, in *AllowRequest, opts ...grpc.CallOption) (*AllowResponse, error)
+	// The opposite. It revokes the leases of the caches.
+	Disallow(ctx context.Context, in *AllowRequest, opts ...grpc.CallOption) (*AllowResponse, error)
+	// Returns the prefixes that allow strict caches, and that the user may read.
+	ListPrefixes(ctx context.Context, in *ListPrefixesRequest, opts ...grpc.CallOption) (*ListPrefixesResponse, error)
+	// Tells the cluster how far a cache has got, so that writes need not wait for its deadline. Each message gets one response, in order.
+	Confirm(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConfirmRequest, ConfirmResponse], error)
+}
+
+type cachesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewCachesClient(cc grpc.ClientConnInterface) CachesClient {
+	return &cachesClient{cc}
+}
+
+func (c *cachesClient) Allow(ctx context.Context, in *AllowRequest, opts ...grpc.CallOption) (*AllowResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AllowResponse)
+	err := c.cc.Invoke(ctx, Caches_Allow_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *cachesClient) Disallow(ctx context.Context, in *AllowRequest, opts ...grpc.CallOption) (*AllowResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AllowResponse)
+	err := c.cc.Invoke(ctx, Caches_Disallow_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *cachesClient) ListPrefixes(ctx context.Context, in *ListPrefixesRequest, opts ...grpc.CallOption) (*ListPrefixesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPrefixesResponse)
+	err := c.cc.Invoke(ctx, Caches_ListPrefixes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *cachesClient) Confirm(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConfirmRequest, ConfirmResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Caches_ServiceDesc.Streams[0], Caches_Confirm_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ConfirmRequest, ConfirmResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Caches_ConfirmClient = grpc.BidiStreamingClient[ConfirmRequest, ConfirmResponse]
+
+// CachesServer is the server API for Caches service.
+// All implementations must embed UnimplementedCachesServer
+// for forward compatibility.
+//
+// Strict caches: once a write is acknowledged, none of them returns an older value. Each has a lease with a `cache_prefix`. See
+// docs/reference/clients.md.
+type CachesServer interface {
+	// Allows strict caches of a prefix. It needs write permission for the whole prefix. Each of its readers can then delay its writes by 4 s.
+	Allow(context.Context, *AllowRequest) (*AllowResponse, error)
+	// The opposite. It revokes the leases of the caches.
+	Disallow(context.Context, *AllowRequest) (*AllowResponse, error)
+	// Returns the prefixes that allow strict caches, and that the user may read.
+	ListPrefixes(context.Context, *ListPrefixesRequest) (*ListPrefixesResponse, error)
+	// Tells the cluster how far a cache has got, so that writes need not wait for its deadline. Each message gets one response, in order.
+	Confirm(grpc.BidiStreamingServer[ConfirmRequest, ConfirmResponse]) error
+	mustEmbedUnimplementedCachesServer()
+}
+
+// UnimplementedCachesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedCachesServer struct{}
+
+func (UnimplementedCachesServer) Allow(context.Context, *AllowRequest) (*AllowResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Allow not implemented")
+}
+func (UnimplementedCachesServer) Disallow(context.Context, *AllowRequest) (*AllowResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Disallow not implemented")
+}
+func (UnimplementedCachesServer) ListPrefixes(context.Context, *ListPrefixesRequest) (*ListPrefixesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPrefixes not implemented")
+}
+func (UnimplementedCachesServer) Confirm(grpc.BidiStreamingServer[ConfirmRequest, ConfirmResponse]) error {
+	return status.Error(codes.Unimplemented, "method Confirm not implemented")
+}
+func (UnimplementedCachesServer) mustEmbedUnimplementedCachesServer() {}
+func (UnimplementedCachesServer) testEmbeddedByValue()                {}
+
+// UnsafeCachesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to CachesServer will
+// result in compilation errors.
+type UnsafeCachesServer interface {
+	mustEmbedUnimplementedCachesServer()
+}
+
+func RegisterCachesServer(s grpc.ServiceRegistrar, srv CachesServer) {
+	// If the following call panics, it indicates UnimplementedCachesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Caches_ServiceDesc, srv)
+}
+
+func _Caches_Allow_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AllowRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CachesServer).Allow(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Caches_Allow_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CachesServer).Allow(ctx, req.(*AllowRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Caches_Disallow_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AllowRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CachesServer).Disallow(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Caches_Disallow_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CachesServer).Disallow(ctx, req.(*AllowRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Caches_ListPrefixes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPrefixesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CachesServer).ListPrefixes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Caches_ListPrefixes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CachesServer).ListPrefixes(ctx, req.(*ListPrefixesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Caches_Confirm_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(CachesServer).Confirm(&grpc.GenericServerStream[ConfirmRequest, ConfirmResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Caches_ConfirmServer = grpc.BidiStreamingServer[ConfirmRequest, ConfirmResponse]
+
+// Caches_ServiceDesc is the grpc.ServiceDesc for Caches service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Caches_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "tenure.v1.Caches",
+	HandlerType: (*CachesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Allow",
+			Handler:    _Caches_Allow_Handler,
+		},
+		{
+			MethodName: "Disallow",
+			Handler:    _Caches_Disallow_Handler,
+		},
+		{
+			MethodName: "ListPrefixes",
+			Handler:    _Caches_ListPrefixes_Handler,
+		},
+	},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Confirm",
+			Handler:       _Caches_Confirm_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "tenure/v1/leases.proto",

@@ -12,13 +12,21 @@ const name = ({ id, holder }) => (holder ? `${shown(holder)} 的租约 ${id}` : 
 /** @param {any} holder */
 const holder = ({ lease, key }) => (lease ? name(lease) : `键 ${shown(key)}`);
 
+/** @param {?string} reason */
+const because = (reason) => (reason ? `，原因是“${shown(reason)}”` : '，未说明原因');
+
 /** @type {Phrases} */
 const CAUSES = {
-  revoked: ({ by, reason }) => `已被${by ? `用户 ${shown(by)} ` : '客户端'}撤销，${reason ? `原因是“${shown(reason)}”` : '未说明原因'}`,
+  revoked: ({ by, reason, released, broken }) => {
+    if (released) return `已被其持有者${by ? `（用户 ${shown(by)}）` : ''}释放${reason ? because(reason) : ''}`;
+    // After a break, the reason belongs to the lock.
+    return `已被${by ? `用户 ${shown(by)} ` : '客户端'}撤销${broken && !reason ? '' : because(reason)}`;
+  },
   revoked_hidden: () => '已被撤销',
   lifetime_over: ({ lifetime_ms }) => `已过期，因为达到了 ${duration(lifetime_ms)} 的最长存活时间`,
   parent_ended: ({ parent }) => `已随父租约${parent ? ` ${parent} ` : ''}一同结束`,
-  ended_above: ({ above, is_parent, cause }) => `已随${is_parent ? '父' : '上级'}租约一同结束：${name(above)} ${phrase(CAUSES, cause)}`,
+  ended_above: ({ above, is_parent, cause, released_above }) =>
+    `已随${is_parent ? '父' : '上级'}租约一同结束：${name(above)} ${phrase(CAUSES, { ...cause, released: released_above })}`,
   revoked_above: ({ by }) => `已随上级租约一同结束，该租约被用户 ${shown(by)} 撤销`,
   renewals_refused: ({ why }) => `已过期，因为续约被拒绝：${why}`,
   never_renewed: ({ ttl_ms, grace_ms, leader_changed }) =>
@@ -56,10 +64,12 @@ const EVENTS = {
   new_leader: () => '新的 Leader 接管集群',
   connection_closed: ({ address }) => `来自 ${address} 的客户端连接已断开`,
   connection_open: ({ address }) => `来自 ${address} 的客户端连接仍未断开`,
-  ended: ({ state, key_count }) => `${state === 'revoked' ? '租约被撤销' : '租约过期'}${key_count ? `，删除了 ${key_count} 个键` : ''}`,
+  ended: ({ state, key_count, released }) =>
+    `${released ? '租约被释放' : state === 'revoked' ? '租约被撤销' : '租约过期'}${key_count ? `，删除了 ${key_count} 个键` : ''}`,
   became_free: ({ resource }) => `${shown(resource)} 变为空闲`,
   passed: ({ resource, to }) => `${shown(resource)} 转交给 ${holder(to)}`,
   still_held: ({ resource, by }) => `${shown(resource)} 仍由 ${holder(by)} 持有`,
+  broken: ({ resource, by, reason }) => `${shown(resource)} 被${by ? `用户 ${shown(by)} ` : ''}强制释放${because(reason)}`,
 };
 
 /** @type {Phrases} */
@@ -74,15 +84,17 @@ const UNKNOWN = {
 const phrase = (phrases, fact) => phrases[fact.kind](fact);
 
 /** @param {Explanation} explanation */
-export function sentence({ explanation, lease, cause, outlook }) {
-  if (isChinese() && cause) return `${name(lease)} ${phrase(CAUSES, cause)}。`;
+export function sentence({ explanation, lease, cause, outlook, released, released_above }) {
+  const { broken } = lease;
+  const lost = broken ? `${cause ? '此前，' : ''}它的锁 ${phrase(EVENTS, { ...broken, kind: 'broken' })}。` : '';
+  if (isChinese() && cause) return `${name(lease)} ${phrase(CAUSES, { ...cause, released, released_above, broken })}。${lost}`;
   if (!isChinese() || !outlook) return lines(explanation);
   const end = outlook.ends_with ? `它将随父租约 ${outlook.ends_with} 一同结束` : `如不续约，将在 ${duration(outlook.expires_in_ms)} 后过期`;
-  return `${name(lease)} ${phrase(STANDINGS, outlook)}；${end}。`;
+  return `${name(lease)} ${phrase(STANDINGS, outlook)}；${end}。${lost}`;
 }
 
-/** @param {Explanation['timeline'][number]} moment */
-export const event = (moment) => (isChinese() ? phrase(EVENTS, moment) : lines(moment.event));
+/** @param {Explanation['timeline'][number]} moment @param {Explanation} explanation */
+export const event = (moment, { released }) => (isChinese() ? phrase(EVENTS, { ...moment, released }) : lines(moment.event));
 
 /** @param {Explanation} explanation */
 export const unknown = ({ unknown, unknown_details }) => (isChinese() ? unknown_details.map((fact) => phrase(UNKNOWN, fact)) : unknown);

@@ -3,17 +3,19 @@
 /** @import { Text } from './bytes.js' */
 /** @import { Json, JsonObject } from './json.js' */
 
-/** @typedef {{cause: string, reason?: string, revoked_by?: string, at: string}} End */
+/** @typedef {{cause: string, reason?: string, revoked_by?: string, released?: boolean, at: string}} End */
+/** @typedef {{resource: Text, token: number, reason?: string, by?: string, at: string}} Broken */
 /** @typedef {{resource: Text, token: number, ahead?: number}} Claim */
 /**
  * @typedef {{id: string, ttl: number, left: number, keys?: Text[], state?: string, ttl_ms?: number, left_ms?: number, late_ms?: number,
  *   grace_ms?: number, lifetime_ms?: number, holder?: string, parent?: string, claims?: Claim[], key_count?: number, granted_at?: string,
- *   renewed_from?: string, reserved_for?: string, end?: End}} Lease
+ *   renewed_from?: string, reserved_for?: string, end?: End, waiting?: boolean, holder_only?: boolean, cache_prefix?: Text,
+ *   broken?: Broken}} Lease
  */
 /** @typedef {{kind: string, [parameter: string]: any}} Fact A cause, an event or a state, with its parameters. */
 /**
  * @typedef {{explanation: string, cause?: Fact, outlook?: Fact, timeline: (Fact & {at: string, event: string})[], unknown: string[],
- *   unknown_details: Fact[], lease: Lease}} Explanation
+ *   unknown_details: Fact[], lease: Lease, released?: boolean, released_above?: boolean}} Explanation
  */
 /** @typedef {{name: Text, lease: string, holder?: string, token: number, holders: number, waiting: number}} Lock */
 /** @typedef {{token: number, lease: string, holder?: string, until_revision: ?number, from: ?string, until: ?string, end: ?End}} Held */
@@ -46,7 +48,7 @@
 /** @typedef {{cluster_id: string, leader: string, voters: number, voters_reached: number, members: Member[]}} Cluster */
 /**
  * @typedef {{member_id: string, revision: number, is_tenure: boolean, version: string, db_size_in_use: number, db_size_quota: ?number,
- *   quota_warning: ?QuotaWarning, alarms: string[], leases: ?{active: number, pending: number, late: number},
+ *   quota_warning: ?QuotaWarning, alarms: string[], leases: ?{active: number, pending: number, late: number, waiting: number},
  *   totals: ?{granted: number, expired: number, revoked: number}}} Summary
  */
 /** @typedef {{role: ?string, node?: string, version?: string}} Agent */

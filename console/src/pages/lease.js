@@ -7,8 +7,8 @@ import { count, duration, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
 import { LEASES, ROWS, isEtcd, may } from '../lib/reads.js';
 import { href, path, url } from '../lib/url.js';
-import { leaseBar, leaseBars, resources, revoke, ttlMs } from '../ui/leases.js';
-import { button, data, empty, facts, leaseLink, link, panel, stateBadge, time } from '../ui/parts.js';
+import { leaseBar, leaseBars, leaseState, resources, revoke, ttlMs } from '../ui/leases.js';
+import { button, data, empty, facts, leaseLink, link, panel, time } from '../ui/parts.js';
 import { list, loaded, table } from '../ui/table.js';
 
 /** @import { Live } from '../lib/live.js' */
@@ -24,7 +24,7 @@ export function lease(view) {
   return {
     title: t('Lease {id}', { id: shown(id) }),
     above: [t('Leases'), href('leases')],
-    status: found?.state && stateBadge(found.state),
+    status: found?.state && leaseState(found),
     actions: found && !found.end && may() && button(t('Revoke'), () => revoke(found), { kind: 'danger' }),
     command: `tenure lease ${isEtcd() ? 'get' : 'explain'} ${quoted(id)}`,
     body: found
@@ -53,7 +53,7 @@ function details(lease, at, view) {
       ),
       facts([
         [t('Holder'), lease.holder && data(lease.holder)],
-        [t('Resource'), lease.claims && resources(lease)],
+        [t('Resource'), (lease.claims || lease.cache_prefix || lease.broken) && resources(lease)],
         [t('Time left'), !lease.end && leaseBar(lease, at)],
         [t('TTL'), optional(ttlMs(lease))],
         [t('Grace period'), optional(lease.grace_ms)],
@@ -61,6 +61,7 @@ function details(lease, at, view) {
         [t('Parent'), lease.parent && leaseLink(lease.parent)],
         [t('Renewed from'), lease.renewed_from],
         [t('Reserved for'), lease.reserved_for && data(lease.reserved_for)],
+        [t('Renewals'), lease.holder_only && t('only with its secret')],
       ]),
     ),
     h(
@@ -86,7 +87,7 @@ function details(lease, at, view) {
 /** @param {Explanation} explanation */
 function timeline(explanation) {
   const moments = explanation.timeline.map((moment) =>
-    h(moment.kind === 'ended' ? 'li.marked' : 'li', {}, time(moment.at), h('span', {}, event(moment))),
+    h(moment.kind === 'ended' ? 'li.marked' : 'li', {}, time(moment.at), h('span', {}, event(moment, explanation))),
   );
   return [h('ol.timeline', {}, moments), unknown(explanation).map((what) => h('p.note', {}, t('Unknown: {what}', { what })))];
 }
@@ -113,7 +114,7 @@ function tree(root, view) {
           ({ lease, depth }) => [h('span.branch', { 'aria-hidden': 'true' }, `${'  '.repeat(Math.min(depth, 8))}└ `), leaseLink(lease.id)],
         ],
         [t('Holder'), ({ lease }) => data(lease.holder)],
-        [t('State'), ({ lease }) => stateBadge(lease.state ?? ''), 'wide'],
+        [t('State'), ({ lease }) => leaseState(lease), 'wide'],
         bar !== null && [t('Time left'), ({ lease }) => bar(lease), 'wide.timer'],
       ]),
     ),

@@ -17,7 +17,16 @@ import { list } from '../ui/table.js';
 export function leases(view) {
   const [state, holder] = [view.text('state'), view.text('holder')];
   const isEnded = ['ended', 'expired', 'revoked'].includes(state);
-  const query = { ended: isEnded, state: state !== 'ended' && state, holder_prefix: holder, limit: ROWS, page: view.text('page') };
+  // These tabs are no states: each has its own parameter and option.
+  const isSwitch = ['ended', 'waiting'].includes(state);
+  const query = {
+    ended: isEnded,
+    waiting: state === 'waiting',
+    state: !isSwitch && state,
+    holder_prefix: holder,
+    limit: ROWS,
+    page: view.text('page'),
+  };
   /** @type {Live<Lease[]>} */
   const live = read(url('leases', query), LEASES);
   const counts = summary().data?.leases;
@@ -29,6 +38,7 @@ export function leases(view) {
   const choices = [
     ['', label(t('Live'), counts ? counts.active + counts.pending + counts.late : undefined)],
     ['pending', label(t('Pending'), counts?.pending)],
+    ['waiting', label(t('Waiting for a lock'), counts?.waiting)],
     ['late', label(t('Late'), counts?.late)],
     ['ended', t('Ended')],
     ['expired', t('Expired')],
@@ -37,13 +47,14 @@ export function leases(view) {
   const fillings = {
     '': 'tenure lease grant 30s --holder worker-1',
     pending: 'for i in 1 2; do tenure lease grant 30s --on locks/demo; done',
+    waiting: 'for i in 1 2; do tenure lock run locks/demo -- sleep 30 & done',
     late: 'tenure lease grant 1s --grace 1m',
   };
   const ifEmpty = empty(
     holder ? t('No lease matches.') : t('There are no such leases.'),
     holder ? '' : (fillings[state] ?? 'tenure lease grant 2s'),
   );
-  const flags = state === 'ended' ? ' --ended' : state && ` --state ${quoted(state)}`;
+  const flags = isSwitch ? ` --${state}` : state && ` --state ${quoted(state)}`;
   return {
     title: t('Leases'),
     // Its option --holder takes no prefix.

@@ -36,14 +36,22 @@ export function leaseBars(leases, at) {
 }
 
 /** @param {Lease} lease */
-export function resources({ claims = [] }) {
+export function leaseState({ state = '', waiting, end }) {
+  if (end?.released) return stateBadge('released');
+  return stateBadge(waiting && state === 'active' ? 'waiting' : state);
+}
+
+/** @param {Lease} lease */
+export function resources({ claims = [], cache_prefix, broken }) {
   const [first] = claims;
+  if (cache_prefix) return [link('keys', { prefix: cache_prefix }, cache_prefix), ' ', h('span.muted', {}, t('(cache)'))];
+  if (!first && broken) return [link('lock', { name: broken.resource }, broken.resource), ' ', h('span.muted', {}, t('(broken)'))];
   if (!first) return none();
   return [link('lock', { name: first.resource }, first.resource), claims.length > 1 && h('span.muted', {}, ` +${claims.length - 1}`)];
 }
 
 /** @param {End} end */
-export function cause({ cause, reason, revoked_by }) {
+export function cause({ cause, reason, revoked_by, released }) {
   /** @type {Record<string, string>} */
   const causes = {
     not_renewed: t('not renewed'),
@@ -51,6 +59,7 @@ export function cause({ cause, reason, revoked_by }) {
     lifetime_over: t('its lifetime was over'),
     revoked: revoked_by ? t('revoked by {user}', { user: shown(revoked_by) }) : t('revoked by a client'),
   };
+  if (released && !reason) return t('released by its holder');
   return reason ? [h('q', {}, data(reason)), revoked_by && [' – ', data(revoked_by)]] : (causes[cause] ?? cause);
 }
 
@@ -72,7 +81,7 @@ export function liveTable(leases, at) {
     [t('Lease'), (lease) => leaseLink(lease.id), 'id'],
     hasDetails && [t('Holder'), (lease) => data(lease.holder), 'clip'],
     hasDetails && [t('Resource'), resources, 'wide.clip'],
-    hasDetails && [t('State'), (lease) => stateBadge(lease.state ?? ''), 'wide.tight'],
+    hasDetails && [t('State'), leaseState, 'wide.tight'],
     [t('Time left'), leaseBars(leases, at), 'timer'],
     [t('TTL'), (lease) => (ttlMs(lease) ? duration(ttlMs(lease)) : none()), 'wide.number.tight'],
     [t('Keys'), (lease) => count(lease.key_count ?? lease.keys?.length ?? 0), 'wide.number.tight'],
@@ -86,7 +95,7 @@ export function endedTable(leases) {
     [t('Lease'), (lease) => leaseLink(lease.id), 'id'],
     [t('Holder'), (lease) => data(lease.holder), 'clip'],
     [t('Resource'), resources, 'wide.clip'],
-    [t('State'), (lease) => stateBadge(lease.state ?? ''), 'wide.tight'],
+    [t('State'), leaseState, 'wide.tight'],
     [t('Cause'), (lease) => lease.end && cause(lease.end)],
     [t('Ended at'), (lease) => time(lease.end?.at), 'wide.number.tight'],
   ]);

@@ -42,9 +42,11 @@ export function stateBadge(state) {
   const states = {
     active: ['good', t('active')],
     pending: ['info', t('pending')],
+    waiting: ['info', t('waiting')],
     late: ['warn', t('late')],
     expired: ['bad', t('expired')],
     revoked: ['plain', t('revoked')],
+    released: ['plain', t('released')],
     healthy: ['good', t('healthy')],
     critical: ['bad', t('critical')],
     maintenance: ['info', t('maintenance')],

@@ -130,9 +130,13 @@ export class Cluster {
   }
 
   /** An agent that requires tokens. */
-  async agent() {
+  async agent(...flags) {
     const [state, port] = [mkdtempSync(join(directory, 'agent-')), await freePort()];
-    const agent = new Daemon(TENURE, ['agent', `--state-dir=${state}`, `--listen=${port}`, '--dns=off', '--require-tokens'], this.env);
+    const agent = new Daemon(
+      TENURE,
+      ['agent', `--state-dir=${state}`, `--listen=${port}`, '--dns=off', '--require-tokens', ...flags],
+      this.env,
+    );
     const origin = `http://127.0.0.1:${port}`;
     await until('the agent', async () => (await fetch(`${origin}/health`)).ok);
     const token = (role) => readFileSync(join(state, 'tokens', role), 'utf8').trim();

@@ -33,16 +33,19 @@ mod state_dir;
 mod tokens;
 mod weight;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tenure_client::Client;
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time};
 
 use self::{context::Context, listen::Certificate, state_dir::StateDir, tokens::Tokens};
 pub use self::{
     settings::{Listen, Settings, StartError},
     tokens::Role,
 };
+
+/// How long a stopping agent tries to release the lease of its cache.
+const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A running agent.
 #[must_use = "call `stop` to end it and leave its instances in the list"]
@@ -70,6 +73,9 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.pulse).run());
+        if context.settings.strict_sessions {
+            tasks.spawn(start_session_cache(Arc::clone(&context)));
+        }
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
         let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open);
         for listener in listeners {
@@ -115,5 +121,16 @@ impl Agent {
     pub async fn stop(mut self) {
         self.tasks.shutdown().await;
         self.context.local.detach().await;
+        if let Some(cache) = self.context.cached_sessions.get() {
+            // Otherwise, logouts wait until its lease has expired.
+            let _ = time::timeout(RELEASE_TIME_MAX, cache.clone().close()).await;
+        }
+    }
+}
+
+/// Reports a problem before the first visitor meets it. Each check tries again.
+async fn start_session_cache(context: Arc<Context>) {
+    if let Err(error) = context.session_cache().await {
+        tracing::warn!(%error, "the strict cache of sessions has not started, so checks of sessions fail");
     }
 }

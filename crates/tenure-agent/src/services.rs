@@ -60,14 +60,16 @@ mod value;
 
 use std::{collections::BTreeMap, ffi::OsString, sync::Arc, time::Duration};
 
-use tenure_client::{Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Tls, Txn};
+use tenure_client::{
+    Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Tls, Txn, leases::random_secret,
+};
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use self::{
     audit::Audit,
     health::Checks,
     instance::InstanceName,
-    lease::{DEREGISTERED, revoke},
+    lease::{DEREGISTERED, Protection, revoke},
     plan::Memory,
     probe::{Defaults, Probe},
     reconcile::Registrar,
@@ -105,6 +107,7 @@ pub struct Services {
     rounds: Arc<Semaphore>,
     supervisor: Vec<OsString>,
     tls: Tls,
+    protection: Protection,
 }
 
 /// An instance to register.
@@ -177,7 +180,15 @@ impl Services {
         let group = client.lease_group();
         let audit = Audit::new(client.clone());
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
-        Services { client, group, audit, rounds, supervisor: Vec::new(), tls: Tls::default() }
+        Services {
+            client,
+            group,
+            audit,
+            rounds,
+            supervisor: Vec::new(),
+            tls: Tls::default(),
+            protection: Protection::default(),
+        }
     }
 
     /// Runs the commands of checks under a supervisor: this command line is put in front of `sh -c COMMAND`. It is empty by default.
@@ -190,6 +201,24 @@ impl Services {
     #[must_use]
     pub fn check_tls(self, tls: Tls) -> Self {
         Services { tls, ..self }
+    }
+
+    /// Lets only this process renew the leases of its instances, also without authentication. Registrations fail with etcd and with older
+    /// versions of Tenure.
+    #[must_use]
+    pub fn holder_only(mut self) -> Self {
+        // With one secret, the instances share messages.
+        self.client = self.client.with_lease_secret(&random_secret());
+        self.protection.is_holder_only = true;
+        self
+    }
+
+    /// Lets only this user and the role `root` renew or revoke the leases of its instances. Registrations fail while authentication is
+    /// disabled.
+    #[must_use]
+    pub fn reserved(mut self) -> Self {
+        self.protection.is_reserved = true;
+        self
     }
 
     /// Registers an instance in the background, even if the cluster is unreachable now. An error means that the arguments are invalid.
@@ -248,6 +277,7 @@ impl Services {
             value: Value { record, is_stand_in: false }.encode().into(),
             ttl,
             grace,
+            protection: self.protection,
             checks: Checks::start(probes, &start.outcomes, &reports, start.is_stopping.subscribe()),
             audience,
             lease: None,

@@ -23,8 +23,8 @@ pub use cluster::{
 pub use config::{Expired, Forgotten, Overridden, Override, Published};
 pub use kv::{Delete, Event, Get, KeyValue, Put};
 pub use lease::{
-    Claim, End, LEASE_STATES, Lease, LeaseChange, LeaseDetails, LeaseTree, Lock, LostChanges, Revoked,
-    lease_state, lease_state_of, seconds_left,
+    Broken, Claim, End, LEASE_STATES, Lease, LeaseChange, LeaseDetails, LeaseTree, Lock, LostChanges,
+    Revoked, lease_state, lease_state_of, seconds_left,
 };
 pub use service::{Instance, Service, ServiceChange, service_state};
 pub use session::{EndedSessions, WebSession};

@@ -39,7 +39,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tenure_client::{
-    Client, ClientError, Get, KeyRange, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX,
+    Client, ClientError, Delete, Get, KeyRange, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX,
 };
 
 use self::{
@@ -202,13 +202,14 @@ impl WebSessions {
         Ok(self.touches.touch(session.lease, session.content.idle).await?)
     }
 
-    /// Ends a session. Returns whether it existed.
+    /// Ends a session. Returns whether it existed. Either way, no [strict cache](WebSessions::cached_strictly) has it afterwards.
     pub async fn end(&self, id: SessionId) -> Result<bool, WebSessionError> {
         let mut existed = false;
         // A concurrent change may move it to another lease.
         while let Some(session) = self.get(id).await? {
             existed |= self.revoke(&[session.lease]).await? == 1;
         }
+        self.await_caches().await?;
         Ok(existed)
     }
 
@@ -244,7 +245,18 @@ impl WebSessions {
             left = self.client.get(all.clone()).await?.kvs;
             left.retain(|kv| kv.lease != 0 && keys.contains(&kv.key));
         }
+        self.await_caches().await?;
         Ok(keys.len())
+    }
+
+    /// Another request may have ended a session that a strict cache still has. Only the response to a write waits for the caches. This
+    /// one changes nothing.
+    async fn await_caches(&self) -> Result<(), ClientError> {
+        match self.client.delete(Delete::key(SESSIONS)).await {
+            // This user cannot end any session.
+            Err(error) if error.is_permission_denied() => Ok(()),
+            deleted => deleted.map(drop),
+        }
     }
 
     async fn revoke(&self, ids: &[LeaseId]) -> Result<usize, WebSessionError> {

@@ -1,11 +1,14 @@
 //! A copy of the keys with a prefix, which a watch keeps up to date. Reads from the copy do not contact the server.
 //!
 //! The cache answers from the copy only for a limited time after it *sent* the last linearizable read whose revision its watch has reached. So an
-//! answer is never older than that, even if the connection is lost. After this time, the cache asks the server again.
+//! answer is never older than that, even if the connection is lost. After this time, the cache asks the server again. A strict cache answers from
+//! the copy only while it holds a lease (`strict`).
 
 mod fill;
 mod follow;
 mod partial;
+mod prefixes;
+mod strict;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,12 +18,16 @@ use tenure_proto::{
     mvccpb::{self, KeyValue, event::EventType},
 };
 use tokio::{
+    runtime,
     sync::{Notify, watch},
     task::JoinSet,
     time,
 };
 
-use self::follow::Journal;
+use self::{
+    follow::Journal,
+    strict::{Right, Strict},
+};
 use crate::{
     channel::Client,
     clock::{Deadline, Moment},
@@ -32,6 +39,7 @@ use crate::{
 
 pub use follow::{CacheFollower, CacheUpdate};
 pub use partial::PartialCache;
+pub use tenure_proto::leases::CachePrefix;
 
 const MAX_STALE: Duration = Duration::from_secs(10);
 
@@ -48,6 +56,9 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before another attempt to read all keys.
 const LOAD_PAUSE: Duration = Duration::from_secs(1);
 
+const WENT_BACK: ClientError =
+    ClientError::Protocol { what: "the revision went back, so the data was replaced" };
+
 /// An up-to-date copy of all keys with a prefix; see [`Client::cache`]. All clones share it. The last one that is dropped ends the watch.
 #[derive(Clone)]
 #[must_use = "dropping the last clone stops the updates"]
@@ -56,8 +67,17 @@ pub struct Cache(Arc<Inner>);
 struct Inner {
     mirror: Arc<Mirror>,
     fills: LocalQueues,
-    /// Dropping it aborts the background task.
-    _task: JoinSet<()>,
+    /// Dropping it aborts the background tasks.
+    tasks: JoinSet<()>,
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        // Without a runtime, the lease is left to expire.
+        if let (Some(release), Ok(runtime)) = (self.mirror.give_up_lease(), runtime::Handle::try_current()) {
+            runtime.spawn(release);
+        }
+    }
 }
 
 /// Options for a cache; see [`Client::cache`].
@@ -67,6 +87,7 @@ pub struct CacheOptions {
     client: Client,
     prefix: Bytes,
     max_stale: Duration,
+    strict: Option<Strict>,
 }
 
 /// An answer of a cache.
@@ -75,7 +96,7 @@ pub struct Answer<T> {
     pub value: T,
     /// The value is as of this revision, or a later one that did not change the keys of the cache. It never decreases.
     pub revision: i64,
-    /// The answer includes all changes that were acknowledged longer ago than this.
+    /// The answer includes all changes that were acknowledged longer ago than this. It is zero for a strict cache.
     pub age: Duration,
 }
 
@@ -90,7 +111,7 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub fn cache(&self, prefix: impl Into<Bytes>) -> CacheOptions {
-        CacheOptions { client: self.clone(), prefix: prefix.into(), max_stale: MAX_STALE }
+        CacheOptions { client: self.clone(), prefix: prefix.into(), max_stale: MAX_STALE, strict: None }
     }
 }
 
@@ -112,14 +133,31 @@ impl CacheOptions {
     }
 
     async fn start(self, is_partial: bool) -> Result<Cache, ClientError> {
-        let CacheOptions { client, prefix, max_stale } = self;
-        let (copy, watcher) = load(&client, &prefix, is_partial).await?;
-        let mirror =
-            Mirror { client, prefix, max_stale, copy: watch::Sender::new(copy), is_asked: Notify::new() };
-        let mirror = Arc::new(mirror);
-        let mut task = JoinSet::new();
-        task.spawn(Arc::clone(&mirror).run(watcher));
-        Ok(Cache(Arc::new(Inner { mirror, fills: LocalQueues::default(), _task: task })))
+        let CacheOptions { client, prefix, max_stale, strict } = self;
+        let copy = watch::Sender::new(Copy::empty(is_partial));
+        let (is_asked, is_outdated, has_news, is_closed) = Default::default();
+        let is_strict = strict.is_some();
+        let mirror = Arc::new(Mirror {
+            client,
+            prefix,
+            max_stale,
+            is_strict,
+            copy,
+            is_asked,
+            is_outdated,
+            has_news,
+            is_closed,
+        });
+        // If an error ends this function, dropping this releases the lease.
+        let mut inner =
+            Inner { mirror: Arc::clone(&mirror), fills: LocalQueues::default(), tasks: JoinSet::new() };
+        if let Some(strict) = strict {
+            let granted = mirror.grant(&strict).await?;
+            inner.tasks.spawn(Arc::clone(&mirror).hold(strict, granted));
+        }
+        let watcher = mirror.load().await?;
+        inner.tasks.spawn(mirror.run(watcher));
+        Ok(Cache(Arc::new(inner)))
     }
 }
 
@@ -180,6 +218,9 @@ struct Copy {
     changed: i64,
     /// When the last linearizable read was sent whose revision the copy has reached.
     asked_at: Moment,
+    /// When the read of all keys was sent.
+    loaded_at: Moment,
+    right: Right,
     journal: Journal,
     /// Whether this copy belongs to a [`PartialCache`].
     is_partial: bool,
@@ -188,6 +229,21 @@ struct Copy {
 }
 
 impl Copy {
+    fn empty(is_partial: bool) -> Copy {
+        Copy {
+            keys: BTreeMap::new(),
+            cluster_id: 0,
+            revision: 0,
+            changed: 0,
+            asked_at: Moment::FIRST,
+            loaded_at: Moment::FIRST,
+            right: Right::default(),
+            journal: Journal::default(),
+            is_partial,
+            partial_bytes: 0,
+        }
+    }
+
     fn apply(&mut self, event: mvccpb::Event) {
         let is_deleted = event.r#type() == EventType::Delete;
         let Some(kv) = event.kv else { return };
@@ -209,20 +265,6 @@ impl Copy {
     }
 }
 
-async fn load(client: &Client, prefix: &Bytes, is_partial: bool) -> Result<(Copy, Watcher), ClientError> {
-    let asked_at = Moment::now();
-    let read = if is_partial { only_revision(prefix) } else { Get::prefix(prefix.clone()) };
-    let response = client.get(read).await?;
-    let ResponseHeader { cluster_id, revision, .. } = response.header.unwrap_or_default();
-    let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
-    let watcher = client.watch(Watch::prefix(prefix.clone()).start_revision(revision + 1)).await?;
-    let (changed, journal) = (revision, Journal::default());
-    Ok((
-        Copy { keys, cluster_id, revision, changed, asked_at, journal, is_partial, partial_bytes: 0 },
-        watcher,
-    ))
-}
-
 /// The cheapest read that a user of the prefix is allowed.
 fn only_revision(prefix: &Bytes) -> Get {
     Get::new(KeyRange::one(KeyRange::prefix(prefix.clone()).key)).count_only()
@@ -233,22 +275,81 @@ struct Mirror {
     client: Client,
     prefix: Bytes,
     max_stale: Duration,
+    is_strict: bool,
     copy: watch::Sender<Copy>,
     /// Someone waits until the copy has reached a revision. Without changes, only the progress of the watch shows that.
     is_asked: Notify,
+    /// All keys must be read again.
+    is_outdated: Notify,
+    /// A strict cache has something to confirm.
+    has_news: Notify,
+    /// A strict cache must no longer hold a lease.
+    is_closed: Notify,
 }
 
 impl Mirror {
     /// Answers from the copy. If the copy may be too old, asks the server first.
     async fn read<T>(&self, read: impl Fn(&Copy) -> T) -> Result<Answer<T>, ClientError> {
-        let is_fresh = !Deadline::new(self.copy.borrow().asked_at, self.max_stale).has_passed();
-        if !is_fresh {
-            let (sent_at, newest) = self.ask().await?;
-            self.reach(sent_at, &newest).await?;
-        }
+        let reached = {
+            let copy = self.copy.borrow();
+            let (deadline, age) = self.freshness(&copy);
+            if !deadline.has_passed() {
+                return Ok(Answer { value: read(&copy), revision: copy.revision, age });
+            }
+            copy.revision
+        };
+        // Boxed, because the large future would slow down every read.
+        Box::pin(self.catch_up(reached)).await?;
         let copy = self.copy.borrow();
-        let age = copy.asked_at.until(Moment::now());
-        Ok(Answer { value: read(&copy), revision: copy.revision, age })
+        Ok(Answer { value: read(&copy), revision: copy.revision, age: self.freshness(&copy).1 })
+    }
+
+    /// Until when the copy may answer, and its age.
+    fn freshness(&self, copy: &Copy) -> (Deadline, Duration) {
+        if self.is_strict {
+            return (copy.right.until(), Duration::ZERO);
+        }
+        (Deadline::new(copy.asked_at, self.max_stale), copy.asked_at.until(Moment::now()))
+    }
+
+    /// Waits until the copy has all writes that are acknowledged now. `reached` is its revision.
+    async fn catch_up(&self, reached: i64) -> Result<(), ClientError> {
+        let (sent_at, newest) = self.ask().await?;
+        if self.is_strict && newest.revision < reached {
+            self.is_outdated.notify_one();
+            return Err(WENT_BACK);
+        }
+        self.reach(sent_at, &newest).await
+    }
+
+    /// Replaces the copy, and starts a watch from its revision.
+    async fn load(&self) -> Result<Watcher, ClientError> {
+        let Mirror { client, prefix, .. } = self;
+        let (asked_at, is_partial) = (Moment::now(), self.copy.borrow().is_partial);
+        let read = if is_partial { only_revision(prefix) } else { Get::prefix(prefix.clone()) };
+        let response = client.get(read).await?;
+        let ResponseHeader { cluster_id, revision, .. } = response.header.unwrap_or_default();
+        let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
+        let watcher = client.watch(Watch::prefix(prefix.clone()).start_revision(revision + 1)).await?;
+        self.copy.send_modify(|copy| {
+            let (journal, right) = (copy.journal.after_gap(), copy.right.for_new_copy());
+            let (changed, loaded_at) = (revision, asked_at);
+            *copy = Copy {
+                keys,
+                cluster_id,
+                revision,
+                changed,
+                asked_at,
+                loaded_at,
+                right,
+                journal,
+                is_partial,
+                partial_bytes: 0,
+            };
+            copy.settle();
+        });
+        self.has_news.notify_one();
+        Ok(watcher)
     }
 
     /// A linearizable read of the current revision, and when it was sent.
@@ -278,19 +379,16 @@ impl Mirror {
     }
 
     async fn run(self: Arc<Self>, mut watcher: Watcher) {
-        let is_partial = self.copy.borrow().is_partial;
         loop {
             let why = tokio::select! {
-                error = self.follow(watcher) => error,
-                error = self.keep_fresh() => error,
+                error = self.follow(watcher) => error.to_string(),
+                error = self.keep_fresh() => error.to_string(),
+                () = self.is_outdated.notified() => "the data may have been replaced".to_owned(),
             };
             tracing::debug!(prefix = ?self.prefix, %why, "the cache reads all keys again");
             watcher = loop {
-                match load(&self.client, &self.prefix, is_partial).await {
-                    Ok((copy, watcher)) => {
-                        self.copy.send_modify(|old| *old = Copy { journal: old.journal.after_gap(), ..copy });
-                        break watcher;
-                    }
+                match self.load().await {
+                    Ok(watcher) => break watcher,
                     Err(_) => time::sleep(LOAD_PAUSE).await,
                 }
             };
@@ -311,10 +409,15 @@ impl Mirror {
                     continue;
                 }
             };
+            let has_events = !events.is_empty();
             self.copy.send_modify(|copy| {
                 events.into_iter().for_each(|event| copy.apply(event));
                 copy.revision = watcher.next_revision() - 1;
+                copy.settle();
             });
+            if has_events {
+                self.has_news.notify_one();
+            }
         }
     }
 
@@ -327,7 +430,7 @@ impl Mirror {
             let Ok((sent_at, newest)) = self.ask().await else { continue };
             // A new cluster with the same members has the same ID.
             if newest.revision < reached {
-                return ClientError::Protocol { what: "the revision went back, so the data was replaced" };
+                return WENT_BACK;
             }
             if let Err(error) = self.reach(sent_at, &newest).await {
                 return error;
@@ -342,16 +445,7 @@ mod tests {
 
     #[test]
     fn a_key_does_not_keep_its_message_in_memory() {
-        let mut copy = Copy {
-            keys: BTreeMap::new(),
-            cluster_id: 1,
-            revision: 1,
-            changed: 1,
-            asked_at: Moment::now(),
-            journal: Journal::default(),
-            is_partial: false,
-            partial_bytes: 0,
-        };
+        let mut copy = Copy::empty(false);
         let message = Bytes::from(b"key value, and other events".to_vec());
         let kv = KeyValue { key: message.slice(..3), value: message.slice(4..9), ..KeyValue::default() };
         copy.apply(mvccpb::Event { kv: Some(kv), ..mvccpb::Event::default() });

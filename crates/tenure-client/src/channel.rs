@@ -76,6 +76,8 @@ impl Default for Options {
 pub struct Client {
     shared: Arc<Shared>,
     account: Option<Account>,
+    /// See [`Client::with_lease_secret`].
+    pub(crate) lease_secret: Option<Arc<str>>,
 }
 
 struct Shared {
@@ -185,7 +187,7 @@ impl Client {
 
     /// The same client without its login.
     pub fn without_login(&self) -> Client {
-        Client { shared: Arc::clone(&self.shared), account: None }
+        Client { account: None, ..self.clone() }
     }
 
     /// Whether it has a login or a certificate of its own.
@@ -193,9 +195,9 @@ impl Client {
         self.account.is_some() || self.shared.tls.as_ref().is_some_and(Tls::has_identity)
     }
 
-    /// The other client with the login of this one.
+    /// The other client with the login and the lease secret of this one.
     fn beside(&self, other: Client) -> Client {
-        Client { account: self.account.clone(), ..other }
+        Client { shared: other.shared, ..self.clone() }
     }
 
     fn of<E: AsRef<str>>(
@@ -217,7 +219,7 @@ impl Client {
         let slot = Mutex::new(Slot { next: 0, current: None });
         let spares = endpoints.iter().map(|_| AsyncMutex::default()).collect();
         let shared = Shared { endpoints, options, tls, slot, connecting: AsyncMutex::default(), spares };
-        Ok(Client { shared: Arc::new(shared), account: None })
+        Ok(Client { shared: Arc::new(shared), account: None, lease_secret: None })
     }
 
     pub fn options(&self) -> Options {

@@ -10,6 +10,8 @@ use crate::os;
 pub(crate) struct Moment(Duration);
 
 impl Moment {
+    pub(crate) const FIRST: Moment = Moment(Duration::ZERO);
+
     pub(crate) fn now() -> Moment {
         Moment(os::uptime())
     }
@@ -37,7 +39,7 @@ const MARGIN: Duration = Duration::from_millis(5);
 pub struct Deadline(Moment);
 
 impl Deadline {
-    pub(crate) const PASSED: Deadline = Deadline(Moment(Duration::ZERO));
+    pub(crate) const PASSED: Deadline = Deadline(Moment::FIRST);
 
     pub(crate) fn new(sent_at: Moment, answered: Duration) -> Deadline {
         Deadline(sent_at.plus((answered - answered / DRIFT_DIVISOR).saturating_sub(MARGIN)))

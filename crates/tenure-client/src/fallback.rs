@@ -5,7 +5,7 @@ use std::{collections::HashMap, ops::RangeInclusive, time::Duration};
 use tenure_proto::etcdserverpb::ResponseHeader;
 
 use crate::{
-    channel::Client,
+    channel::{Client, Repeat},
     clock::Deadline,
     error::{ClientError, Reason},
     lease::{Grant, LeaseId},
@@ -60,12 +60,13 @@ impl From<Granted> for AnyGrant {
 }
 
 impl Client {
-    /// Grants a lease on any server. On etcd, its TTL is rounded up to whole seconds, and it has nothing else. A reserved lease fails there.
+    /// Grants a lease on any server. On etcd, its TTL is rounded up to whole seconds, and it has nothing else. A reserved or
+    /// holder-only lease fails there.
     pub async fn grant_any(&self, lease: NewLease) -> Result<AnyGrant, ClientError> {
         let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));
-        let is_reserved = lease.reserved;
+        let is_protected = lease.reserved || lease.holder_only || !lease.cache_prefix.is_empty();
         match self.grant_lease(lease).await {
-            Err(error) if error.needs_upgrade() && !is_reserved => {
+            Err(error) if error.needs_upgrade() && !is_protected => {
                 self.grant_as(id, ttl).await.map(AnyGrant::from)
             }
             granted => granted.map(AnyGrant::from),
@@ -114,6 +115,14 @@ impl Client {
         match &grant.details {
             Some(granted) => self.hold_while(granted, adapt, check),
             None => self.keep_alive_while(&grant.grant, check),
+        }
+    }
+
+    /// Ends a lease as its holder, on any server. It is no error if the lease has ended already.
+    pub async fn release_any(&self, grant: &AnyGrant, reason: &str) -> Result<(), ClientError> {
+        match &grant.details {
+            Some(granted) => granted.holder(self).release_all(&[grant.id()], reason).await.map(drop),
+            None => if_found(self.send_revoke(grant.id(), Repeat::Idempotent).await).map(drop),
         }
     }
 

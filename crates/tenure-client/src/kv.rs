@@ -226,6 +226,17 @@ impl Compare {
         Subject { key: key.into(), target: compare::CompareTarget::Value, union: compare::TargetUnion::Value }
     }
 
+    /// The lease is active: it exists, is not late, and does not wait for the resource that it was granted with. On etcd and older versions
+    /// of Tenure, this never holds.
+    pub fn lease_is_active(id: LeaseId) -> Compare {
+        Compare::lease_has_left(id, Duration::ZERO)
+    }
+
+    /// The lease is active, and has more than this time left when the cluster applies the transaction.
+    pub fn lease_has_left(id: LeaseId, time: Duration) -> Compare {
+        Compare::version(format!("\0lease/{id}")).greater(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
+    }
+
     /// The comparison must hold for all keys up to this one.
     pub fn up_to(mut self, range_end: impl Into<Bytes>) -> Compare {
         self.0.range_end = range_end.into();

@@ -4,7 +4,8 @@ use std::{fmt, num::ParseIntError, str::FromStr};
 
 /// The ID of a lease. It is always shown as 16 hex digits, so that it can be searched for.
 ///
-/// It is parsed from 16 hex digits, from `0x` and hex digits, or from a decimal number. 16 digits are always hex.
+/// It is parsed from hex digits, from a decimal number, or from the key of a claim, such as `locks/a/694d77aa9e38260f`. Up to 15 digits
+/// without a letter are decimal, unless they follow `0x` or a slash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub i64);
 
@@ -24,9 +25,12 @@ impl FromStr for LeaseId {
     fn from_str(text: &str) -> Result<LeaseId, String> {
         // IDs are signed on the wire, but shown as unsigned: 8000… and above are negative.
         let hex = |digits: &str| u64::from_str_radix(digits, 16).map(|bits| LeaseId(bits as i64));
-        let refuse =
-            |_: ParseIntError| "use 16 hex digits, or 0x and hex digits, or a decimal number".to_owned();
-        if let Some(digits) = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        let refuse = |_: ParseIntError| {
+            "use 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim".to_owned()
+        };
+        if let Some(digits) = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))
+            && !digits.contains('/')
+        {
             // from_str_radix accepts a sign, as in 0x+1.
             return if digits.starts_with('+') {
                 Err("there must be no sign after 0x".into())
@@ -34,8 +38,16 @@ impl FromStr for LeaseId {
                 hex(digits).map_err(refuse)
             };
         }
-        if text.len() == LeaseId::HEX_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return hex(text).map_err(refuse);
+        // The keys of claims have no leading zeros, but may have a sign.
+        if let Some((_, digits)) = text.rsplit_once("/-").filter(|(_, digits)| !digits.contains(['/', '+'])) {
+            return hex(digits).map(|id| LeaseId(id.0.wrapping_neg())).map_err(refuse);
+        }
+        let digits = text.rsplit('/').next().unwrap_or(text);
+        let is_hex = digits.len() == LeaseId::HEX_DIGITS
+            || digits.len() < text.len()
+            || digits.contains(char::is_alphabetic);
+        if is_hex && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return hex(digits).map_err(refuse);
         }
         text.parse().map(LeaseId).map_err(refuse)
     }
@@ -55,13 +67,33 @@ mod tests {
     }
 
     #[test]
+    fn keys_of_claims_and_short_ids_with_a_letter_are_hex() {
+        for text in ["1f", "1F", "locks/a/1f", "0x/1f", "/000000000000001f"] {
+            assert_eq!(text.parse(), Ok(LeaseId(31)), "{text}");
+        }
+        assert_eq!("locks/a/20000".parse(), Ok(LeaseId(0x20000)));
+        assert_eq!("locks/a/-1f".parse(), Ok(LeaseId(-31)));
+    }
+
+    #[test]
     fn ids_are_read_as_hex_with_0x_or_16_digits_and_else_as_decimal() {
         assert_eq!("0x1f".parse(), Ok(LeaseId(31)));
         assert_eq!("1234".parse(), Ok(LeaseId(1234)));
         assert_eq!("-9".parse(), Ok(LeaseId(-9)));
         assert_eq!("0000000000001234".parse(), Ok(LeaseId(0x1234)));
         assert_eq!("3273695759585762316".parse(), Ok(LeaseId(3_273_695_759_585_762_316)));
-        for bad in ["", "0x", "0x+1", "abc", "1f", "0x12345678901234567", "99999999999999999999", "1 "] {
+        for bad in [
+            "",
+            "0x",
+            "0x+1",
+            "abg",
+            "0x12345678901234567",
+            "99999999999999999999",
+            "1 ",
+            "a/",
+            "a/+1",
+            "a/x",
+        ] {
             assert!(bad.parse::<LeaseId>().is_err(), "{bad:?}");
         }
     }

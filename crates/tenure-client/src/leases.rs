@@ -35,7 +35,7 @@ use crate::{
 };
 
 pub use tenure_proto::leases::{
-    Claim, Connection, End, KeyValue, Lease, ListQueuesRequest, ListQueuesResponse, ListRequest,
+    Broken, Claim, Connection, End, KeyValue, Lease, ListQueuesRequest, ListQueuesResponse, ListRequest,
     ListResponse, LiveCounts, NewLease, Queue, Refusal, RevokeResponse, State, Totals, WatchRequest,
     end::Cause,
 };
@@ -61,13 +61,41 @@ impl Granted {
     pub fn id(&self) -> LeaseId {
         LeaseId(self.lease.id)
     }
+
+    /// The client with the secret of this lease, or without one.
+    pub(crate) fn holder(&self, client: &Client) -> Client {
+        client.with_lease_secret(&self.lease.secret)
+    }
 }
 
 pub(crate) fn leases(channel: ClientChannel) -> LeasesClient<ClientChannel> {
     LeasesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
+/// A secret for [holder-only](NewLease::holder_only) leases that nobody can guess.
+pub fn random_secret() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+fn needs_secret(lease: &NewLease) -> bool {
+    lease.holder_only || !lease.cache_prefix.is_empty()
+}
+
 impl Client {
+    /// The same client with a secret for [holder-only](NewLease::holder_only) leases. Its grants use it instead of a random one. It also
+    /// sends it where it knows only the ID of a lease: in [`Client::renew_leases`], [`Client::renewals`], [`Client::release_all`] and
+    /// [`SessionOptions::resume`](crate::SessionOptions::resume).
+    pub fn with_lease_secret(&self, secret: &str) -> Client {
+        let mut client = self.clone();
+        client.lease_secret = (!secret.is_empty()).then(|| secret.into());
+        client
+    }
+
+    /// Empty if there is none.
+    fn secret(&self) -> String {
+        self.lease_secret.as_deref().unwrap_or_default().to_owned()
+    }
+
     /// Grants a lease. If its ID is 0, this client chooses one, so that an attempt without an answer can be repeated.
     pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
@@ -85,8 +113,14 @@ impl Client {
             // Without leading zeros, which the keys of claims would leave out.
             lease.id = rand::random_range(1 << 60..=i64::MAX);
         }
+        // A retry must have the same secret.
+        let secret = self.lease_secret.as_deref().map_or_else(random_secret, str::to_owned);
+        for lease in leases.iter_mut().filter(|lease| needs_secret(lease) && lease.secret.is_empty()) {
+            lease.secret.clone_from(&secret);
+        }
         let count = leases.len();
-        // Older servers would ignore the field.
+        // Older servers would ignore these fields.
+        let has_secrets = leases.iter().any(needs_secret);
         let reserves = leases.iter().any(|lease| lease.reserved);
         let request = pb::GrantRequest { leases };
         let (sent_at, response) = self
@@ -94,7 +128,9 @@ impl Client {
                 let (sent_at, request) = (Moment::now(), request.clone());
                 async move {
                     let mut service = self::leases(channel);
-                    let response = if reserves {
+                    let response = if has_secrets {
+                        service.grant_holder_only(request).await?
+                    } else if reserves {
                         service.grant_reserved(request).await?
                     } else {
                         service.grant(request).await?
@@ -121,10 +157,12 @@ impl Client {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let ids: Vec<i64> = ids.iter().map(|id| id.0).collect();
+        let ids = wire_ids(ids);
         let answer = self
             .unary(Repeat::Harmless, |channel| {
-                let request = tokio_stream::once(pb::KeepAliveRequest { ids: ids.clone(), ttl_ms: 0 });
+                let request =
+                    pb::KeepAliveRequest { ids: ids.clone(), secret: self.secret(), ..Default::default() };
+                let request = tokio_stream::once(request);
                 async move {
                     match leases(channel).keep_alive(request).await?.into_inner().message().await? {
                         Some(answer) => Ok(Response::new(answer)),
@@ -141,6 +179,9 @@ impl Client {
         let exceptions: HashSet<i64> = answer.exceptions.iter().map(|lease| lease.id).collect();
         let granted = |lease| {
             let mut granted = Granted::new(lease, sent_at, header);
+            if granted.lease.holder_only {
+                granted.lease.secret = self.secret();
+            }
             if !exceptions.contains(&granted.lease.id) {
                 // After the renewal, not when it was listed.
                 granted.lease.remaining_ms = granted.lease.ttl_ms;
@@ -158,8 +199,24 @@ impl Client {
     /// Revokes up to [`LEASES_PER_REQUEST_MAX`] leases and all their children, in one revision. The reason is kept for people.
     pub async fn revoke_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
         let request =
-            pb::RevokeRequest { ids: ids.iter().map(|id| id.0).collect(), reason: reason.to_owned() };
-        self.unary(Repeat::Never, |channel| {
+            pb::RevokeRequest { ids: wire_ids(ids), reason: reason.to_owned(), ..Default::default() };
+        self.send_revocation(request, Repeat::Never).await
+    }
+
+    /// Like [`Client::revoke_all`], for the holder of the leases. The history shows that they were released. The request is repeated if
+    /// it gets no answer, so `not_found` can include leases that it has ended.
+    pub async fn release_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
+        let (ids, reason) = (wire_ids(ids), reason.to_owned());
+        let request = pb::RevokeRequest { ids, reason, release: true, secret: self.secret() };
+        self.send_revocation(request, Repeat::Idempotent).await
+    }
+
+    async fn send_revocation(
+        &self,
+        request: pb::RevokeRequest,
+        repeat: Repeat,
+    ) -> Result<RevokeResponse, ClientError> {
+        self.unary(repeat, |channel| {
             let request = request.clone();
             async move { leases(channel).revoke(request).await }
         })
@@ -168,7 +225,8 @@ impl Client {
 
     /// A page of the lease table. [`Client::lease_pages`] reads all pages.
     ///
-    /// Older servers ignore `state` and `holder_prefix`, so this method checks them again. A page can then be empty, even if more follow.
+    /// Older servers ignore `state`, `holder_prefix` and `waiting`, so this method checks them again. A page can then be empty, even if more
+    /// follow.
     pub async fn list_leases(&self, request: ListRequest) -> Result<ListResponse, ClientError> {
         let mut page = self
             .unary(Repeat::Harmless, |channel| {
@@ -179,6 +237,7 @@ impl Client {
         page.leases.retain(|lease| {
             (request.state() == State::Unspecified || lease.state == request.state)
                 && lease.holder.starts_with(&request.holder_prefix)
+                && (lease.waiting || !request.waiting)
         });
         Ok(page)
     }
@@ -199,6 +258,7 @@ impl Client {
 pub struct Renewals {
     stream: RenewalStream<pb::KeepAliveRequest>,
     patience: Duration,
+    secret: String,
 }
 
 /// The answer to the renewal of many leases.
@@ -221,7 +281,11 @@ impl Renewed {
 impl Renewals {
     /// `patience` is how long to wait for each answer.
     pub(crate) fn new(client: &Client, patience: Duration) -> Renewals {
-        Renewals { stream: RenewalStream::new(client, ClusterCheck::default()), patience }
+        Renewals {
+            stream: RenewalStream::new(client, ClusterCheck::default()),
+            patience,
+            secret: client.secret(),
+        }
     }
 
     /// Says how soon answers are needed, so that other members are asked early enough if one hangs. The default is the request timeout.
@@ -234,8 +298,8 @@ impl Renewals {
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases. With `ttl`, that is their TTL from now on. After an error, the next call uses
     /// another member. A refused renewal is an error only if `ids` has no other lease.
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {
-        let request =
-            pb::KeepAliveRequest { ids: ids.iter().map(|id| id.0).collect(), ttl_ms: ttl.map_or(0, ttl_ms) };
+        let (ttl_ms, secret) = (ttl.map_or(0, ttl_ms), self.secret.clone());
+        let request = pb::KeepAliveRequest { ids: wire_ids(ids), ttl_ms, secret, expected_ttl_ms: 0 };
         let patience = self.patience.saturating_add(self.stream.server_delay_max());
         let (sent_at, answer) = self.stream.ask(request, patience).await?;
         if ids.len() == 1 {
@@ -251,7 +315,11 @@ impl Renewals {
     }
 }
 
-/// Fails if the user may not renew one of the leases.
+fn wire_ids(ids: &[LeaseId]) -> Vec<i64> {
+    ids.iter().map(|id| id.0).collect()
+}
+
+/// Fails if the user may not renew one of the leases, or if the secret of one is missing or wrong.
 pub(crate) fn check_permitted(answer: &pb::KeepAliveResponse) -> Result<(), ClientError> {
     if answer.refused.is_empty() { Ok(()) } else { Err(ClientError::permission_denied()) }
 }

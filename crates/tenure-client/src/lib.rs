@@ -7,6 +7,7 @@
 //! | work while this process leads, or see who leads | [`LockRequest::run`], [`Client::observe`] | yes |
 //! | read and write keys | [`Client::get`], [`Client::put`], [`Client::delete`], [`Client::txn`] | yes |
 //! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
+//! | keep a copy that is never out of date | [`CacheOptions::strict`] | no |
 //! | list leases, or follow their changes | [`Client::lease_pages`], [`Client::follow_leases`], [`Client::watch_leases`] | no |
 //!
 //! A session grants, renews and revokes its own lease. These methods grant leases for other uses. None of them renews the lease.
@@ -45,6 +46,7 @@
 mod auth;
 mod cache;
 pub mod channel;
+mod claim_key;
 mod clock;
 mod cluster;
 pub mod error;
@@ -64,8 +66,9 @@ mod tls;
 pub mod used_tokens;
 pub mod watch;
 
-pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CacheUpdate, PartialCache};
+pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CachePrefix, CacheUpdate, PartialCache};
 pub use channel::{Client, ClientChannel, Login, Options};
+pub use claim_key::claim_key;
 pub use clock::Deadline;
 pub use cluster::Snapshot;
 pub use error::{ClientError, Outcome, Reason};
@@ -77,13 +80,14 @@ pub use lease_watch::{LeaseChanges, LeaseWatcher};
 pub use lock::{
     Lock, LockError, LockRequest,
     election::Observer,
-    queue::{LockQueue, claim_key, lock_key_ranges, oldest_claim},
+    queue::{LockQueue, lock_key_ranges, oldest_claim},
     session::{Session, SessionOptions, SessionState},
     take::BrokenLock,
 };
 pub use renew::{
-    keep_alive::{Hold, KeepAlive, Loss},
+    keep_alive::{Hold, KeepAlive},
     lease_group::{GroupLease, LeaseGroup},
+    loss::Loss,
 };
 pub use tenure_proto::{authpb, etcdserverpb, health, mvccpb};
 pub use tls::{Pem, Tls};

@@ -15,14 +15,15 @@ use tokio::time;
 
 use self::{
     claim::{Claim, Failure, PAUSE},
-    queue::{Mode, claim_key, number},
+    queue::{Mode, number},
     session::{Session, SessionState},
 };
 use crate::{
+    claim_key::claim_key,
     clock::Deadline,
     error::{ClientError, Reason},
     kv::{Compare, Get, Put, Txn, records},
-    renew::keep_alive::Loss,
+    renew::loss::Loss,
 };
 
 /// Pause before a request that the server has refused is repeated.

@@ -15,8 +15,8 @@ use tenure_replica::wal::Origin;
 use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change, EndCause, EndedLease, LeaseRow, Meta, Progress};
 use tenure_state::command::{
-    AUTH_FORMAT, Access, AuthChange, Command, DeleteRange, Entry, LEASES_FORMAT, LeaseDetails, LeaseStep,
-    LeaseTerms, NewLease, PasswordHash, Put, PutLease, Renewal, Stamp, Write,
+    AUTH_FORMAT, Access, AuthChange, Break, Command, DeleteRange, Entry, LEASES_FORMAT, LeaseDetails,
+    LeaseStep, LeaseTerms, NewLease, PasswordHash, Put, PutLease, Renewal, STRICT_FORMAT, Stamp, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
@@ -193,11 +193,16 @@ fn raw_row(cursor: &mut Cursor<'_>) -> (Vec<u8>, Vec<u8>) {
                 for _ in 0..2 {
                     content.extend_from_slice(&cursor.u64().to_le_bytes());
                 }
-                content.push(cursor.u8());
+                let flags = cursor.u8();
+                content.push(flags);
                 for _ in 0..3 {
                     let text = cursor.short();
                     content.extend_from_slice(&(text.len() as u32).to_le_bytes());
                     content.extend_from_slice(text);
+                }
+                // Higher flags announce further fields.
+                if flags >= 4 {
+                    content.extend_from_slice(cursor.short());
                 }
             }
             RowKey::Lease(id).encode().to_vec()
@@ -245,6 +250,7 @@ fn same_again(key: &[u8], value: &[u8]) {
         Row::MemberGone(id) => row::encode_change(&Change::MemberGone(id)).expect("it is there"),
         Row::Installed => row::encode_installed(),
         Row::LeaseEnded(lease) => row::encode_change(&Change::LeaseEnded(lease.into())).expect("it is there"),
+        Row::Archived(lease) => row::encode_change(&Change::Archived(lease.into())).expect("it is there"),
         Row::User(user) => row::encode_change(&Change::Auth(AuthRow::User(user))).expect("it is there"),
         Row::Role(role) => row::encode_change(&Change::Auth(AuthRow::Role(role))).expect("it is there"),
         Row::Token(token) => row::encode_change(&Change::Auth(AuthRow::Token(token))).expect("it is there"),
@@ -288,6 +294,8 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     ] {
         commands.push((None, Write::Auth(change).into()));
     }
+    commands.push((None, Command::UseFormat { format: STRICT_FORMAT }));
+    commands.extend(strict_writes(state).into_iter().map(|write| (Some(soon), write.into())));
     commands.push((None, Write::compact(state.revision()).into()));
     commands.push((None, Command::Scrub { limit: 3 }));
     commands.push((None, Command::Scrub { limit: 1000 }));
@@ -302,6 +310,36 @@ fn live_on(state: &mut State, rows: &mut Rows) {
         state.assert_invariants();
     }
     rows.assert_same(state);
+}
+
+/// The writes of [`STRICT_FORMAT`].
+fn strict_writes(state: &State) -> Vec<Write> {
+    let allow = |is_allowed| Write::AllowCaches { prefix: "k".into(), is_allowed };
+    let cache = |id: i64| {
+        let details = LeaseDetails {
+            renewal_id: LeaseId(-id),
+            cache_prefix: Some(b"k"[..].into()),
+            ..LeaseDetails::default()
+        };
+        NewLease::new(LeaseTerms::new(LeaseId(id), Nanos(9)).with(details))
+    };
+    // The claim follows one or two puts.
+    let break_claim = |later| {
+        let token = Revision(state.revision().0 + later);
+        Write::Break(Break { resource: "r".into(), lease: LeaseId(0x7e57), token, reason: "stuck".into() })
+    };
+    vec![
+        allow(true),
+        Write::grant_all(vec![cache(0xca1), cache(0xca2)]),
+        Write::Release {
+            ids: vec![LeaseId(0xca1)],
+            reason: String::new(),
+            renewal_ids: vec![LeaseId(-0xca1)],
+        },
+        break_claim(2),
+        break_claim(3),
+        allow(false),
+    ]
 }
 
 /// If our own reader accepts a file, LMDB reads the same rows from it. No file makes either of them panic.

@@ -8,6 +8,7 @@ use tenure_replica::membership::Membership;
 use tenure_replica::recover::{self, LogReader, RowReader, SegmentFile};
 use tenure_replica::wal::{self, HEADER_BYTES, Header, Origin, Settings};
 use tenure_replica::{Config, Replica};
+use tenure_state::command::{Command, Stamp, Write};
 use tenure_state::ids::{COUNT_MAX, MemberId, Nanos};
 
 use crate::cursor::Cursor;
@@ -19,7 +20,11 @@ const SEGMENT_BYTES_MAX: usize = 1 << 16;
 
 /// A decoded entry stays the same when it is encoded and decoded again.
 pub(crate) fn entry(data: &[u8]) {
-    if let Ok(proposal) = Proposal::decode(Bytes::copy_from_slice(data)) {
+    if let Ok(mut proposal) = Proposal::decode(Bytes::copy_from_slice(data)) {
+        // Older versions log such a transaction without a stamp, which this version never does.
+        if matches!(&proposal.command, Command::Write(Write::Txn(txn)) if txn.compares_lease()) {
+            proposal.stamp.get_or_insert(Stamp { term: 0, clock: Nanos::ZERO });
+        }
         assert_eq!(Proposal::decode(proposal.encode()), Ok(proposal));
     }
 }

@@ -188,6 +188,7 @@ impl World {
                     | Effect::FlushCheckpoint
                     | Effect::Denied(_)
                     | Effect::LeasesEnded(_)
+                    | Effect::CachesAwaited(_)
                     | Effect::Auth(_)
                     | Effect::CutLog { .. }
                     | Effect::Members(_) => {}

@@ -6,7 +6,7 @@ use tenure_replica::ids::ProposalId;
 use tenure_replica::input::Read;
 use tenure_server::fuzzing::{Asked, METHODS, ask, ask_about_leases, range_stream};
 use tenure_state::State;
-use tenure_state::command::{Command, LEASES_FORMAT, LeaseStep, Range, Stamp, Write};
+use tenure_state::command::{Command, LEASES_FORMAT, LeaseStep, Range, STRICT_FORMAT, Stamp, Write};
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::checkpoint::{apply as apply_entry, first};
@@ -41,6 +41,7 @@ pub(crate) fn apply(data: &[u8]) {
         }
         let (stamp, command) = match cursor.u8() {
             255 => (None, Command::UseFormat { format: LEASES_FORMAT }),
+            254 => (None, Command::UseFormat { format: STRICT_FORMAT }),
             // Commands that only the leader proposes.
             method @ 240.. => {
                 clock = clock + Nanos(u64::from(cursor.u8()) << (cursor.u8() % 48));
@@ -67,8 +68,13 @@ pub(crate) fn apply(data: &[u8]) {
                     Asked::Write(write) => {
                         let is_stamped = matches!(
                             write,
-                            Write::Grant(_) | Write::GrantAll(_) | Write::Renew(_) | Write::RevokeAll { .. }
-                        );
+                            Write::Grant(_)
+                                | Write::GrantAll(_)
+                                | Write::Renew(_)
+                                | Write::RevokeAll { .. }
+                                | Write::Release { .. }
+                                | Write::Break(_)
+                        ) || matches!(&write, Write::Txn(txn) if txn.compares_lease());
                         let stamp = is_stamped.then_some(Stamp { term, clock });
                         // Log entries do not have the field `physical`.
                         let write = match write {

@@ -25,6 +25,7 @@ impl Replica {
         self.hub.set_bugs(bugs);
         self.reads.set_bugs(bugs);
         self.lease_changes.set_bugs(bugs);
+        self.cache_waits.set_bugs(bugs);
     }
 
     pub(crate) fn replace_state(&mut self, state: State) {

@@ -59,6 +59,7 @@ pub(crate) enum Kind {
     },
     Nothing,
     UseFormat,
+    AllowCaches,
     Auth,
     Jump {
         unix_ms: u64,
@@ -170,13 +171,14 @@ fn kind_of(proposal: &Proposal) -> Kind {
         Command::UseFormat { .. } => Kind::UseFormat,
         Command::Write(write) => match write {
             Write::Put(_) => Kind::Put,
-            Write::DeleteRange(_) => Kind::DeleteRange,
+            Write::DeleteRange(_) | Write::Break(_) => Kind::DeleteRange,
             Write::Txn(_) => Kind::Txn,
             Write::Compact { .. } => Kind::Compact,
             Write::Grant(_) => Kind::Grant,
             Write::GrantAll(_) => Kind::GrantAll,
             Write::Renew(_) => Kind::Renew,
-            Write::Revoke { .. } | Write::RevokeAll { .. } => Kind::Revoke,
+            Write::Revoke { .. } | Write::RevokeAll { .. } | Write::Release { .. } => Kind::Revoke,
+            Write::AllowCaches { .. } => Kind::AllowCaches,
             Write::Alarm { .. } => Kind::Alarm,
             Write::Auth(_) => Kind::Auth,
             Write::Member(change) => Kind::Member {

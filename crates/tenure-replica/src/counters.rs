@@ -48,7 +48,7 @@ impl Counters {
                 }
             }
             (Kind::Renew, Reply::Renewed { renewed, .. }) => self.count_renewed(renewed),
-            (Kind::Revoke, _) => {
+            (Kind::Revoke | Kind::AllowCaches, _) => {
                 let revoked = applied.ended.iter().filter(|lease| lease.cause != EndCause::ParentRevoked);
                 self.leases_revoked += revoked.count() as u64;
             }
@@ -98,7 +98,7 @@ impl Counters {
     fn count_store_ops(&mut self, reply: &Reply, events: &[Event]) {
         match reply {
             Reply::Put(_) => self.puts += 1,
-            Reply::DeleteRange(_) => self.deletes += 1,
+            Reply::DeleteRange(_) | Reply::Break { .. } => self.deletes += 1,
             Reply::Txn(txn) => self.txns += u64::from(self.count_txn_ops(&txn.responses) > 1),
             // etcd deletes each key of a lease by itself, and all of them in one transaction.
             Reply::Revoke { .. } | Reply::RevokeAll { .. } | Reply::LeaseStep(_) => {
@@ -145,6 +145,7 @@ fn op_of(kind: Kind) -> Option<Op> {
         | Kind::TakeOver
         | Kind::Nothing
         | Kind::UseFormat
+        | Kind::AllowCaches
         | Kind::Jump { .. }
         | Kind::Auth => Op::Other,
         Kind::Member { .. } => return None,

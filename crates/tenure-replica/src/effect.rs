@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use tenure_state::applied::{AuthSettings, Change, EndedLease, Meta, Renewed, Reply, Role, User};
-use tenure_state::command::{Alarm, PasswordHash};
+use tenure_state::caches::CachePrefix;
+use tenure_state::command::{Alarm, LeaseTerms, PasswordHash};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
 use tenure_state::record::{Event, Record};
@@ -69,8 +70,17 @@ pub enum Effect {
     Denied(Denial),
     /// These leases ended. Only for information.
     LeasesEnded(Vec<Arc<EndedLease>>),
+    /// A response has waited for strict caches. Only for information.
+    CachesAwaited(CacheWait),
     /// This member must exit and report the reason.
     Halt(Halt),
+}
+
+#[derive(Clone, Debug)]
+pub struct CacheWait {
+    pub took: Nanos,
+    /// The lease of a cache that did not confirm the write.
+    pub late: Option<LeaseTerms>,
 }
 
 /// Why a member must exit.
@@ -157,10 +167,13 @@ pub enum Answer {
     LeaseTable(LeasePage),
     Queues(QueuePage),
     LeaseChanges(LeaseChanges),
+    /// Each with the number of its caches.
+    CachePrefixes(Vec<(CachePrefix, usize)>),
     HashKv(tenure_state::HashKv),
     Fingerprint(u64),
     Auth(AuthAnswer),
     Barrier,
+    Confirmed,
     Status(Box<Status>),
     /// The requested member is the leader now.
     Moved,

@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 5)     1  kind of command
+//! 0  format version (1 to 6)     1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -21,7 +21,7 @@ use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
     AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, LEASES_FORMAT, LeaseStep, MemberChange,
-    NewLease, RESERVED_FORMAT, Stamp, Write,
+    NewLease, RESERVED_FORMAT, STRICT_FORMAT, Stamp, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use thiserror::Error;
@@ -39,6 +39,8 @@ const NAMED: u8 = 3;
 const RESERVING: u8 = 4;
 /// The same again, for [`BOUNDED_FORMAT`].
 const BOUNDING: u8 = 5;
+/// And for [`STRICT_FORMAT`].
+const STRICT: u8 = 6;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -74,8 +76,7 @@ pub(crate) enum Reconfig {
 pub struct Proposal {
     pub origin: ProposalId,
     pub quota_bytes: u64,
-    /// The leader's stamp. Only grants, changes of users, lease steps and take-overs keep it. A grant that was forwarded gets it from the
-    /// leader.
+    /// The leader's stamp. Only entries that depend on the time keep it. One that was forwarded gets it from the leader.
     pub stamp: Option<Stamp>,
     /// The wall-clock time, or 0 if it is unknown. Only some kinds of entries keep it.
     pub unix_ms: u64,
@@ -90,7 +91,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {BOUNDING}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {STRICT}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -133,6 +134,10 @@ enum Kind {
     Auth,
     /// Its message is a `google.protobuf.BoolValue`: whether it is forced.
     Jump,
+    /// Its message is that of [`Kind::RevokeAll`].
+    Release,
+    Break,
+    AllowCaches,
 }
 
 /// The values of an entry that only the leader knows.
@@ -145,7 +150,7 @@ pub struct FromLeader {
 
 impl Kind {
     /// Each kind at the place that its byte says.
-    const ALL: [Kind; 18] = [
+    const ALL: [Kind; 21] = [
         Kind::Nothing,
         Kind::Put,
         Kind::DeleteRange,
@@ -164,6 +169,9 @@ impl Kind {
         Kind::UseFormat,
         Kind::Auth,
         Kind::Jump,
+        Kind::Release,
+        Kind::Break,
+        Kind::AllowCaches,
     ];
 
     /// The kind of an encoded entry.
@@ -176,6 +184,7 @@ impl Kind {
         match self {
             Kind::GrantAll | Kind::Renew | Kind::RevokeAll | Kind::UseFormat => LEASES_FORMAT,
             Kind::Auth => AUTH_FORMAT,
+            Kind::Release | Kind::Break | Kind::AllowCaches => STRICT_FORMAT,
             _ => OLDEST,
         }
     }
@@ -191,7 +200,8 @@ impl Kind {
     /// Whether an entry keeps its date. Those that end leases do, so that people can see when that was. So do all others of
     /// [`LEASES_FORMAT`], and jumps.
     fn is_dated(self) -> bool {
-        matches!(self, Kind::Revoke | Kind::LeaseStep | Kind::Jump) || self.format() == LEASES_FORMAT
+        matches!(self, Kind::Revoke | Kind::LeaseStep | Kind::Jump | Kind::Release | Kind::AllowCaches)
+            || self.format() == LEASES_FORMAT
     }
 
     /// The oldest format version for this kind. Older versions refuse newer kinds for the format in their header, which they can name.
@@ -242,6 +252,9 @@ impl Proposal {
             Command::Write(write) => match write {
                 Write::Put(put) => self.frame(Kind::Put, &convert::put_to_log(put)),
                 Write::DeleteRange(delete) => self.frame(Kind::DeleteRange, &convert::delete_to_log(delete)),
+                Write::Txn(txn) if txn.compares_lease() => {
+                    self.frame(Kind::Txn, &log::Txn { term, clock, ..convert::txn_to_log(txn) })
+                }
                 Write::Txn(txn) => self.frame(Kind::Txn, &convert::txn_to_log(txn)),
                 Write::Compact { revision, physical: _ } => {
                     self.frame(Kind::Compact, &log::Compact { revision: revision.0 })
@@ -251,10 +264,16 @@ impl Proposal {
                 Write::Renew(renewal) => self.frame(Kind::Renew, &convert::renewal_to_log(renewal, stamp)),
                 Write::Revoke { id } => self.frame(Kind::Revoke, &log::Revoke { id: id.0 }),
                 Write::RevokeAll { ids, reason } => {
-                    let ids = ids.iter().map(|id| id.0).collect();
-                    let revoke = log::RevokeAll { ids, reason: reason.clone(), term, clock };
-                    self.frame(Kind::RevokeAll, &revoke)
+                    self.frame(Kind::RevokeAll, &convert::revoke_to_log(ids, reason, &[], stamp))
                 }
+                Write::Release { ids, reason, renewal_ids } => {
+                    self.frame(Kind::Release, &convert::revoke_to_log(ids, reason, renewal_ids, stamp))
+                }
+                Write::Break(claim) => self.frame(Kind::Break, &convert::break_to_log(claim, stamp)),
+                Write::AllowCaches { prefix, is_allowed } => self.frame(
+                    Kind::AllowCaches,
+                    &log::AllowCaches { prefix: prefix.clone(), is_allowed: *is_allowed },
+                ),
                 Write::Alarm { action, member, alarm } => {
                     self.frame(Kind::Alarm, &convert::alarm_to_log(*action, *member, *alarm))
                 }
@@ -292,7 +311,8 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            BOUNDED_FORMAT.. => BOUNDING,
+            STRICT_FORMAT.. => STRICT,
+            BOUNDED_FORMAT => BOUNDING,
             RESERVED_FORMAT => RESERVING,
             _ if !user.is_empty() => NAMED,
             _ if date > 0 => DATED.max(kind.version()),
@@ -324,7 +344,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED | NAMED | RESERVING | BOUNDING => 8,
+            DATED..=STRICT => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -348,7 +368,13 @@ impl Proposal {
             Kind::DeleteRange => {
                 Write::DeleteRange(convert::delete_from_log(log::DeleteRange::decode(data)?)).into()
             }
-            Kind::Txn => convert::txn_from_log(log::Txn::decode(data)?)?.into_command(),
+            Kind::Txn => {
+                let logged = log::Txn::decode(data)?;
+                let stamped = Stamp { term: logged.term, clock: Nanos(logged.clock) };
+                let txn = convert::txn_from_log(logged)?;
+                stamp = (format >= STRICT && txn.compares_lease()).then_some(stamped);
+                txn.into_command()
+            }
             Kind::Compact => Write::compact(Revision(log::Compact::decode(data)?.revision)).into(),
             Kind::Scrub => Command::Scrub { limit: log::Scrub::decode(data)?.limit },
             Kind::Grant => {
@@ -369,10 +395,20 @@ impl Proposal {
                 checked(renewal.validate().map(Write::Renew))
             }
             Kind::Revoke => Write::Revoke { id: LeaseId(log::Revoke::decode(data)?.id) }.into(),
-            Kind::RevokeAll => {
-                let log::RevokeAll { ids, reason, term, clock } = log::RevokeAll::decode(data)?;
-                stamp = Some(Stamp { term, clock: Nanos(clock) });
-                Write::RevokeAll { ids: ids.into_iter().map(LeaseId).collect(), reason }.into()
+            Kind::RevokeAll | Kind::Release => {
+                let (write, stamped) =
+                    convert::revoke_from_log(log::RevokeAll::decode(data)?, *kind == Kind::Release);
+                stamp = Some(stamped);
+                write.into()
+            }
+            Kind::Break => {
+                let (claim, stamped) = convert::break_from_log(log::Break::decode(data)?);
+                stamp = Some(stamped);
+                Write::Break(claim).into()
+            }
+            Kind::AllowCaches => {
+                let log::AllowCaches { prefix, is_allowed } = log::AllowCaches::decode(data)?;
+                Write::AllowCaches { prefix, is_allowed }.into()
             }
             Kind::LeaseStep => {
                 let step = log::LeaseStep::decode(data)?;
@@ -466,6 +502,11 @@ pub(crate) fn adds(data: &Bytes) -> bool {
 /// The format of entries since which members can apply this write of this user.
 pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
     match write {
+        Write::GrantAll(leases) if leases.iter().any(|lease| lease.terms.details().needs_strict_format()) => {
+            STRICT_FORMAT
+        }
+        Write::Txn(txn) if txn.compares_lease() => STRICT_FORMAT,
+        Write::Release { .. } | Write::Break(_) | Write::AllowCaches { .. } => STRICT_FORMAT,
         Write::GrantAll(leases) if leases.iter().any(|lease| lease.terms.details().reserved) => {
             RESERVED_FORMAT
         }
@@ -480,6 +521,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub(crate) fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&STRICT) => STRICT_FORMAT,
         Some(&BOUNDING) => BOUNDED_FORMAT,
         Some(&RESERVING) => RESERVED_FORMAT,
         Some(&NAMED) => AUTH_FORMAT,
@@ -506,7 +548,7 @@ pub(crate) fn forwarded(data: &Bytes) -> Result<ProposalId, EntryError> {
 /// Adds the values that only the leader knows to an entry that [`forwarded`] has checked.
 pub(crate) fn adopt(data: &Bytes, leader: FromLeader) -> Bytes {
     let FromLeader { stamp, quota_bytes, unix_ms } = leader;
-    if Kind::of(data).is_some_and(Kind::needs_leader)
+    if (Kind::of(data).is_some_and(Kind::needs_leader) || format_of(data) >= STRICT_FORMAT)
         && let Ok(proposal) = Proposal::decode(data.clone())
     {
         return Proposal { stamp, quota_bytes, unix_ms, ..proposal }.encode();

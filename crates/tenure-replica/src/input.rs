@@ -41,6 +41,12 @@ pub enum Input {
         /// Answer only with the leases that are not whole, see [`tenure_state::applied::Renewed`].
         only_exceptions: bool,
     },
+    /// The readers of a strict cache see all changes up to this revision. It is answered at once.
+    Confirm {
+        ticket: Ticket,
+        renewal_id: LeaseId,
+        revision: Revision,
+    },
     Read {
         ticket: Ticket,
         read: Read,
@@ -156,7 +162,7 @@ pub enum Pace {
     Unknown,
     /// The client sends further renewals without waiting for responses.
     Flowing,
-    /// The stream has renewed these leases before, and was idle for this long since its last response.
+    /// The client has renewed these leases before, and was idle for this long since its last response.
     Periodic { idle: Nanos },
 }
 
@@ -212,6 +218,8 @@ pub enum Read {
     LeaseTable(Box<LeaseQuery>),
     /// A page of the queues that have claims.
     Queues(Box<QueueQuery>),
+    /// The prefixes that allow strict caches, and that the user may read.
+    CachePrefixes,
     /// Waits until leases change their state. Any member answers from its own state.
     LeaseChanges {
         cursor: LeaseCursor,
@@ -293,6 +301,8 @@ pub struct LeaseQuery {
     pub parent: LeaseId,
     /// Leases that have a claim.
     pub with_claims: bool,
+    /// Leases that only wait. See [`crate::effect::LeaseInfo::is_waiting`].
+    pub waiting: bool,
     /// The ended leases instead of those that exist, newest first.
     pub ended: bool,
     /// Return the keys.

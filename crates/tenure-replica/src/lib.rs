@@ -9,6 +9,7 @@
 
 mod alarms;
 mod bugs;
+mod cache_waits;
 pub mod checksum;
 mod cluster;
 mod commit;
@@ -52,6 +53,7 @@ use tenure_state::command::{Alarm, Write};
 use tenure_state::ids::{MemberId, Nanos, Revision};
 
 use crate::alarms::Alarms;
+use crate::cache_waits::CacheWaits;
 use crate::cluster::divergence::{self, Divergence};
 use crate::cluster::early_election::EarlyElection;
 use crate::cluster::leadership_transfer::LeadershipTransfer;
@@ -103,6 +105,7 @@ pub struct Replica {
     reads: Reads,
     hub: Hub,
     lease_changes: LeaseWatch,
+    cache_waits: CacheWaits,
 
     // What is committed.
     commits: Commits,
@@ -163,6 +166,7 @@ impl Replica {
             reads: Reads::new(),
             hub: Hub::new(config.watch.clone()),
             lease_changes: LeaseWatch::default(),
+            cache_waits: CacheWaits::default(),
             commits: Commits::default(),
             applying: Arc::default(),
             lookahead: None,
@@ -223,6 +227,7 @@ impl Replica {
         self.take_ready(now);
         self.apply(now);
         self.renew_ahead();
+        self.end_cache_waits(now);
         self.notice_role(now);
         self.serve_reads(now);
         self.time_out(now);
@@ -267,7 +272,7 @@ impl Replica {
     }
 
     /// The lease clock in this turn. Members that are not the active leader know only its replicated value.
-    fn lease_clock(&self) -> Nanos {
+    pub fn lease_clock(&self) -> Nanos {
         self.lease_steps.clock().unwrap_or(self.state.clock())
     }
 

@@ -27,6 +27,8 @@ pub struct MergedCheckpoint {
     /// By their places.
     ended: BTreeMap<RowKey, Arc<EndedLease>>,
     auth: BTreeMap<RowKey, AuthRow>,
+    /// By their numbers.
+    archived: BTreeMap<u64, Change>,
     bytes: u64,
 }
 
@@ -48,7 +50,12 @@ impl MergedCheckpoint {
 
     /// The approximate number of changed rows.
     pub fn row_count(&self) -> usize {
-        self.records.len() + self.leases.len() + self.members.len() + self.ended.len() + self.auth.len()
+        self.records.len()
+            + self.leases.len()
+            + self.members.len()
+            + self.ended.len()
+            + self.auth.len()
+            + self.archived.len()
     }
 
     /// The number of ended leases to keep.
@@ -97,7 +104,12 @@ impl MergedCheckpoint {
         });
         let ended = self.ended.values().map(|lease| Change::LeaseEnded(Arc::clone(lease)));
         let auth = self.auth.values().cloned().map(Change::Auth);
-        records.chain(self.leases.changes()).chain(members).chain(ended).chain(auth)
+        records
+            .chain(self.leases.changes())
+            .chain(members)
+            .chain(ended)
+            .chain(auth)
+            .chain(self.archived.values().cloned())
     }
 
     fn change(&mut self, change: Change) {
@@ -118,6 +130,8 @@ impl MergedCheckpoint {
                 let before = self.ended.insert(RowKey::of_ended(&lease), lease);
                 before.map_or(0, |before| ended_weight(&before))
             }
+            Change::Archived(ref lease) => self.archive(lease.number, change),
+            Change::ArchivedGone(number) => self.archive(number, change),
             Change::Member(member) => of_member(self.members.insert(member.id, Some(member))),
             Change::MemberGone(id) => of_member(self.members.insert(id, None)),
             Change::Auth(row) => {
@@ -127,6 +141,11 @@ impl MergedCheckpoint {
         };
         self.bytes += weight;
         self.bytes -= replaced;
+    }
+
+    /// Returns the weight of the change that it replaces.
+    fn archive(&mut self, number: u64, change: Change) -> u64 {
+        self.archived.insert(number, change).as_ref().map_or(0, weight)
     }
 }
 
@@ -148,8 +167,8 @@ fn weight(change: &Change) -> u64 {
     match change {
         Change::Record(record) => record_weight(record),
         Change::Lease(row) => lease_weight(row),
-        Change::LeaseEnded(lease) => ended_weight(lease),
-        Change::RecordGone(_) | Change::LeaseGone(_) => ROW_BYTES,
+        Change::LeaseEnded(lease) | Change::Archived(lease) => ended_weight(lease),
+        Change::RecordGone(_) | Change::LeaseGone(_) | Change::ArchivedGone(_) => ROW_BYTES,
         // Members are few and rarely change, so their exact weight does not matter.
         Change::Member(_) | Change::MemberGone(_) => ROW_BYTES,
         Change::Auth(row) => row.bytes(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tenure_proto::peer as pb;
 pub use tenure_proto::peer::{Raft, RaftKind};
-use tenure_state::ids::{COUNT_MAX, LeaseId, Nanos};
+use tenure_state::ids::{COUNT_MAX, LeaseId, Nanos, Revision};
 use thiserror::Error;
 
 use crate::entry::{self, EntryKind, LogEntry};
@@ -44,6 +44,8 @@ pub enum Message {
     Behind { behind: bool },
     /// The sender's memory limit; 0 is none. Sent on each connection to a member that knows entry format 7.
     Memory { bytes: u64 },
+    /// What strict caches have confirmed to the sender: the renewal IDs of their leases, with revisions. Never empty.
+    Confirmed(Vec<(LeaseId, Revision)>),
 }
 
 /// Why a leader does not propose a write.
@@ -107,20 +109,30 @@ impl Message {
             Message::LostLog { term, index } => M::LostLog(pb::LostLog { term, index }),
             Message::Behind { behind } => M::Behind(pb::Behind { behind }),
             Message::Memory { bytes } => {
-                return pb::Message { message: None, memory: Some(pb::Memory { bytes }) }
+                return pb::Message { memory: Some(pb::Memory { bytes }), ..pb::Message::default() }
                     .encode_to_vec()
                     .into();
             }
+            Message::Confirmed(confirmed) => {
+                let confirmation =
+                    |(LeaseId(renewal_id), Revision(revision))| pb::Confirmation { renewal_id, revision };
+                let confirmations = confirmed.into_iter().map(confirmation).collect();
+                return pb::Message { confirmations, ..pb::Message::default() }.encode_to_vec().into();
+            }
         };
-        pb::Message { message: Some(message), memory: None }.encode_to_vec().into()
+        pb::Message { message: Some(message), ..pb::Message::default() }.encode_to_vec().into()
     }
 
     /// Entries share the memory of `bytes`.
     pub fn decode(bytes: Bytes) -> Result<Message, MessageError> {
         use pb::message::Message as M;
-        let pb::Message { message, memory } = pb::Message::decode(bytes)?;
+        let pb::Message { message, memory, confirmations } = pb::Message::decode(bytes)?;
         if let Some(pb::Memory { bytes }) = memory {
             return Ok(Message::Memory { bytes });
+        }
+        if !confirmations.is_empty() {
+            let pair = |one: pb::Confirmation| (LeaseId(one.renewal_id), Revision(one.revision));
+            return Ok(Message::Confirmed(confirmations.into_iter().map(pair).collect()));
         }
         Ok(match message.ok_or(MessageError::UnknownKind)? {
             M::Raft(raft) => Message::Raft(check(raft)?),
@@ -284,6 +296,7 @@ mod tests {
             Message::Behind { behind: true },
             Message::Behind { behind: false },
             Message::Memory { bytes: 1 << 40 },
+            Message::Confirmed(vec![(LeaseId(-3), Revision(7))]),
         ]
         .into_iter()
         .chain(kinds.map(|kind| Message::Raft(Raft { kind: kind.into(), ..Raft::default() })))
@@ -328,11 +341,13 @@ mod tests {
         assert!(matches!(Message::decode(Bytes::from_static(&[0xff])), Err(MessageError::Malformed(_))));
         let unknown = pb::Message {
             memory: None,
+            confirmations: Vec::new(),
             message: Some(pb::message::Message::Raft(pb::Raft { kind: 99, ..Default::default() })),
         };
         assert_eq!(Message::decode(unknown.encode_to_vec().into()), Err(MessageError::UnknownKind));
         let not_ascending = pb::Message {
             memory: None,
+            confirmations: Vec::new(),
             message: Some(pb::message::Message::Renew(pb::Renew {
                 ids: Bytes::from_static(&[2, 0]),
                 ..Default::default()

@@ -330,9 +330,14 @@ impl Proposals {
         !self.outgoing.is_empty() || !self.dropped.is_empty() || !self.foreign.is_empty()
     }
 
+    /// Whether this process proposed an entry.
+    pub(crate) fn is_own(&self, origin: ProposalId) -> bool {
+        origin.member == self.member && origin.life == self.life
+    }
+
     /// The waiting request of an applied entry, if this process proposed it.
     pub(crate) fn applied(&mut self, origin: ProposalId) -> Option<Pending> {
-        if origin.member != self.member || origin.life != self.life {
+        if !self.is_own(origin) {
             return None;
         }
         self.forwarded.remove(&origin.number);
@@ -428,6 +433,9 @@ fn adds(write: &Write) -> bool {
         | Write::Renew(_)
         | Write::Revoke { .. }
         | Write::RevokeAll { .. }
+        | Write::Release { .. }
+        | Write::Break(_)
+        | Write::AllowCaches { .. }
         | Write::Alarm { .. }
         | Write::Member(_) => false,
     }
@@ -444,6 +452,11 @@ fn weight(write: &Write) -> usize {
             Write::GrantAll(leases) => leases.iter().map(|lease| new_lease_weight(lease)).sum(),
             Write::Renew(renewal) => renewal.ids.len() * size_of::<LeaseId>(),
             Write::RevokeAll { ids, reason } => ids.len() * size_of::<LeaseId>() + reason.len(),
+            Write::Release { ids, reason, renewal_ids } => {
+                (ids.len() + renewal_ids.len()) * size_of::<LeaseId>() + reason.len()
+            }
+            Write::Break(claim) => claim.resource.len() + claim.reason.len(),
+            Write::AllowCaches { prefix, is_allowed: _ } => prefix.len(),
             Write::DeleteRange(delete) => range_weight(&delete.range),
             Write::Compact { .. } | Write::Revoke { .. } | Write::Alarm { .. } => 0,
         }

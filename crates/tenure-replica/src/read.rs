@@ -4,6 +4,7 @@
 pub(crate) mod auth;
 mod census;
 mod ended;
+mod holders;
 mod list;
 mod long;
 mod queues;
@@ -29,7 +30,7 @@ use crate::ids::Ticket;
 use crate::input::Read;
 use crate::read::census::Census;
 use crate::read::ended::EndedRead;
-use crate::read::list::{ListRead, time_to_live};
+use crate::read::list::{ListRead, cache_prefixes, time_to_live};
 use crate::read::long::LongRead;
 use crate::read::queues::QueuesRead;
 use crate::read::range::RangeRead;
@@ -313,7 +314,7 @@ impl Reads {
             return self.start_again(state);
         }
         self.long.values_mut().for_each(|long| long.note(changes));
-        self.census.note(changes);
+        self.census.note(state, changes);
     }
 
     /// A snapshot replaced the state.
@@ -421,6 +422,7 @@ impl Reads {
             Read::Queues(query) => {
                 self.start(ticket, LongRead::Queues(Box::new(QueuesRead::new(*query, user, state))));
             }
+            Read::CachePrefixes => out(ticket, Ok(cache_prefixes(state, user.as_deref()))),
             Read::HashKv { revision } => {
                 let hash = tenure_state::HashKv { at: revision, ..Default::default() };
                 self.start(ticket, LongRead::HashKv(hash));

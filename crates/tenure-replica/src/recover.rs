@@ -209,6 +209,7 @@ impl RowReader {
             Row::Record(record) => self.loader(place)?.record(record),
             Row::Lease(row) => self.loader(place)?.lease(row),
             Row::LeaseEnded(lease) => self.loader(place)?.ended_lease(lease),
+            Row::Archived(lease) => self.loader(place)?.archived_lease(lease),
             Row::Member(member) => self.loader(place)?.member(member),
             Row::MemberGone(id) => self.loader(place)?.member_gone(id),
             Row::User(user) => self.loader(place)?.user(user),

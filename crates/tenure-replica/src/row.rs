@@ -13,10 +13,11 @@ mod lease;
 mod parts;
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::applied::{AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Role, Token, User};
-use tenure_state::command::{Alarm, BOUNDED_FORMAT, LEASES_FORMAT, RESERVED_FORMAT};
+use tenure_state::command::{Alarm, BOUNDED_FORMAT, LEASES_FORMAT, RESERVED_FORMAT, STRICT_FORMAT};
 use tenure_state::ids::{COUNT_MAX, LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::jump::Jump;
 use tenure_state::members::Member;
@@ -24,7 +25,7 @@ use tenure_state::record::Record;
 use thiserror::Error;
 
 use self::auth::{put_role, put_token, put_user};
-use self::lease::{put_ended, put_lease};
+use self::lease::{put_cache_prefix, put_ended, put_lease};
 use self::parts::{Content, put_i64, put_text, put_u32, put_u64};
 use crate::checksum::crc32c;
 use crate::membership::Membership;
@@ -41,13 +42,15 @@ use crate::wal::Origin;
 /// | 4 | a pending jump in the header; written from a restore until the revision has jumped |
 /// | 5 | reserved leases, and users who revoked leases; written since [`RESERVED_FORMAT`] is in use |
 /// | 6 | the quota's alarm in the header; written since [`BOUNDED_FORMAT`] is in use, because older versions would apply later entries without its limits |
-pub const FORMAT: u32 = 6;
+/// | 7 | new details of leases, releases, archived leases, and the prefixes of caches in the header; written since [`STRICT_FORMAT`] is in use |
+pub const FORMAT: u32 = 7;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
 const AUTH_ROWS: u32 = 3;
 const JUMP_ROWS: u32 = 4;
 const RESERVED_ROWS: u32 = 5;
+const BOUNDED_ROWS: u32 = 6;
 
 /// Identifies a row. Has the same order as the encoded keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,6 +67,8 @@ pub enum RowKey {
     User(u64),
     Role(u64),
     Token(u64),
+    /// With the number of the ended lease.
+    Archived(u64),
 }
 
 /// For reports of damage.
@@ -81,6 +86,7 @@ impl fmt::Display for RowKey {
             RowKey::User(id) => write!(f, "user {id}"),
             RowKey::Role(id) => write!(f, "role {id}"),
             RowKey::Token(_) => f.write_str("a token"),
+            RowKey::Archived(number) => write!(f, "archived lease {number}"),
         }
     }
 }
@@ -120,6 +126,7 @@ pub enum Row {
     User(User),
     Role(Role),
     Token(Token),
+    Archived(EndedLease),
 }
 
 impl Row {
@@ -137,6 +144,7 @@ impl Row {
             Row::User(user) => RowKey::User(user.id),
             Row::Role(role) => RowKey::Role(role.id),
             Row::Token(token) => RowKey::Token(token.id()),
+            Row::Archived(lease) => RowKey::Archived(lease.number),
         }
     }
 }
@@ -177,6 +185,7 @@ const KIND_LEASE_ENDED: u8 = 7;
 const KIND_USER: u8 = 8;
 const KIND_ROLE: u8 = 9;
 const KIND_TOKEN: u8 = 10;
+const KIND_ARCHIVED: u8 = 11;
 
 impl RowKey {
     /// The key of an ended lease. There are as many keys as leases are kept, so no row has to be deleted.
@@ -203,6 +212,8 @@ impl RowKey {
             Change::Member(member) => RowKey::Member(member.id),
             Change::MemberGone(id) => RowKey::Member(*id),
             Change::Auth(row) => RowKey::of_auth(row),
+            Change::Archived(lease) => RowKey::Archived(lease.number),
+            Change::ArchivedGone(number) => RowKey::Archived(*number),
         }
     }
 
@@ -246,6 +257,10 @@ impl RowKey {
                 put(&[KIND_TOKEN]);
                 put(&id.to_be_bytes());
             }
+            RowKey::Archived(number) => {
+                put(&[KIND_ARCHIVED]);
+                put(&number.to_be_bytes());
+            }
         }
         key
     }
@@ -267,6 +282,7 @@ impl RowKey {
             (KIND_USER, 8) => RowKey::User(number()),
             (KIND_ROLE, 8) => RowKey::Role(number()),
             (KIND_TOKEN, 8) => RowKey::Token(number()),
+            (KIND_ARCHIVED, 8) => RowKey::Archived(number()),
             (KIND_LEASE_ENDED, 4) => {
                 RowKey::LeaseEnded(u32::from_be_bytes(rest.try_into().expect("four bytes were matched")))
             }
@@ -293,6 +309,8 @@ const HEAD_AUTH_OFF: u8 = 7;
 const HEAD_AUTH_ON: u8 = 8;
 /// Follows 1 if the pending jump compacts, or else 0. It comes before the alarms.
 const HEAD_JUMP: u8 = 9;
+/// Follows the number of the prefixes of caches, and precedes them. It comes first.
+const HEAD_CACHES: u8 = 11;
 
 /// The first byte in the row of a member.
 const MEMBER_GONE: u8 = 0;
@@ -306,6 +324,7 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
     match change {
         Change::RecordGone(_)
         | Change::LeaseGone(_)
+        | Change::ArchivedGone(_)
         | Change::Auth(AuthRow::UserGone(_) | AuthRow::RoleGone(_) | AuthRow::TokenGone(_)) => return None,
         Change::Record(record) => {
             out.reserve_exact(32 + record.key.len() + record.value.len() + 4);
@@ -317,7 +336,7 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
             out.extend_from_slice(&record.value);
         }
         Change::Lease(row) => put_lease(&mut out, row),
-        Change::LeaseEnded(lease) => put_ended(&mut out, lease),
+        Change::LeaseEnded(lease) | Change::Archived(lease) => put_ended(&mut out, lease),
         Change::Member(member) => {
             out.push(if member.is_learner { MEMBER_LEARNS } else { MEMBER_VOTES });
             put_text(&mut out, &member.name);
@@ -337,7 +356,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        BOUNDED_FORMAT.. => FORMAT,
+        STRICT_FORMAT.. => FORMAT,
+        BOUNDED_FORMAT => BOUNDED_ROWS,
         RESERVED_FORMAT => RESERVED_ROWS,
         _ if meta.pending_jump.is_some() => JUMP_ROWS,
         _ if meta.auth.is_used() => AUTH_ROWS,
@@ -365,6 +385,11 @@ pub fn encode_head(head: &Head) -> Vec<u8> {
     put_i64(&mut out, meta.compacted.0);
     put_i64(&mut out, meta.scrubbed.main.0);
     put_u32(&mut out, meta.scrubbed.sub);
+    if !meta.cache_prefixes.is_empty() {
+        put_u64(&mut out, meta.cache_prefixes.len() as u64);
+        out.push(HEAD_CACHES);
+        meta.cache_prefixes.iter().for_each(|prefix| put_cache_prefix(&mut out, prefix));
+    }
     if let Some(Jump { compact }) = meta.pending_jump {
         put_u64(&mut out, compact.into());
         out.push(HEAD_JUMP);
@@ -475,6 +500,7 @@ impl Content<'_> {
                 }),
                 _ => return None,
             },
+            RowKey::Archived(number) => Row::Archived(self.ended().filter(|lease| lease.number == number)?),
             RowKey::User(id) => Row::User(self.user(id)?),
             RowKey::Role(id) => Row::Role(self.role(id)?),
             RowKey::Token(id) => Row::Token(self.token().filter(|token| token.id() == id)?),
@@ -495,7 +521,12 @@ impl Content<'_> {
             led_since: Nanos::ZERO,
             auth: AuthSettings::default(),
             pending_jump: None,
+            cache_prefixes: Arc::default(),
         };
+        if self.0.get(size_of::<u64>()) == Some(&HEAD_CACHES) {
+            let (count, _) = (self.u64().filter(|count| *count > 0)?, self.take(1));
+            meta.cache_prefixes = (0..count).map(|_| self.cache_prefix()).collect::<Option<_>>()?;
+        }
         while !self.0.is_empty() {
             let number = self.u64()?;
             let alarm = match self.take(1)? {

@@ -4,21 +4,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
-use tenure_state::ids::LeaseId;
+use tenure_state::ids::{LeaseId, Nanos};
 
 const LEASES_MAX: usize = 10_000;
 /// When the table is full, leases whose last refusal is older than this are removed.
-const KEPT_FOR: Duration = Duration::from_secs(600);
+const KEPT_FOR: Nanos = Nanos::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(crate) struct DeniedRenewals(Mutex<BTreeMap<LeaseId, Denied>>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Denied {
-    pub(crate) first: Instant,
-    pub(crate) last: Instant,
+    /// On the lease clock.
+    pub(crate) first: Nanos,
+    pub(crate) last: Nanos,
     /// `None`: the client has not logged in.
     pub(crate) user: Option<Arc<str>>,
 }
@@ -34,12 +34,11 @@ impl Denied {
 }
 
 impl DeniedRenewals {
-    pub(crate) fn note(&self, leases: &[LeaseId], user: Option<&Arc<str>>) {
-        let now = Instant::now();
+    pub(crate) fn note(&self, leases: &[LeaseId], user: Option<&Arc<str>>, now: Nanos) {
         let mut known = self.lock();
         for lease in leases {
             if known.len() >= LEASES_MAX && !known.contains_key(lease) {
-                known.retain(|_, denied| now.duration_since(denied.last) < KEPT_FOR);
+                known.retain(|_, denied| now.saturating_sub(denied.last) < KEPT_FOR);
                 if known.len() >= LEASES_MAX {
                     return;
                 }
@@ -69,12 +68,12 @@ mod tests {
     fn a_lease_keeps_its_first_and_last_refusal() {
         let denied = DeniedRenewals::default();
         let user: Arc<str> = "ann".into();
-        denied.note(&[LeaseId(7), LeaseId(8)], Some(&user));
-        denied.note(&[LeaseId(7)], Some(&user));
+        denied.note(&[LeaseId(7), LeaseId(8)], Some(&user), Nanos(1));
+        denied.note(&[LeaseId(7)], Some(&user), Nanos(2));
         let seven = denied.of(LeaseId(7)).expect("it was noted");
         assert!(seven.first < seven.last && seven.why().contains("ann"));
         assert!(denied.of(LeaseId(9)).is_none());
-        denied.note(&[LeaseId(7)], None);
+        denied.note(&[LeaseId(7)], None, Nanos(3));
         let again = denied.of(LeaseId(7)).expect("it was noted");
         assert!(again.first > seven.last && again.why().contains("logged in"), "the reason is another one");
     }
@@ -83,7 +82,7 @@ mod tests {
     fn the_number_of_leases_is_bounded() {
         let denied = DeniedRenewals::default();
         let ids: Vec<LeaseId> = (0..=LEASES_MAX as i64).map(LeaseId).collect();
-        denied.note(&ids, None);
+        denied.note(&ids, None, Nanos::ZERO);
         assert!(denied.of(LeaseId(0)).is_some() && denied.of(ids[LEASES_MAX]).is_none());
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use rustc_hash::FxHasher;
 use tenure_mailbox::{Nothing, Receiver};
-use tenure_replica::effect::{Answer, Failure, Header, WatchOutput};
+use tenure_replica::effect::{Answer, CacheWait, Failure, Header, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::WatchInput;
 use tenure_replica::{Doze, Effect, Input, Replica};
@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::auth;
 use crate::clock::{self, Monotonic};
+use crate::glimpse::Glimpse;
 use crate::lease_log::LeaseLog;
 use crate::log_limiter::LogLimiter;
 use crate::members::TellMembers;
@@ -55,6 +56,7 @@ pub(crate) struct Driver {
     /// Why this member halted; `None` while it runs.
     pub(crate) halted: watch::Sender<Option<String>>,
     pub(crate) clock: Monotonic,
+    pub(crate) glimpse: Arc<Glimpse>,
     pub(crate) inbox: Receiver<ToLoop>,
     pub(crate) metrics: Arc<Metrics>,
     /// Turns that apply entries and take longer than this are logged.
@@ -137,6 +139,7 @@ impl Running {
             let applied = self.driver.replica.state().applied();
             let effects = self.driver.replica.step(now, inputs);
             let applied = self.driver.replica.state().applied() - applied;
+            self.driver.glimpse.take(&self.driver.replica);
             self.lease_log.summarize(now);
             for effect in effects {
                 self.carry_out(effect, now);
@@ -329,6 +332,7 @@ impl Running {
                 self.driver.metrics.lease_ends.count(&leases);
                 self.lease_log.ended(&leases, now);
             }
+            Effect::CachesAwaited(wait) => self.report_cache_wait(&wait),
             Effect::Halt(halt) => self.halt(halt.to_string()),
         }
     }
@@ -338,6 +342,26 @@ impl Running {
             tracing::warn!(
                 "users must log in, but members connect without TLS: whoever reaches --listen-peer-urls can act as any \
                  user. Use https:// URLs with --peer-client-cert-auth"
+            );
+        }
+    }
+
+    fn report_cache_wait(&self, CacheWait { took, late }: &CacheWait) {
+        self.driver.glimpse.cache_waits.note(*took);
+        let took = Duration::from_nanos(took.0);
+        self.driver.metrics.cache_wait.observe(took.as_secs_f64());
+        let Some(cache) = late else { return };
+        self.driver.metrics.cache_deadlines.inc();
+        let (lease, details) = (cache.id, cache.details());
+        if let Some(left_out) = self.driver.refusal_log.worth_a_line(&format!("cache {lease}")) {
+            let prefix = String::from_utf8_lossy(details.cache_prefix.as_deref().unwrap_or_default());
+            tracing::warn!(
+                %lease,
+                holder = details.holder,
+                prefix = &*prefix,
+                ?took,
+                left_out,
+                "a write waited for a strict cache that did not confirm it"
             );
         }
     }

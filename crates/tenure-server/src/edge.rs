@@ -14,6 +14,7 @@ pub(crate) mod etcd;
 mod fake;
 mod gate;
 mod health;
+pub(crate) mod idleness;
 pub(crate) mod large;
 pub(crate) mod leader;
 mod pacer;
@@ -33,13 +34,13 @@ use futures_util::{Stream, stream};
 use tenure_proto::etcdserverpb as pb;
 use tenure_replica::effect::{Header, Status as MemberStatus};
 use tenure_replica::input::Consistency;
-use tenure_state::ids::LeaseId;
+use tenure_state::ids::{LeaseId, Nanos};
 use tenure_storage::Storage;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::auth::Auth;
 use crate::calls::response_memory::ResponseMemory;
@@ -52,7 +53,13 @@ use crate::metrics::StreamFailures;
 use crate::quota_warning::Forecast;
 use decoding::Decoding;
 use gate::Gate;
+use idleness::Idleness;
+use pacer::Pacer;
+use renewers::Renewing;
 
+/// The timed requests whose responses can wait for strict caches.
+const AWAIT_CACHES: [&str; 7] =
+    ["Put", "DeleteRange", "Txn", "LeaseRevoke", "Leases.Grant", "Leases.Revoke", "Leases.Break"];
 /// Maximum size of a message beyond the maximum size of a request.
 pub(crate) const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1024;
 
@@ -82,6 +89,7 @@ pub(crate) struct Context {
     pub(crate) response_memory: Arc<ResponseMemory>,
     pub(crate) stream_failures: StreamFailures,
     pub(crate) renewers: Arc<renewers::Renewers>,
+    pub(crate) hosts_answered: Arc<idleness::HostsAnswered>,
     pub(crate) auth: Arc<Auth>,
     /// Snapshots that can begin.
     pub(crate) snapshots: Arc<Semaphore>,
@@ -138,6 +146,14 @@ impl Context {
         }))
     }
 
+    /// What observes a new stream of renewals.
+    fn observe_renewals<T>(&self, request: &Request<T>) -> (Renewing, Pacer) {
+        (
+            self.renewers.stream(request.extensions().get()),
+            Pacer::new(Idleness::of(&self.hosts_answered, request)),
+        )
+    }
+
     /// The status of this member, as it knows it.
     async fn member_status(&self) -> Result<(Header, Box<MemberStatus>), Status> {
         self.handle.status().await.map_err(errors::failure)
@@ -160,7 +176,7 @@ impl Context {
         let started = Instant::now();
         let result = work.await.map(R::into);
         let took = started.elapsed();
-        if took > self.limits.warning_unary
+        if self.is_slow(request, took)
             && let Some(left_out) = self.slow_log.worth_a_line(request)
         {
             let took_ms = took.as_millis() as u64;
@@ -176,6 +192,16 @@ impl Context {
             }
         }
         result
+    }
+
+    /// The wait for strict caches does not count. It has its own metric and log line.
+    fn is_slow(&self, request: &str, took: Duration) -> bool {
+        let Some(excess) = took.checked_sub(self.limits.warning_unary) else { return false };
+        let nanos = |time: Duration| Nanos(time.as_nanos() as u64);
+        let may_wait = AWAIT_CACHES.contains(&request);
+        let waited =
+            if may_wait { self.handle.glimpse.cache_waits.longest_within(nanos(took)) } else { Nanos::ZERO };
+        nanos(excess) > waited
     }
 }
 
@@ -206,6 +232,7 @@ pub(crate) fn services(ctx: Context) -> Services {
         named(Gate::new(etcd::watch::WatchServer::new, ctx.clone())),
         checked!(pb::lease_server::LeaseServer<_>, etcd::lease::Lease::new),
         checked!(tenure_proto::leases::leases_server::LeasesServer<_>, tenure::Leases::new),
+        checked!(tenure_proto::leases::caches_server::CachesServer<_>, tenure::Caches::new),
         checked!(pb::cluster_server::ClusterServer<_>, etcd::cluster::Cluster::new),
         checked!(
             pb::maintenance_server::MaintenanceServer<etcd::maintenance::Maintenance>,

@@ -1,5 +1,6 @@
 //! [`Handle`]: how services send requests to the replica and await the responses.
 
+mod leases;
 mod renew;
 
 use std::collections::BTreeSet;
@@ -28,6 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::renew::Renewals;
 use crate::denied_renewals::DeniedRenewals;
+use crate::glimpse::Glimpse;
 use crate::to_loop::{Answered, Home, ToLoop, post};
 
 /// A function that returns the content of one variant, and `None` for all others.
@@ -69,12 +71,13 @@ pub struct Handle {
     next: Arc<AtomicU64>,
     term: Arc<AtomicU64>,
     pub(crate) denied_renewals: Arc<DeniedRenewals>,
+    pub(crate) glimpse: Arc<Glimpse>,
 }
 
 impl Handle {
     pub(crate) fn new(to_loop: Sender<ToLoop>) -> Handle {
         let (next, term) = (Arc::new(AtomicU64::new(1)), Arc::new(AtomicU64::new(0)));
-        Handle { user: None, to_loop, next, term, denied_renewals: Arc::default() }
+        Handle { user: None, to_loop, next, term, denied_renewals: Arc::default(), glimpse: Arc::default() }
     }
 
     /// The same on behalf of a user.

@@ -23,6 +23,7 @@ use crate::calls::request_memory::RequestMemory;
 use crate::calls::response_memory::Reading;
 use crate::calls::services::Services;
 use crate::calls::{self, Sent};
+use crate::edge::idleness::ConnectionAnswered;
 use crate::edge::renewers::ClientAddress;
 use crate::handle::Handle;
 use crate::identity::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
@@ -64,6 +65,7 @@ struct Api {
     reading: Arc<Reading>,
     /// `None` on Unix sockets.
     client: Option<ClientAddress>,
+    answered: ConnectionAnswered,
     /// Who the client is, if its certificate says so.
     name: Option<CertifiedName>,
 }
@@ -85,7 +87,13 @@ impl Front {
         client: Option<SocketAddr>,
         name: Option<CertifiedName>,
     ) -> Front {
-        let api = self.api.clone().map(|api| Api { reading, client: client.map(ClientAddress), name, ..api });
+        let api = self.api.clone().map(|api| Api {
+            reading,
+            client: client.map(ClientAddress),
+            answered: ConnectionAnswered::default(),
+            name,
+            ..api
+        });
         Front { api, http: self.http.clone() }
     }
 }
@@ -115,12 +123,19 @@ impl Api {
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<tonic::codegen::StdError>,
     {
-        // Other calls do not need it, and an extension costs an allocation.
+        // Other calls do not need these, and an extension costs an allocation.
+        let path = request.uri().path();
+        let is_renewal = path.ends_with("KeepAlive");
         if let Some(client) = self.client
-            && (http.auth.is_enabled()
-                || ["KeepAlive", "Authenticate"].iter().any(|call| request.uri().path().ends_with(call)))
+            && (is_renewal
+                || http.auth.is_enabled()
+                || path.ends_with("Authenticate")
+                || path.ends_with("LeaseRevoke"))
         {
             request.extensions_mut().insert(client);
+        }
+        if is_renewal {
+            request.extensions_mut().insert(self.answered.clone());
         }
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());

@@ -42,14 +42,16 @@ impl LeaseLog {
                 EndCause::NotRenewed => ("lease expired", ""),
                 EndCause::LifetimeOver => ("lease expired at the end of its lifetime", ""),
                 EndCause::ParentExpired => ("lease expired with its parent", ""),
-                EndCause::Revoked { reason } => ("lease revoked", &**reason),
+                EndCause::Revoked { reason } | EndCause::Released { reason } => ("lease revoked", &**reason),
                 EndCause::ParentRevoked => ("lease revoked with its parent", ""),
             };
             // Empty fields are left out.
             let [holder, reason] = [&lease.terms.details().holder, reason]
                 .map(|text| Some(text).filter(|text| !text.is_empty()));
-            tracing::info!(%id, ttl, keys, holder, reason, "{what}");
+            let released = matches!(lease.cause, EndCause::Released { .. }).then_some(true);
+            tracing::info!(%id, ttl, keys, holder, reason, released, "{what}");
         }
+        leases.iter().for_each(|lease| log_override(lease));
     }
 
     /// Ends the period if its time has passed.
@@ -79,6 +81,14 @@ impl LeaseLog {
         let LeaseLog { rest, .. } = std::mem::take(self);
         (rest != Rest::default()).then_some(rest)
     }
+}
+
+/// Each of these gets its line, however many other leases end.
+fn log_override(lease: &EndedLease) {
+    let Some((set, item)) = lease.expired_override() else { return };
+    let [set, item] = [set, item].map(String::from_utf8_lossy);
+    let (id, by) = (lease.terms.id, &lease.terms.details().holder);
+    tracing::info!(set = &*set, item = &*item, by, lease = %id, "override of a configuration item expired");
 }
 
 #[cfg(test)]

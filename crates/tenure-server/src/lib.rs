@@ -13,6 +13,7 @@ mod edge;
 mod etcd_lines;
 #[doc(hidden)]
 pub mod fuzzing;
+mod glimpse;
 pub mod handle;
 mod http;
 pub mod identity;
@@ -28,6 +29,7 @@ mod outgoing;
 mod peer;
 mod pem;
 mod quota_warning;
+mod recent_waits;
 mod rounding;
 mod server;
 mod strangers;

@@ -58,6 +58,8 @@ pub struct Metrics {
     pub(crate) apply: ApplyMetrics,
     pub(crate) slow_applies: IntCounter,
     pub(crate) lease_ends: LeaseEnds,
+    pub(crate) cache_wait: Histogram,
+    pub(crate) cache_deadlines: IntCounter,
 
     pub(crate) connections: IntGauge,
     pub(crate) connections_accepted: IntCounter,
@@ -150,6 +152,15 @@ impl Metrics {
                 "Leases that ended, by cause.",
                 &["cause"],
             )),
+            cache_wait: new.histogram(
+                "tenure_cache_wait_seconds",
+                "How long the response to an applied write waited for strict caches.",
+                doubling(0.001 / 8.0, 17),
+            ),
+            cache_deadlines: new.counter(
+                "tenure_cache_deadline_waits_total",
+                "Writes that waited for a strict cache that did not confirm them.",
+            ),
             connections: new.gauge("tenure_connections", "Open client connections."),
             connections_accepted: new
                 .counter("tenure_connections_accepted_total", "Accepted client connections."),

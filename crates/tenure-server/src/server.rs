@@ -28,6 +28,7 @@ use crate::clock::{self, Monotonic};
 use crate::compactor::Compactor;
 use crate::config::{Config, ListenUrl};
 use crate::driver::Driver;
+use crate::edge::renewers::Renewers;
 use crate::edge::{self, Context, Limits, REPLY_BYTES_MAX, SNAPSHOTS_MAX};
 use crate::etcd_lines;
 use crate::handle::Handle;
@@ -143,6 +144,7 @@ impl Server {
             Auth::new(auth_settings.clone(), passwords, tokens, jwt, &config.data_dir)
         };
         let driver = Driver {
+            glimpse: Arc::clone(&handle.glimpse),
             auth: auth_settings.clone(),
             refusal_log: Arc::clone(&refusal_log),
             is_open_to_peers: peer_urls.iter().any(|url| !url.is_local() && !url.is_tls()),
@@ -187,7 +189,8 @@ impl Server {
             refusal_log: Arc::clone(&refusal_log),
             response_memory: Arc::new(ResponseMemory::new(config.response_memory_bytes, &metrics)),
             stream_failures: metrics.stream_failures.clone(),
-            renewers: Arc::default(),
+            renewers: Arc::new(Renewers::new(Arc::clone(&handle.glimpse))),
+            hosts_answered: Arc::default(),
             auth: Arc::new(auth),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
         };

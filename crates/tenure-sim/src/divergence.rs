@@ -132,6 +132,7 @@ impl DivergenceCheck {
                         lease.ttl_max = lease.ttl_max.max(row.terms.ttl);
                         if is_new {
                             lease.renewed = h;
+                            lease.renewals.push(h);
                         }
                     }
                 }
@@ -163,7 +164,11 @@ impl DivergenceCheck {
                         history.removed.push((id.0, h));
                     }
                 }
-                Change::RecordGone(_) | Change::Member(_) | Change::Auth(_) => {}
+                Change::RecordGone(_)
+                | Change::Member(_)
+                | Change::Auth(_)
+                | Change::Archived(_)
+                | Change::ArchivedGone(_) => {}
             }
         }
     }

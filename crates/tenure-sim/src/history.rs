@@ -19,6 +19,14 @@ use tenure_state::record::{Event, Record};
 pub const LOCK: &[u8] = b"lock";
 pub const COUNTER: &[u8] = b"count";
 
+/// The prefix of strict caches.
+pub const CACHED: &[u8] = b"cached/";
+
+/// What the server derives from the ID and the secret of a holder-only lease.
+pub fn renewal_id(id: LeaseId) -> LeaseId {
+    LeaseId(-id.0)
+}
+
 /// The count in a value of [`COUNTER`]. The rest of the value makes it unique.
 pub fn count_of(value: &[u8]) -> u64 {
     let digits = value.split(|byte| *byte == b' ').next().and_then(|digits| std::str::from_utf8(digits).ok());
@@ -33,6 +41,24 @@ pub struct LockHold {
     pub token: i64,
     pub from: u64,
     pub until: u64,
+}
+
+/// The time in which a strict cache answered from one state of its copy, by its own clock.
+#[derive(Clone, Copy, Debug)]
+pub struct CacheView {
+    pub client: usize,
+    /// The copy has all changes up to this revision.
+    pub revision: i64,
+    pub from: u64,
+    pub until: u64,
+}
+
+/// The time for which a member held back a response because of strict caches (white box).
+#[derive(Clone, Copy, Debug)]
+pub struct CacheWait {
+    pub member: u64,
+    pub took: u64,
+    pub end: u64,
 }
 
 /// A permission that a user had for some time.
@@ -54,8 +80,19 @@ pub struct Right {
 pub enum Ask {
     Write(Write),
     Read(Read, Consistency),
+    /// With the secrets of the holder-only leases among them.
     Renew(Vec<LeaseId>),
+    RenewWithoutSecret(LeaseId),
+    /// The cache with this lease has reached a revision.
+    Confirm(LeaseId, i64),
     MoveLeader(MemberId),
+}
+
+impl Ask {
+    /// Whether a member answers it without the others.
+    pub fn is_local(&self) -> bool {
+        matches!(self, Ask::Read(_, Consistency::Serializable) | Ask::Confirm(..))
+    }
 }
 
 /// One request of a client.
@@ -137,6 +174,8 @@ pub struct Lease {
     pub granted: u64,
     /// When a grant or renewal was last applied.
     pub renewed: u64,
+    /// All those times. A member that gets no answer sends a renewal again, so one request can cause several.
+    pub renewals: Vec<u64>,
     /// The deadline of the last grant or renewal, on the lease clock.
     pub base: Nanos,
     pub end: Option<LeaseEnd>,
@@ -299,6 +338,8 @@ pub struct History {
     pub left: Option<(i64, Vec<Arc<Record>>)>,
     /// In the order in which clients learned that they hold the lock.
     pub lock_holds: Vec<LockHold>,
+    pub cache_views: Vec<CacheView>,
+    pub cache_waits: Vec<CacheWait>,
     /// Groups of leases that were granted to expire together.
     pub masses: Vec<Mass>,
     /// The user of each client that is not `root`. Empty if nobody must log in.
@@ -357,7 +398,12 @@ impl History {
                 && op.may_have_happened()
                 && match &op.ask {
                     Ask::Write(Write::Revoke { id }) => *id == life.id,
-                    Ask::Write(Write::RevokeAll { ids, .. }) => ids.contains(&life.id),
+                    Ask::Write(Write::RevokeAll { ids, .. } | Write::Release { ids, .. }) => {
+                        ids.contains(&life.id)
+                    }
+                    Ask::Write(Write::AllowCaches { is_allowed: false, .. }) => {
+                        self.leases.get(&life).is_some_and(|lease| lease.details.cache_prefix.is_some())
+                    }
                     _ => false,
                 }
         })

@@ -39,8 +39,8 @@ use crate::world::World;
 use crate::world::faults::{Fault, Faults, OF_CLIENTS};
 use crate::world::pairs::Pair;
 use crate::world::workload::{
-    Admin, Author, Compactor, Filler, Fleet, Holder, Kv, LeaseWatcher, LockHolder, MassHolder, Operator,
-    Renewer, Role, USERS, Visitor, Watcher,
+    Admin, Author, Cache, CacheWriter, Compactor, Filler, Fleet, Holder, Keyholder, Kv, LeaseWatcher,
+    LockHolder, MassHolder, Operator, Renewer, Role, USERS, Visitor, Watcher,
 };
 
 /// The clients of a run, and the faults that affect them. Each workload has its own runs: the same seed is another run in the other one.
@@ -56,6 +56,8 @@ pub enum Workload {
     Full,
     /// Two kinds of faults that strike together, with the clients of [`Workload::Mixed`] or [`Workload::Locks`].
     Pairs,
+    /// Strict caches and their writers, and holders of holder-only leases.
+    Caches,
 }
 
 /// The result of a run.
@@ -102,7 +104,7 @@ impl Setup {
         let is_restored = workload == Workload::Locks && rng.clone().fork().chance(400);
         let members = members(&mut rng, &shape, count, workload, is_restored);
         let mut faults = Faults::choose(&mut rng, count > 1 || changing, changing);
-        if workload == Workload::Locks {
+        if matches!(workload, Workload::Locks | Workload::Caches) {
             faults.of_clients(&mut rng);
         }
         let heal_at = rng.between(12 * SEC, 50 * SEC);
@@ -138,6 +140,12 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
     let mut roles = match clients {
         Workload::Mixed | Workload::Pairs => cast(&mut rng, changing),
         Workload::Locks => Vec::new(),
+        Workload::Caches => {
+            let pace = *rng.pick(&[10 * MS, 100 * MS, SEC]);
+            let mut roles: Vec<_> = (0..3).map(|_| Role::CacheWriter(CacheWriter::new(pace))).collect();
+            roles.push(Role::Keyholder(Keyholder::new(*rng.pick(&[300 * MS, 2 * SEC]))));
+            roles
+        }
         Workload::Full => vec![
             Role::Filler(Filler::default()),
             Role::Kv(Kv::new(100 * MS)),
@@ -170,6 +178,9 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
     }
     if clients == Workload::Locks {
         add_lock_holders(&mut rng, &mut world, Bugs::plant(bug));
+    }
+    if clients == Workload::Caches {
+        add_caches(&mut rng, &mut world, Bugs::plant(bug));
     }
     let (history, trace) = world.run();
     let violations = oracle::check(&history);
@@ -318,10 +329,22 @@ fn add_authors(rng: &mut Rng, world: &mut World) {
 fn add_lock_holders(rng: &mut Rng, world: &mut World, bugs: Bugs) {
     let ttl = *rng.pick(&[500 * MS, SEC, 3 * SEC]);
     for _ in 0..LOCK_HOLDERS {
-        let fast_ppm = rng.below(2 * HOLDER_PPM as u64 + 1) as i64 - HOLDER_PPM;
-        let clock = Clock::of_holder(rng.below(1 << 50), fast_ppm);
-        world.add_client(Role::LockHolder(Box::new(LockHolder::new(ttl, bugs))), clock, None);
+        world.add_client(Role::LockHolder(Box::new(LockHolder::new(ttl, bugs))), holder_clock(rng), None);
     }
+}
+
+fn add_caches(rng: &mut Rng, world: &mut World, bugs: Bugs) {
+    let ttl = *rng.pick(&[300 * MS, SEC, 2 * SEC, 4 * SEC]);
+    for _ in 0..rng.between(1, 4) {
+        let lag = *rng.pick(&[MS, MS, 50 * MS, 3 * ttl]);
+        world.add_client(Role::Cache(Box::new(Cache::new(ttl, lag, bugs))), holder_clock(rng), None);
+    }
+}
+
+/// A clock that may be as wrong as tenure-client allows for.
+fn holder_clock(rng: &mut Rng) -> Clock {
+    let fast_ppm = rng.below(2 * HOLDER_PPM as u64 + 1) as i64 - HOLDER_PPM;
+    Clock::of_holder(rng.below(1 << 50), fast_ppm)
 }
 
 /// The seeds of `seeds.txt`, which failed once. Those of other workloads than the mixed one are marked.
@@ -332,6 +355,7 @@ pub fn failed_seeds() -> impl Iterator<Item = (Workload, u64)> {
             Some(("users", rest)) => (Workload::Users, rest),
             Some(("full", rest)) => (Workload::Full, rest),
             Some(("pairs", rest)) => (Workload::Pairs, rest),
+            Some(("caches", rest)) => (Workload::Caches, rest),
             _ => (Workload::Mixed, line),
         };
         Some((workload, line.split_whitespace().next()?.parse().ok()?))
@@ -346,6 +370,7 @@ pub fn command(workload: Workload, seed: u64, bug: Option<Bug>) -> String {
         Workload::Users => " --users",
         Workload::Full => " --full",
         Workload::Pairs => " --pairs",
+        Workload::Caches => " --caches",
     };
     let bug = bug.map_or(String::new(), |bug| format!(" --bug {bug:?}"));
     format!("cargo run -p tenure-sim --release -- --seed {seed}{clients}{bug}")

@@ -6,8 +6,11 @@
 mod a1_permissions;
 mod a2_tokens;
 mod a3_reserved;
+mod a4_holder_only;
 #[cfg(test)]
 mod example;
+mod h1_never_stale;
+mod h2_bounded_wait;
 mod k1_serializable;
 mod k2_durable;
 mod k3_at_most_once;
@@ -34,6 +37,7 @@ mod l22_ended_leases;
 mod l23_lease_watch;
 mod l24_guarded_writes;
 mod l25_lease_states;
+mod l26_lease_comparisons;
 mod l2_bounded_lateness;
 mod l3_vanish_at_once;
 mod l4_no_zombie;
@@ -167,6 +171,9 @@ pub fn check(history: &History) -> Report {
         l23_lease_watch::check,
         l24_guarded_writes::check,
         l25_lease_states::check,
+        l26_lease_comparisons::check,
+        h1_never_stale::check,
+        h2_bounded_wait::check,
         w1_ordered::check,
         w2_unique::check,
         w3_reliable::check,
@@ -183,6 +190,7 @@ pub fn check(history: &History) -> Report {
         a1_permissions::check,
         a2_tokens::check,
         a3_reserved::check,
+        a4_holder_only::check,
     ] {
         check(&evidence, &mut report);
     }
@@ -267,7 +275,7 @@ impl<'a> Evidence<'a> {
                     say(*id, 0, Said::Revoked { revision: revision.0 });
                 }
                 (
-                    Ask::Write(Write::RevokeAll { ids, .. }),
+                    Ask::Write(Write::RevokeAll { ids, .. } | Write::Release { ids, .. }),
                     Some((_, Answer::Applied(Reply::RevokeAll { not_found, revision }))),
                 ) => {
                     for id in ids {

@@ -181,6 +181,8 @@ pub struct World {
     damage_chance: u64,
     pub(crate) shared_leases: Vec<(i64, u32)>,
     pub(crate) next_value: u64,
+    /// The leases that have a secret.
+    holder_only: BTreeSet<tenure_state::ids::LeaseId>,
     pub(crate) last_header: i64,
     /// The settings of members that join.
     shape: Shape,
@@ -233,6 +235,7 @@ impl World {
             damage_chance: 300,
             shared_leases: Vec::new(),
             next_value: 1,
+            holder_only: BTreeSet::new(),
             last_header: 1,
             shape,
             changed: 0,

@@ -278,3 +278,43 @@ fn finds_a_reserved_lease_that_another_user_changes() {
 fn finds_a_jump_that_is_lost_with_the_first_leader() {
     finds_in(Workload::Locks, Bug::JumpInFirstTermOnly, 37, &["M3"]);
 }
+
+#[test]
+fn finds_a_retry_that_does_not_wait_for_caches() {
+    finds_in(Workload::Caches, Bug::RetryNotAwaited, 3, &["H1"]);
+}
+
+#[test]
+fn finds_a_write_that_does_not_wait_for_a_revoked_cache() {
+    finds_in(Workload::Caches, Bug::RevokedCacheForgotten, 1, &["H1"]);
+}
+
+#[test]
+fn finds_a_wait_that_ends_before_the_deadline_of_a_cache() {
+    finds_in(Workload::Caches, Bug::CacheWaitTooShort, 1, &["H1"]);
+}
+
+#[test]
+fn finds_a_cache_that_relies_on_a_renewal_too_soon() {
+    finds_in(Workload::Caches, Bug::RenewalCountsAtOnce, 3, &["H1"]);
+}
+
+#[test]
+fn finds_a_cache_that_confirms_what_its_readers_do_not_see() {
+    finds_in(Workload::Caches, Bug::ConfirmedEarly, 1, &["H1"]);
+}
+
+#[test]
+fn finds_a_cache_that_prolongs_a_wait_with_renewals() {
+    finds_in(Workload::Caches, Bug::RenewalsProlongWait, 3, &["H2"]);
+}
+
+#[test]
+fn finds_a_renewal_without_the_secret() {
+    finds_in(Workload::Caches, Bug::SecretUnchecked, 1, &["A4"]);
+}
+
+#[test]
+fn finds_a_grace_period_that_counts_as_time_left() {
+    finds_in(Workload::Caches, Bug::GraceCountsAsTime, 1, &["L26"]);
+}

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::cache_prefix::{CachePrefix, PrefixSet};
 use crate::command::{Access, Alarm, LeaseTerms, PasswordHash, TokenHash};
 use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use crate::jump::Jump;
@@ -35,6 +36,8 @@ pub struct Applied {
     pub changes: Vec<Change>,
     /// The leases that ended. Descendants follow their root.
     pub ended: Vec<Arc<EndedLease>>,
+    /// The prefixes for whose strict caches the response must wait.
+    pub awaited: PrefixSet,
     /// The size of the keys and values that it has put.
     pub put_bytes: u64,
     /// The [effort](crate::effort) of its last turn.
@@ -50,6 +53,10 @@ pub enum Change {
     LeaseGone(LeaseId),
     /// A lease ended and is kept. It takes the place of the oldest one.
     LeaseEnded(Arc<EndedLease>),
+    /// An ended lease is kept for longer than the others.
+    Archived(Arc<EndedLease>),
+    /// With its number.
+    ArchivedGone(u64),
     Member(Member),
     /// The row of a removed member stays, and says that it was removed.
     MemberGone(MemberId),
@@ -126,6 +133,10 @@ pub enum EndCause {
     Revoked {
         reason: Arc<str>,
     },
+    /// Its holder revoked it.
+    Released {
+        reason: Arc<str>,
+    },
     /// The lease above it ended.
     ParentExpired,
     ParentRevoked,
@@ -153,6 +164,8 @@ pub struct Meta {
     pub auth: AuthSettings,
     /// Set by a restore, until [`crate::command::Command::Jump`] is applied.
     pub pending_jump: Option<Jump>,
+    /// In ascending order.
+    pub cache_prefixes: Arc<[CachePrefix]>,
 }
 
 impl Meta {
@@ -268,6 +281,14 @@ pub enum Reply {
         not_found: Vec<LeaseId>,
         revision: Revision,
     },
+    Break {
+        /// Whether the claim existed.
+        is_broken: bool,
+        revision: Revision,
+    },
+    AllowCaches {
+        revision: Revision,
+    },
     LeaseStep(StepReply),
     TakeOver,
     /// All alarms after the change.
@@ -362,6 +383,6 @@ pub struct Renewed {
     pub id: LeaseId,
     /// How long the holder can rely on the lease, at most its TTL. `None` if there is no such lease.
     pub remaining: Option<Nanos>,
-    /// Whether it has the whole TTL that was asked for, and still its claim if it was granted with a resource.
+    /// Whether it has the whole TTL that was asked for, and still its claim if it was granted with a resource. Never true for a cache.
     pub is_whole: bool,
 }

@@ -11,9 +11,11 @@ use bytes::Bytes;
 use crate::applied::{Applied, Change, EndCause, Progress, PutReply, Reply, StepReply};
 use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
+use crate::caches::PrefixSet;
+use crate::claim::claim_key;
 use crate::command::{
-    AuthChange, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, Put, RESERVED_FORMAT, Renewal,
-    Write,
+    AuthChange, BOUNDED_FORMAT, Break, Broken, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, Put,
+    RESERVED_FORMAT, Renewal, Write,
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
@@ -81,6 +83,8 @@ enum Work {
 enum AfterTrees {
     Revoke,
     RevokeAll { not_found: Vec<LeaseId> },
+    DisallowCaches,
+    Jump,
     Step { reply: StepReply, clock: Nanos },
 }
 
@@ -146,8 +150,12 @@ impl State {
         self.mvcc.publish(draft.revision());
         self.applied = index;
         while self.keep_next(&mut draft) {}
+        let awaited = self.publish_prefixes(&mut draft);
+        // Other refusals do not say that the work is done.
+        let is_done = matches!(reply, Ok(_) | Err(Refusal::LeaseNotFound));
+        let awaited = if is_done { awaited } else { PrefixSet::default() };
         let Draft { events, changes, ended, put_bytes, effort, .. } = draft;
-        Progress::Done(Applied { reply, events, changes, ended, put_bytes, effort: effort.spent() })
+        Progress::Done(Applied { reply, events, changes, ended, awaited, put_bytes, effort: effort.spent() })
     }
 
     fn begin(&mut self, entry: &Entry, draft: &mut Draft) -> Result<Turn, Refusal> {
@@ -188,6 +196,11 @@ impl State {
             Command::Jump { forced } => {
                 self.apply_jump(*forced, entry.unix_ms);
                 *draft = Draft::new(self.mvcc.revision(), entry.unix_ms, draft.effort);
+                if *forced {
+                    let (caches, reason) =
+                        (self.distrust_caches(), "the cluster continues from one member".into());
+                    return self.begin_end(caches, EndCause::Revoked { reason }, AfterTrees::Jump, draft);
+                }
                 Reply::Nothing
             }
             Command::UseFormat { format } => {
@@ -209,6 +222,7 @@ impl State {
         at: Nanos,
         draft: &mut Draft,
     ) -> Result<Turn, Refusal> {
+        self.note_named(write, draft);
         let reply = match write {
             Write::Put(put) => self.apply_put(put, draft)?,
             Write::DeleteRange(delete) => {
@@ -226,12 +240,37 @@ impl State {
                 return self.work_on(Work::Grants(Granting::new(leases.clone(), user.cloned(), at)), draft);
             }
             Write::Renew(renewal) => {
+                self.check_secrets(&renewal.ids)?;
                 let (checks, renewal, user) =
                     (self.checks_to_shorten(renewal), (**renewal).clone(), user.cloned());
                 return self.work_on(Work::Renew { checks, protected: Vec::new(), renewal, user, at }, draft);
             }
             Write::Revoke { id } => return self.begin_revoke(*id, draft),
-            Write::RevokeAll { ids, reason } => return self.begin_revoke_all(ids, reason, draft),
+            Write::RevokeAll { ids, reason } => {
+                return self.begin_revoke_all(
+                    ids,
+                    EndCause::Revoked { reason: reason.as_str().into() },
+                    draft,
+                );
+            }
+            Write::Release { ids, reason, renewal_ids } => {
+                return self.begin_revoke_all(ids, self.cause_of_release(ids, reason, renewal_ids), draft);
+            }
+            Write::Break(claim) => self.apply_break(claim, user.map(|name| &**name), draft),
+            Write::AllowCaches { prefix, is_allowed: true } => {
+                self.allow_caches(prefix)?;
+                Reply::AllowCaches { revision: draft.revision() }
+            }
+            Write::AllowCaches { prefix, is_allowed: false } => {
+                let (caches, reason) =
+                    (self.disallow_caches(prefix, draft)?, "strict caches were disallowed".into());
+                return self.begin_end(
+                    caches,
+                    EndCause::Revoked { reason },
+                    AfterTrees::DisallowCaches,
+                    draft,
+                );
+            }
             Write::Alarm { action, member, alarm } => {
                 self.change_alarm(*action, *member, *alarm);
                 Reply::Alarms { alarms: self.alarms_shown(), revision: self.mvcc.revision() }
@@ -332,12 +371,33 @@ impl State {
     fn begin_revoke_all(
         &mut self,
         ids: &[LeaseId],
-        reason: &str,
+        why: EndCause,
         draft: &mut Draft,
     ) -> Result<Turn, Refusal> {
         let not_found = ids.iter().copied().filter(|id| !self.leases.contains(*id)).collect();
-        let why = EndCause::Revoked { reason: reason.into() };
         self.begin_end(self.leases.tops(ids), why, AfterTrees::RevokeAll { not_found }, draft)
+    }
+
+    fn cause_of_release(&self, ids: &[LeaseId], reason: &str, renewal_ids: &[LeaseId]) -> EndCause {
+        let mut details = ids.iter().filter_map(|id| self.leases.terms(*id)).map(LeaseTerms::details);
+        let is_holder = details.all(|details| {
+            !details.is_holder_only() || renewal_ids.binary_search(&details.renewal_id).is_ok()
+        });
+        let reason = reason.into();
+        if is_holder { EndCause::Released { reason } } else { EndCause::Revoked { reason } }
+    }
+
+    fn apply_break(&mut self, claim: &Break, user: Option<&str>, draft: &mut Draft) -> Reply {
+        let Break { resource, lease, token, reason } = claim;
+        let record = self.key(&claim_key(resource, *lease)).filter(|record| record.create == *token).cloned();
+        if let Some(record) = &record {
+            self.delete(record, draft);
+            // A copy, because the resource would keep the whole entry in memory.
+            let (resource, by) = (Bytes::copy_from_slice(resource), user.unwrap_or_default().into());
+            let broken = Broken { resource, token: *token, reason: reason.clone(), by, at: self.clock() };
+            draft.changes.extend(self.leases.note_broken(record.lease, broken).map(Change::Lease));
+        }
+        Reply::Break { is_broken: record.is_some(), revision: draft.revision() }
     }
 
     /// Ends leases with their descendants in one revision.
@@ -354,6 +414,7 @@ impl State {
     /// Renews leases first, so that a lease that is renewed in time does not expire. Then ends what is due, with one revision for
     /// each tree.
     fn begin_step(&mut self, step: &LeaseStep, clock: Nanos, draft: &mut Draft) -> Result<Turn, Refusal> {
+        self.forget_prefixes();
         let mut rows = Vec::new();
         let expire_first = self.bugs.has(Bug::ExpireById) && step.may_expire;
         let doomed = if expire_first { self.leases.next_due(clock).map(|(root, _)| root) } else { None };
@@ -396,6 +457,8 @@ impl State {
         match then {
             AfterTrees::Revoke => Reply::Revoke { revision },
             AfterTrees::RevokeAll { not_found } => Reply::RevokeAll { not_found, revision },
+            AfterTrees::DisallowCaches => Reply::AllowCaches { revision },
+            AfterTrees::Jump => Reply::Nothing,
             AfterTrees::Step { mut reply, clock } => {
                 reply.ended.extend(ended);
                 self.step_reply(reply, clock)

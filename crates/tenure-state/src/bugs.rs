@@ -95,10 +95,26 @@ pub enum Bug {
     StepsMissExpiry,
     /// K9: a write fails when the disk has stalled for an election timeout, before its deadline.
     StallFailsWrites,
+    /// A4: a holder-only lease can be renewed by its own ID.
+    SecretUnchecked,
+    /// L26: the comparison of a lease counts its grace period as time that is left.
+    GraceCountsAsTime,
+    /// H1: a write that changes nothing does not wait for strict caches.
+    RetryNotAwaited,
+    /// H1: writes do not wait for a cache whose lease was revoked.
+    RevokedCacheForgotten,
+    /// H1: a write waits for a cache for only half of the time that its lease has left.
+    CacheWaitTooShort,
+    /// H1: a cache relies on a renewal before its copy has the revision of the prefix. This and the next one are bugs of the simulated clients.
+    RenewalCountsAtOnce,
+    /// H1: a cache confirms a revision before its readers see it.
+    ConfirmedEarly,
+    /// H2: a write waits as long as the cache renews its lease.
+    RenewalsProlongWait,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 43] = [
+    pub const ALL: [Bug; 51] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -142,6 +158,14 @@ impl Bug {
         Bug::ExpiryRightAfterPause,
         Bug::StepsMissExpiry,
         Bug::StallFailsWrites,
+        Bug::SecretUnchecked,
+        Bug::GraceCountsAsTime,
+        Bug::RetryNotAwaited,
+        Bug::RevokedCacheForgotten,
+        Bug::CacheWaitTooShort,
+        Bug::RenewalCountsAtOnce,
+        Bug::ConfirmedEarly,
+        Bug::RenewalsProlongWait,
     ];
 }
 

@@ -1,6 +1,7 @@
 //! The entries of the log. A [`Write`] is valid: its types refuse what is wrong in itself. Only what depends on the state is
 //! checked when an entry is applied.
 
+mod lease;
 mod valid;
 
 use alloc::boxed::Box;
@@ -11,6 +12,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
+pub use self::lease::{Break, Broken, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Renewal};
 pub use self::valid::{Flaw, Valid};
 use crate::ids::{LeaseId, MemberId, Nanos, Revision};
 use crate::key::KeyRange;
@@ -23,8 +25,7 @@ pub struct Entry {
     /// How many logical bytes the store may hold. 0 is no limit. The leader adds its own setting to each entry, so that all members
     /// decide alike even if their settings differ.
     pub quota_bytes: u64,
-    /// When the entry happens. `None`: at the current lease clock. Grants, renewals, changes of users, lease steps and take-overs have
-    /// a stamp.
+    /// When the entry happens. `None`: at the current lease clock. Entries that depend on the time have a stamp.
     pub stamp: Option<Stamp>,
     /// When the leader proposed it, by the clock of its machine, in Unix time. 0 if it is unknown. Only [`Command::Jump`]
     /// depends on it.
@@ -83,6 +84,9 @@ pub const AUTH_FORMAT: u32 = 5;
 pub const RESERVED_FORMAT: u32 = 6;
 /// The format of entries since which members limit the work of an entry, and the size of users and roles.
 pub const BOUNDED_FORMAT: u32 = 7;
+/// The format of entries since which members know strict caches, holder-only leases, releases, broken claims and comparisons of leases, and
+/// archive expired overrides.
+pub const STRICT_FORMAT: u32 = 8;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {
@@ -118,6 +122,20 @@ pub enum Write {
         ids: Vec<LeaseId>,
         /// What the client says about it. Only for people.
         reason: String,
+    },
+    /// The same by the holder. It counts as a revocation if the renewal ID of a holder-only lease is missing.
+    Release {
+        ids: Vec<LeaseId>,
+        reason: String,
+        /// In ascending order.
+        renewal_ids: Vec<LeaseId>,
+    },
+    /// Deletes a claim, and notes this in its lease.
+    Break(Break),
+    /// Allows strict caches of a prefix, or forbids them and revokes their leases.
+    AllowCaches {
+        prefix: Bytes,
+        is_allowed: bool,
     },
     Alarm {
         action: AlarmAction,
@@ -266,125 +284,6 @@ pub enum CompareTarget {
     Mod(i64),
     Value(Bytes),
     Lease(i64),
-}
-
-/// What a lease is granted with. It goes unchanged from the request through the log into the row of the lease.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaseTerms {
-    /// Never [`LeaseId::NONE`]: the server chooses an ID if the client did not.
-    pub id: LeaseId,
-    /// Zero in a child without a deadline of its own, which ends with its parent.
-    pub ttl: Nanos,
-    /// [`LeaseId::NONE`] in the root of a tree. All leases granted through etcd's API are roots.
-    pub parent: LeaseId,
-    /// `None` if they are all empty. Most leases have none, so they take no memory.
-    pub details: Option<Arc<LeaseDetails>>,
-}
-
-/// What only `tenure.v1` can grant a lease with.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LeaseDetails {
-    /// Who holds it, in the words of the client. Only for people.
-    pub holder: String,
-    /// The user who asked for it. Apply takes it from the entry. Empty if the entry names none.
-    pub user: String,
-    /// The resource that it queues for. Empty if there is none.
-    pub resource: Bytes,
-    /// How much longer than its TTL it keeps its keys.
-    pub grace: Nanos,
-    /// The lease ends this long after the grant, even if it is renewed. Zero is no limit.
-    pub lifetime: Nanos,
-    /// Whether the lease is not kept after its end.
-    pub forget: bool,
-    /// Whether only `user` and the role `root` may renew the lease, revoke it, and attach keys.
-    pub reserved: bool,
-}
-
-impl LeaseDetails {
-    /// The size of all texts. It counts against the quota, and in the limits for waiting requests and rows.
-    pub fn text_bytes(&self) -> usize {
-        let LeaseDetails { holder, user, resource, grace: _, lifetime: _, forget: _, reserved: _ } = self;
-        holder.len() + user.len() + resource.len()
-    }
-}
-
-static NO_DETAILS: LeaseDetails = LeaseDetails {
-    holder: String::new(),
-    user: String::new(),
-    resource: Bytes::new(),
-    grace: Nanos::ZERO,
-    lifetime: Nanos::ZERO,
-    forget: false,
-    reserved: false,
-};
-
-impl LeaseTerms {
-    /// The terms of a lease that has only an ID and a TTL.
-    pub const fn new(id: LeaseId, ttl: Nanos) -> LeaseTerms {
-        LeaseTerms { id, ttl, parent: LeaseId::NONE, details: None }
-    }
-
-    #[must_use]
-    pub fn with(self, details: LeaseDetails) -> LeaseTerms {
-        LeaseTerms { details: (details != NO_DETAILS).then(|| Arc::new(details)), ..self }
-    }
-
-    pub fn details(&self) -> &LeaseDetails {
-        self.details.as_deref().unwrap_or(&NO_DETAILS)
-    }
-
-    /// Whether it has no deadline of its own, and ends with its parent.
-    pub fn is_untimed(&self) -> bool {
-        self.ttl.is_zero() && !self.parent.is_none()
-    }
-
-    /// When its lifetime is over, if it was granted at this time.
-    pub fn lifetime_end(&self, granted_at: Nanos) -> Nanos {
-        match &self.details {
-            Some(details) if !details.lifetime.is_zero() => granted_at + details.lifetime,
-            _ => Nanos::MAX,
-        }
-    }
-}
-
-/// A lease of [`Write::GrantAll`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewLease {
-    pub terms: LeaseTerms,
-    /// The value of its claim, if it has a resource.
-    pub claim: Bytes,
-    /// Refuse the lease if another one holds its resource.
-    pub only_if_free: bool,
-    /// Keys with their values. They are written and attached to the lease.
-    pub keys: Vec<(Bytes, Bytes)>,
-}
-
-impl NewLease {
-    /// A lease without keys.
-    pub fn new(terms: LeaseTerms) -> NewLease {
-        NewLease { terms, claim: Bytes::new(), only_if_free: false, keys: Vec::new() }
-    }
-}
-
-/// What [`Write::Renew`] does.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Renewal {
-    pub ids: Vec<LeaseId>,
-    /// The new TTL of the leases, never zero. `None` keeps the old ones.
-    pub ttl: Option<Nanos>,
-    /// The renewal lasts at least this long, even if the TTL is shorter.
-    pub at_least: Nanos,
-}
-
-/// Renewals and expiry in one entry. Renewals come first, so a lease that is renewed in time does not expire.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaseStep {
-    /// In ascending order, each once.
-    pub renew: Vec<LeaseId>,
-    /// How many leases and keys may end in this entry. If a tree of leases is due, at least that one ends, whatever its size.
-    pub limit: u32,
-    /// Whether leases may end in this entry: only in the last of several chunks, and not right after a pause of the leader.
-    pub may_expire: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,6 +2,7 @@
 //!
 //! Each has a number, counted over all leases that were ever kept. A client that remembers the last number it has seen can continue there.
 
+mod archive;
 mod sketch;
 
 use alloc::collections::VecDeque;
@@ -10,6 +11,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use self::archive::ARCHIVED_MAX;
+pub(crate) use self::archive::{OVERRIDE_NAMES_BYTES_MAX, override_of};
 pub use self::sketch::{Fact, Sketch};
 use crate::applied::{EndCause, EndedKey, EndedLease, LeaseRow};
 use crate::claim::is_claim;
@@ -23,7 +26,7 @@ pub const KEPT_MAX: usize = 100_000;
 pub const FIRST_POSITION: u64 = 1;
 
 /// How many bytes of the names of its keys are kept with a lease.
-const NAMES_BYTES_MAX: usize = 256;
+pub(crate) const NAMES_BYTES_MAX: usize = 256;
 
 impl EndCause {
     /// Why the leases below a lease end that ends for this reason.
@@ -32,7 +35,7 @@ impl EndCause {
     }
 
     pub fn is_revoke(&self) -> bool {
-        matches!(self, EndCause::Revoked { .. } | EndCause::ParentRevoked)
+        matches!(self, EndCause::Revoked { .. } | EndCause::Released { .. } | EndCause::ParentRevoked)
     }
 }
 
@@ -70,9 +73,10 @@ impl EndedLease {
     pub(crate) fn note_keys<'a>(
         &mut self,
         keys: impl Iterator<Item = &'a Bytes>,
+        bytes_max: usize,
         token_of: impl Fn(&Bytes) -> Revision,
     ) {
-        let mut left = NAMES_BYTES_MAX;
+        let mut left = bytes_max;
         for key in keys {
             if key.len() > left && !self.keys.is_empty() {
                 break;
@@ -116,6 +120,7 @@ impl EndedLease {
             EndCause::Revoked { reason } => (3, &**reason),
             EndCause::ParentExpired => (4, ""),
             EndCause::ParentRevoked => (5, ""),
+            EndCause::Released { reason } => (6, &**reason),
         };
         for number in [
             *number,
@@ -153,11 +158,19 @@ pub struct Kept {
     pub lease: Arc<EndedLease>,
 }
 
+impl Kept {
+    fn of(lease: Arc<EndedLease>) -> Kept {
+        Kept { id: lease.terms.id, sketch: Sketch::of(&lease), lease }
+    }
+}
+
 /// The last leases that ended.
 #[derive(Debug)]
 pub(crate) struct EndedLeases {
     /// In the order of their numbers, without gaps.
     kept: VecDeque<Kept>,
+    /// Some older ones, in the same order.
+    archive: VecDeque<Kept>,
     /// The number of the last one.
     last: u64,
     fingerprint: Sum,
@@ -165,7 +178,12 @@ pub(crate) struct EndedLeases {
 
 impl Default for EndedLeases {
     fn default() -> EndedLeases {
-        EndedLeases { kept: VecDeque::new(), last: FIRST_POSITION, fingerprint: Sum::default() }
+        EndedLeases {
+            kept: VecDeque::new(),
+            archive: VecDeque::new(),
+            last: FIRST_POSITION,
+            fingerprint: Sum::default(),
+        }
     }
 }
 
@@ -176,11 +194,7 @@ impl EndedLeases {
         lease.number = self.last;
         let lease = Arc::new(lease);
         self.fingerprint.add(lease.fingerprint());
-        self.kept.push_back(Kept {
-            id: lease.terms.id,
-            sketch: Sketch::of(&lease),
-            lease: Arc::clone(&lease),
-        });
+        self.kept.push_back(Kept::of(Arc::clone(&lease)));
         if self.kept.len() > KEPT_MAX
             && let Some(oldest) = self.kept.pop_front()
         {
@@ -216,6 +230,7 @@ impl EndedLeases {
             assert_eq!(lease.number, self.last - later, "ended leases are numbered in their order");
             fingerprint.add(lease.fingerprint());
         }
+        self.archive.iter().for_each(|archived| fingerprint.add(archived.lease.fingerprint()));
         assert_eq!(fingerprint, self.fingerprint, "the fingerprint is that of the ended leases");
     }
 
@@ -225,13 +240,14 @@ impl EndedLeases {
 
     /// Oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<EndedLease>> {
-        self.kept.iter().map(|kept| &kept.lease)
+        self.archive.iter().chain(&self.kept).map(|kept| &kept.lease)
     }
 
     /// The leases before this number, newest first.
     pub fn before(&self, number: u64) -> impl Iterator<Item = &Kept> {
         let later = (self.last + 1).saturating_sub(number).min(self.kept.len() as u64);
-        self.kept.range(..self.kept.len() - later as usize).rev()
+        let archived = self.archive.range(..self.archive.partition_point(|kept| kept.lease.number < number));
+        archived.chain(self.kept.range(..self.kept.len() - later as usize)).rev()
     }
 
     /// The leases after this number. The oldest ones may be missing.
@@ -355,7 +371,7 @@ mod tests {
     fn the_name_of_a_key_does_not_keep_its_log_entry_in_memory() {
         let entry = Bytes::from(alloc::vec![b'k'; 1000]);
         let mut lease = lease(1);
-        lease.note_keys([entry.slice(..3)].iter(), |_| Revision::ZERO);
+        lease.note_keys([entry.slice(..3)].iter(), NAMES_BYTES_MAX, |_| Revision::ZERO);
         assert_eq!(lease.keys[0].key, "kkk");
         assert!(entry.is_unique());
     }
@@ -365,7 +381,7 @@ mod tests {
         let names = |keys: &[usize]| {
             let keys: Vec<Bytes> = keys.iter().map(|len| alloc::vec![b'k'; *len].into()).collect();
             let mut lease = lease(1);
-            lease.note_keys(keys.iter(), |_| Revision::ZERO);
+            lease.note_keys(keys.iter(), NAMES_BYTES_MAX, |_| Revision::ZERO);
             lease.keys.iter().map(|key| key.key.len()).collect::<Vec<_>>()
         };
         assert_eq!(names(&[]), [0; 0]);

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use crate::State;
 use crate::applied::{Change, EndCause, EndedLease, LeaseRow};
 use crate::bugs::Bug;
-use crate::command::LEASES_FORMAT;
+use crate::command::{LEASES_FORMAT, STRICT_FORMAT};
+use crate::ended::{NAMES_BYTES_MAX, OVERRIDE_NAMES_BYTES_MAX, override_of};
 use crate::ids::{LeaseId, Nanos};
 use crate::lease::{Descent, Ended};
 use crate::write::Draft;
@@ -141,6 +142,7 @@ impl State {
         draft: &mut Draft,
     ) {
         let cause = if row.terms.id == root { why.clone() } else { why.below() };
+        self.note_ended_cache(&row, &cause, draft);
         let mut lease = EndedLease::describe(row, cause);
         lease.ended_at = self.leases.clock();
         lease.unix_ms = draft.unix_ms;
@@ -148,7 +150,13 @@ impl State {
         lease.led_since = self.led_since;
         lease.revision = if key_count > 0 { draft.upcoming() } else { draft.revision() };
         lease.key_count = key_count as u64;
-        lease.note_keys(keys, |claim| self.mvcc.latest(claim).expect("a key on a lease lives").create);
+        let mut keys = keys.peekable();
+        let is_override =
+            self.format >= STRICT_FORMAT && keys.peek().is_some_and(|key| override_of(key).is_some());
+        let names_bytes_max = if is_override { OVERRIDE_NAMES_BYTES_MAX } else { NAMES_BYTES_MAX };
+        lease.note_keys(keys, names_bytes_max, |claim| {
+            self.mvcc.latest(claim).expect("a key on a lease lives").create
+        });
         draft.described.push_back(lease);
         draft.effort.spend(1);
     }
@@ -161,6 +169,9 @@ impl State {
         if self.format < LEASES_FORMAT || lease.terms.details().forget || is_lost {
             draft.ended.push(Arc::new(lease));
         } else {
+            if self.format >= STRICT_FORMAT {
+                self.ended.archive_oldest(&mut draft.changes);
+            }
             let lease = self.ended.keep(lease);
             draft.changes.push(Change::LeaseEnded(Arc::clone(&lease)));
             draft.ended.push(lease);

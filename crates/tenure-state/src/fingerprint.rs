@@ -8,7 +8,8 @@
 
 use crate::State;
 use crate::applied::{AuthSettings, LeaseRow};
-use crate::command::{Alarm, LEASES_FORMAT, LeaseDetails, LeaseTerms};
+use crate::caches::CachePrefix;
+use crate::command::{Alarm, Broken, LEASES_FORMAT, LeaseDetails, LeaseTerms};
 use crate::members::Member;
 use crate::record::Record;
 
@@ -124,11 +125,35 @@ pub(crate) fn feed_terms(terms: &LeaseTerms, feed: &mut impl FnMut(&[u8])) {
 }
 
 fn feed_details(details: &LeaseDetails, feed: &mut dyn FnMut(&[u8])) {
-    let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = details;
+    let LeaseDetails {
+        holder,
+        user,
+        resource,
+        grace,
+        lifetime,
+        forget,
+        reserved,
+        renewal_id,
+        cache_prefix,
+        broken,
+    } = details;
     for number in [grace.0, lifetime.0, u64::from(*forget) | (u64::from(*reserved) << 1)] {
         feed(&number.to_le_bytes());
     }
-    for text in [holder.as_bytes(), user.as_bytes(), resource] {
+    feed_texts([holder.as_bytes(), user.as_bytes(), resource], feed);
+    if details.needs_strict_format() {
+        feed(&renewal_id.0.to_le_bytes());
+        feed_texts([cache_prefix.as_deref().unwrap_or_default()], feed);
+    }
+    if let Some(Broken { resource, token, reason, by, at }) = broken.as_deref() {
+        feed(&token.0.to_le_bytes());
+        feed(&at.0.to_le_bytes());
+        feed_texts([&resource[..], reason.as_bytes(), by.as_bytes()], feed);
+    }
+}
+
+fn feed_texts<'a>(texts: impl IntoIterator<Item = &'a [u8]>, feed: &mut dyn FnMut(&[u8])) {
+    for text in texts {
         feed(&(text.len() as u64).to_le_bytes());
         feed(text);
     }
@@ -190,6 +215,12 @@ impl State {
         if let Some(jump) = meta.pending_jump {
             feed(&u64::from(jump.compact).to_le_bytes());
         }
+        for CachePrefix { prefix, is_allowed, changed, revoked_until } in &*meta.cache_prefixes {
+            for number in [u64::from(*is_allowed), changed.0.cast_unsigned(), revoked_until.0] {
+                feed(&number.to_le_bytes());
+            }
+            feed_texts([&prefix[..]], feed);
+        }
         if meta.auth.is_used() {
             let AuthSettings { enabled, revision } = meta.auth;
             for number in [u64::from(enabled), revision] {
@@ -205,10 +236,7 @@ fn feed_member(member: &Member, feed: &mut dyn FnMut(&[u8])) {
     feed(&u64::from(*is_learner).to_le_bytes());
     for texts in [core::slice::from_ref(name), peer_urls, client_urls] {
         feed(&(texts.len() as u64).to_le_bytes());
-        for text in texts {
-            feed(&(text.len() as u64).to_le_bytes());
-            feed(text.as_bytes());
-        }
+        feed_texts(texts.iter().map(|text| text.as_bytes()), feed);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::State;
 use crate::applied::Renewed;
 use crate::bugs::Bug;
 use crate::claim::claim_key;
-use crate::command::{Command, Entry, LeaseStep, Op, Txn, Write};
+use crate::command::{Command, Entry, LeaseStep, LeaseTerms, Op, Txn, Write};
 use crate::ids::{LeaseId, Nanos};
 use crate::key::KeyRange;
 use crate::lease::LeaseTable;
@@ -46,9 +46,15 @@ impl Forecast {
         }
         match &entry.command {
             Command::LeaseStep(step) => {
-                return self.renew(state, step, entry.stamp.map_or(self.leases.clock(), |stamp| stamp.clock));
+                let at = entry.stamp.map_or(self.leases.clock(), |stamp| stamp.clock);
+                let mut renewed = self.renew(state, step, at);
+                if entry.index == state.applied() + 1 && !state.unfinished_events().is_empty() {
+                    // The unfinished step may have deleted a claim after it renewed the lease.
+                    renewed.retain(|renewed| renewed.is_whole || renewed.remaining.is_none());
+                }
+                return renewed;
             }
-            Command::Write(write) => self.add_write(write),
+            Command::Write(write) => self.add_write(state, write),
             Command::Nothing | Command::Scrub { .. } | Command::UseFormat { .. } => {}
             Command::TakeOver { .. } | Command::Jump { .. } | Command::Invalid(_) => {
                 self.expired_until = Some(Nanos::MAX);
@@ -57,20 +63,30 @@ impl Forecast {
         Vec::new()
     }
 
-    fn add_write(&mut self, write: &Write) {
+    fn add_write(&mut self, state: &State, write: &Write) {
         match write {
             Write::Put(put) => self.add_key(&put.key),
             Write::DeleteRange(delete) => self.keys.add(delete.range.clone()),
             Write::Txn(txn) => self.add_txn(txn),
             Write::Grant(terms) => self.doubted.extend([terms.id]),
             Write::GrantAll(leases) => {
-                self.doubted.extend(leases.iter().map(|lease| lease.terms.id));
+                self.doubted.extend(
+                    leases.iter().flat_map(|lease| [lease.terms.id, lease.terms.details().renewal_id]),
+                );
                 leases.iter().flat_map(|lease| &lease.keys).for_each(|(key, _)| self.add_key(key));
             }
-            Write::Renew(renewal) => self.doubted.extend(&renewal.ids),
+            Write::Renew(renewal) => {
+                self.doubted.extend(renewal.ids.iter().map(|id| state.leases.resolve(*id)))
+            }
             Write::Revoke { id } => self.doubted.extend([id]),
-            Write::RevokeAll { ids, reason: _ } => self.doubted.extend(ids),
-            Write::Compact { .. } | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => {}
+            Write::RevokeAll { ids, .. } | Write::Release { ids, .. } => self.doubted.extend(ids),
+            Write::Break(broken) => self.add_key(&claim_key(&broken.resource, broken.lease)),
+            // It ends only the leases of caches, which have no forecast.
+            Write::AllowCaches { .. }
+            | Write::Compact { .. }
+            | Write::Alarm { .. }
+            | Write::Member(_)
+            | Write::Auth(_) => {}
         }
     }
 
@@ -95,7 +111,8 @@ impl Forecast {
         let mut renewed = self.leases.renew(&ids, at, &mut Vec::new());
         if state.bugs.has(Bug::ForecastNotCapped) {
             for Renewed { id, remaining, is_whole } in &mut renewed {
-                (*remaining, *is_whole) = (self.leases.timing(*id).map(|row| row.terms.ttl), true);
+                (*remaining, *is_whole) =
+                    (self.leases.timing(self.leases.resolve(*id)).map(|row| row.terms.ttl), true);
             }
         }
         renewed.retain(|renewed| !self.may_change_claim(renewed.id));
@@ -106,13 +123,20 @@ impl Forecast {
     }
 
     /// Makes sure that the copy has a lease if it exists. Returns false if earlier entries may change that, or its times.
-    fn copy(&mut self, state: &State, id: LeaseId) -> bool {
+    fn copy(&mut self, state: &State, renewed: LeaseId) -> bool {
+        if self.doubted.contains(&renewed) {
+            return false;
+        }
+        let id = state.leases.resolve(renewed);
         if self.doubted.contains(&id) || state.leases.ancestors(id).any(|above| self.doubted.contains(&above))
         {
             return false;
         }
         if !state.leases.contains(id) {
-            return !self.leases.contains(id) && !state.is_changing_leases();
+            return !self.leases.contains(self.leases.resolve(id)) && !state.is_changing_leases();
+        }
+        if state.leases.terms(id).is_some_and(LeaseTerms::is_cache) {
+            return false;
         }
         self.leases.copy_from(&state.leases, id);
         let may_expire = self.leases.timing(id).is_some_and(|row| Some(row.deadline) <= self.expired_until);
@@ -122,7 +146,8 @@ impl Forecast {
         !may_expire
     }
 
-    fn may_change_claim(&self, id: LeaseId) -> bool {
+    fn may_change_claim(&self, renewed: LeaseId) -> bool {
+        let id = self.leases.resolve(renewed);
         let resource = self.leases.terms(id).map(|terms| &terms.details().resource);
         resource.is_some_and(|resource| !resource.is_empty() && self.keys.contains(&claim_key(resource, id)))
     }

@@ -72,10 +72,13 @@ impl State {
         let terms = granted_to(user, terms);
         let LeaseTerms { id, ttl, .. } = terms;
         if let Some(row) = self.leases.get(id) {
-            let is_same = row.terms == terms;
+            // The note about a broken claim is not from the grant.
+            let details = LeaseDetails { broken: None, ..row.terms.details().clone() };
+            let is_same = row.terms.with(details) == terms;
             return if is_same { Ok(Granted { id, ttl, existed: true }) } else { Err(Refusal::LeaseDiffers) };
         }
         self.leases.depth_below(terms.parent)?;
+        self.admit_cache(&terms)?;
         let resource = &terms.details().resource;
         if *only_if_free && self.is_held(resource, draft) {
             return Err(Refusal::ResourceHeld);

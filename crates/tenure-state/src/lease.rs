@@ -7,11 +7,13 @@
 //! wheel has turned differs between members, because a leader looks ahead more often. So results must not depend on it: they are
 //! always sorted first.
 
+mod broken;
 mod check;
 mod copy;
 mod descent;
 mod extend;
 mod groups;
+mod guards;
 mod index;
 mod keys;
 mod prepare;
@@ -26,6 +28,7 @@ use alloc::vec::Vec;
 pub(crate) use self::descent::Descent;
 pub use self::groups::Group;
 use self::groups::Groups;
+use self::guards::Guards;
 use self::index::Index;
 use self::keys::Keys;
 pub use self::resources::Resources;
@@ -65,6 +68,7 @@ pub struct LeaseTable {
     /// Has only leases with children.
     children: BTreeMap<LeaseId, BTreeSet<LeaseId>>,
     groups: Groups,
+    guards: Guards,
     wheel: Wheel,
     /// The slots of all leases whose deadline the wheel has reached, and of some that are due soon, always with their exact deadlines.
     ready: BTreeMap<Due, u32>,
@@ -114,6 +118,7 @@ impl LeaseTable {
             slab: Slab::default(),
             children: BTreeMap::new(),
             groups: Groups::default(),
+            guards: Guards::default(),
             wheel: Wheel::new(tick(clock)),
             ready: BTreeMap::new(),
             fingerprint: Sum::default(),
@@ -138,7 +143,7 @@ impl LeaseTable {
     pub fn load(&mut self, row: LeaseRow) {
         let damage = if row.terms.id.is_none() {
             "a lease has no id"
-        } else if self.contains(row.terms.id) {
+        } else if self.is_taken(&row.terms) {
             "two leases have the same id"
         } else if row.depth > DEPTH_MAX {
             "a lease is deeper than a tree may grow"
@@ -191,7 +196,7 @@ impl LeaseTable {
     /// base := at + ttl, deadline := base + grace period, both capped by the parent's deadline and the end of the lifetime.
     pub fn grant(&mut self, terms: LeaseTerms, at: Nanos) -> Result<LeaseRow, Refusal> {
         assert!(!terms.id.is_none(), "valid terms have an ID");
-        if self.contains(terms.id) {
+        if self.is_taken(&terms) {
             return Err(Refusal::LeaseExists);
         }
         let depth = self.depth_below(terms.parent)?;
@@ -215,7 +220,11 @@ impl LeaseTable {
         if parent.is_none() {
             return Ok(0);
         }
-        let depth = u32::from(self.find(parent).ok_or(Refusal::ParentNotFound)?.depth);
+        let parent = self.find(parent).ok_or(Refusal::ParentNotFound)?;
+        if parent.terms.is_cache() {
+            return Err(Refusal::CacheLease);
+        }
+        let depth = u32::from(parent.depth);
         if depth < DEPTH_MAX { Ok(depth + 1) } else { Err(Refusal::TreeTooDeep) }
     }
 
@@ -314,6 +323,7 @@ impl LeaseTable {
         self.unqueue(slot);
         let lease = self.slab.remove(slot);
         self.groups.remove(&lease.terms);
+        self.guards.remove(&lease.terms);
         let row = lease.row();
         self.fingerprint.remove(fingerprint::of_lease(&row));
         self.bytes -= lease_bytes(&lease.terms);
@@ -340,6 +350,12 @@ impl LeaseTable {
         if index.len() < index.capacity() / SPARSE_INDEX {
             index.shrink_to(index.len() * 2);
         }
+    }
+
+    /// Checks that keys can be attached to a lease, or to none.
+    pub(crate) fn check_attach(&self, id: LeaseId) -> Result<(), Refusal> {
+        let is_cache = !id.is_none() && self.terms(id).ok_or(Refusal::LeaseNotFound)?.is_cache();
+        if is_cache { Err(Refusal::CacheLease) } else { Ok(()) }
     }
 
     /// Attaches `key` to `lease`, and detaches it from the lease `before`. The caller has checked that `lease` exists.
@@ -480,6 +496,7 @@ impl LeaseTable {
         let LeaseRow { terms, deadline, base, granted_at, depth } = row;
         let id = terms.id;
         self.groups.insert(&terms);
+        self.guards.insert(&terms);
         if !terms.parent.is_none() {
             self.children.entry(terms.parent).or_default().insert(id);
         }

@@ -24,6 +24,8 @@ mod write;
 pub mod applied;
 pub mod auth;
 pub mod bugs;
+mod cache_prefix;
+pub mod caches;
 pub mod claim;
 pub mod command;
 pub mod effort;
@@ -37,7 +39,7 @@ pub mod record;
 pub mod refusal;
 pub mod txn;
 
-pub use crate::ended::{FIRST_POSITION, Fact, KEPT_MAX, Kept, Sketch};
+pub use crate::ended::{ARCHIVED_MAX, FIRST_POSITION, Fact, KEPT_MAX, Kept, Sketch};
 pub use crate::fingerprint::FINGERPRINT_FORM;
 pub use crate::forecast::Forecast;
 pub use crate::loader::Loader;
@@ -56,6 +58,7 @@ use crate::applied::{EndedLease, LeaseRow, Meta, RangeReply, Token};
 use crate::apply::{Job, SLICE_MAX};
 use crate::auth::Auth;
 use crate::bugs::Bugs;
+use crate::caches::CachePrefix;
 use crate::command::{Alarm, LeaseTerms, Range, TokenHash};
 use crate::effort::Effort;
 use crate::ended::EndedLeases;
@@ -83,6 +86,7 @@ pub struct State {
     /// When the last leader took over.
     led_since: Nanos,
     pending_jump: Option<Jump>,
+    cache_prefixes: Arc<[CachePrefix]>,
     /// The unfinished entry, if there is one.
     job: Option<Job>,
     slice_max: usize,
@@ -105,6 +109,7 @@ impl State {
             format: 0,
             led_since: Nanos::ZERO,
             pending_jump: None,
+            cache_prefixes: Arc::default(),
             job: None,
             slice_max: SLICE_MAX,
             denial: Cell::default(),
@@ -273,6 +278,11 @@ impl State {
         self.leases.timing(id)
     }
 
+    /// The lease that a renewal of this ID means: the one with this [renewal ID](command::LeaseDetails::renewal_id), if there is one.
+    pub fn resolve_renewal(&self, id: LeaseId) -> LeaseId {
+        self.leases.resolve(id)
+    }
+
     /// Whether a lease is below `ancestor` in a tree.
     pub fn is_lease_below(&self, id: LeaseId, ancestor: LeaseId) -> bool {
         self.leases.ancestors(id).any(|above| above == ancestor)
@@ -320,6 +330,11 @@ impl State {
         self.leases.has_children(id)
     }
 
+    /// How many leases have a claim.
+    pub fn claiming_count(&self) -> usize {
+        self.leases.claiming_count()
+    }
+
     pub fn lease_claim_count(&self, id: LeaseId) -> usize {
         self.leases.claim_count(id)
     }
@@ -360,7 +375,7 @@ impl State {
 
     /// Whether something expires, so that the lease clock must go on.
     pub fn needs_clock(&self) -> bool {
-        self.lease_count() > 0 || self.auth.has_tokens()
+        self.lease_count() > 0 || self.auth.has_tokens() || self.has_revoked_caches()
     }
 
     /// The earliest deadline, if it is at or before `now`.
@@ -424,6 +439,7 @@ impl State {
             led_since: self.led_since,
             auth: self.auth.settings(),
             pending_jump: self.pending_jump,
+            cache_prefixes: Arc::clone(&self.cache_prefixes),
         }
     }
 }

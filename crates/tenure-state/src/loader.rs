@@ -11,6 +11,7 @@ use crate::applied::{EndedLease, LeaseRow, Meta, Role, Token, User};
 use crate::apply::SLICE_MAX;
 use crate::auth::Auth;
 use crate::bugs::Bugs;
+use crate::caches::{CachePrefix, PREFIXES_MAX, is_valid_prefix};
 use crate::command::LEASES_FORMAT;
 use crate::ended::EndedLeases;
 use crate::ids::{LeaseId, MemberId, Revision, RevisionAt};
@@ -27,6 +28,7 @@ pub struct Loader {
     mvcc: Mvcc,
     leases: LeaseTable,
     ended: Vec<EndedLease>,
+    archived: Vec<EndedLease>,
     members: Members,
     auth: Auth,
     error: Option<LoadError>,
@@ -38,7 +40,16 @@ impl Loader {
         let leases = LeaseTable::new(meta.clock);
         let error = check_meta(&meta).err().map(LoadError);
         let auth = Auth::new(meta.auth);
-        Loader { meta, mvcc, leases, ended: Vec::new(), members: Members::default(), auth, error }
+        Loader {
+            meta,
+            mvcc,
+            leases,
+            ended: Vec::new(),
+            archived: Vec::new(),
+            members: Members::default(),
+            auth,
+            error,
+        }
     }
 
     /// See [`State::set_index_seed`].
@@ -58,6 +69,10 @@ impl Loader {
 
     pub fn ended_lease(&mut self, lease: EndedLease) {
         self.ended.push(lease);
+    }
+
+    pub fn archived_lease(&mut self, lease: EndedLease) {
+        self.archived.push(lease);
     }
 
     pub fn member(&mut self, member: Member) {
@@ -93,7 +108,7 @@ impl Loader {
 
     /// Fails with a description if the rows contradict each other. Then the checkpoint is damaged.
     pub fn finish(self) -> Result<State, LoadError> {
-        let Loader { meta, mut mvcc, mut leases, ended, members, auth, error } = self;
+        let Loader { meta, mut mvcc, mut leases, ended, archived, members, auth, error } = self;
         if let Some(error) = error {
             return Err(error);
         }
@@ -109,7 +124,8 @@ impl Loader {
         if !ended.is_empty() && meta.format < LEASES_FORMAT {
             return Err(LoadError("ended leases are kept, but their format is not in use".to_string()));
         }
-        let ended = EndedLeases::load(ended).map_err(|what| LoadError(what.to_string()))?;
+        let mut ended = EndedLeases::load(ended).map_err(|what| LoadError(what.to_string()))?;
+        ended.load_archive(archived).map_err(|what| LoadError(what.to_string()))?;
         members.check().map_err(|what| LoadError(what.to_string()))?;
         auth.check().map_err(|what| LoadError(what.to_string()))?;
         let alarms = meta.alarms.into_iter().collect();
@@ -124,6 +140,7 @@ impl Loader {
             format: meta.format,
             led_since: meta.led_since,
             pending_jump: meta.pending_jump,
+            cache_prefixes: meta.cache_prefixes,
             job: None,
             slice_max: SLICE_MAX,
             denial: Default::default(),
@@ -142,6 +159,14 @@ fn check_meta(meta: &Meta) -> Result<(), String> {
     }
     if meta.scrubbed > (RevisionAt { main: compacted.next(), sub: 0 }) {
         return Err(format!("scrubbed up to {} at compact revision {compacted} cannot be", meta.scrubbed));
+    }
+    let prefixes = &meta.cache_prefixes;
+    let is_valid = |known: &CachePrefix| is_valid_prefix(&known.prefix) && known.changed <= revision;
+    if prefixes.len() > PREFIXES_MAX
+        || !prefixes.is_sorted_by(|a, b| a.prefix < b.prefix)
+        || !prefixes.iter().all(is_valid)
+    {
+        return Err("the prefixes for strict caches are invalid".to_string());
     }
     if !meta.alarms.is_sorted_by(|a, b| a < b) {
         return Err("alarms are out of order".to_string());

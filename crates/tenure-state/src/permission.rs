@@ -15,11 +15,13 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::task::Poll;
 
+use bytes::Bytes;
+
 pub(crate) use self::checks::Checks;
 use crate::State;
 use crate::applied::User;
 use crate::bugs::Bug;
-use crate::claim::queue_of;
+use crate::claim::{claim_key, queue_of};
 use crate::command::{
     Alarm, AlarmAction, DeleteRange, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease, RESERVED_FORMAT,
     Renewal, Txn, Write,
@@ -43,7 +45,8 @@ pub enum Need {
     Root,
     Read(KeyRange),
     Write(KeyRange),
-    /// Write permission for all keys of a lease. A reserved lease must also belong to the user.
+    /// Write permission for all keys of a lease. A reserved lease must also belong to the user. The lease of a cache needs read permission
+    /// for its prefix.
     Lease(LeaseId),
     /// The same for a lease and all leases below it.
     Tree(LeaseId),
@@ -76,20 +79,28 @@ impl fmt::Display for Need {
 }
 
 /// What a user needs for a write. All users who logged in may do what needs nothing.
-pub(crate) fn needs(write: &Write) -> Vec<Need> {
+fn needs(state: &State, write: &Write) -> Vec<Need> {
     let mut needs = Vec::new();
     match write {
         Write::Put(put) => add_put(put, &mut needs),
         Write::DeleteRange(delete) => add_delete(delete, &mut needs),
-        Write::Txn(txn) => add_txn(txn, &mut needs),
+        Write::Txn(txn) => add_txn(state, txn, &mut needs),
         Write::Grant(terms) => add_terms(terms, &mut needs),
         Write::GrantAll(leases) => leases.iter().for_each(|lease| add_lease(lease, &mut needs)),
         Write::Renew(renewal) => {
             let Renewal { ids, ttl: _, at_least: _ } = &**renewal;
-            needs.extend(ids.iter().copied().map(Need::Lease));
+            needs.extend(ids.iter().map(|id| state.need_to_renew(*id)));
         }
         Write::Revoke { id } => needs.push(Need::Tree(*id)),
-        Write::RevokeAll { ids, reason: _ } => needs.extend(ids.iter().copied().map(Need::Tree)),
+        Write::RevokeAll { ids, .. } | Write::Release { ids, .. } => {
+            needs.extend(ids.iter().copied().map(Need::Tree))
+        }
+        Write::Break(broken) => {
+            needs.push(Need::Write(KeyRange::One(claim_key(&broken.resource, broken.lease))))
+        }
+        Write::AllowCaches { prefix, is_allowed: _ } => {
+            needs.push(Need::Write(KeyRange::prefix(prefix.clone())))
+        }
         Write::Auth(change) if change.is_login() => {}
         Write::Compact { .. } | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => {
             needs.push(Need::Root);
@@ -119,15 +130,18 @@ fn add_delete(delete: &DeleteRange, needs: &mut Vec<Need>) {
 }
 
 /// Adds what a transaction needs. Both branches count, as in etcd. Otherwise the result would tell which branch was chosen.
-fn add_txn(txn: &Txn, needs: &mut Vec<Need>) {
+fn add_txn(state: &State, txn: &Txn, needs: &mut Vec<Need>) {
     let Txn { compare, success, failure } = txn;
-    needs.extend(compare.iter().map(|compare| Need::Read(compare.range.clone())));
+    needs.extend(compare.iter().map(|compare| match state.compared_lease(compare) {
+        Some((id, _)) => Need::See(id),
+        None => Need::Read(compare.range.clone()),
+    }));
     for op in success.iter().chain(failure) {
         match op {
             Op::Range(range) => needs.push(Need::Read(range.range.clone())),
             Op::Put(put) => add_put(put, needs),
             Op::DeleteRange(delete) => add_delete(delete, needs),
-            Op::Txn(nested) => add_txn(nested, needs),
+            Op::Txn(nested) => add_txn(state, nested, needs),
         }
     }
 }
@@ -140,6 +154,12 @@ fn add_terms(terms: &LeaseTerms, needs: &mut Vec<Need>) {
     if !resource.is_empty() {
         needs.push(Need::Write(queue_of(resource)));
     }
+    needs.extend(cached_range(terms).map(Need::Read));
+}
+
+/// The keys that the holder of a lease has in a strict cache.
+fn cached_range(terms: &LeaseTerms) -> Option<KeyRange> {
+    terms.details().cache_prefix.as_deref().map(|prefix| KeyRange::prefix(Bytes::copy_from_slice(prefix)))
 }
 
 fn add_lease(lease: &NewLease, needs: &mut Vec<Need>) {
@@ -168,7 +188,10 @@ fn needs_no_user(write: &Write) -> bool {
         | Write::GrantAll(_)
         | Write::Renew(_)
         | Write::Revoke { .. }
-        | Write::RevokeAll { .. } => false,
+        | Write::RevokeAll { .. }
+        | Write::Release { .. }
+        | Write::Break(_)
+        | Write::AllowCaches { .. } => false,
     }
 }
 
@@ -180,7 +203,7 @@ impl State {
             return Ok(None);
         }
         let limited = self.limited(user).map_err(|missing| self.deny(user, missing))?;
-        Ok(limited.map(|_| Checks::new(needs(write))))
+        Ok(limited.map(|_| Checks::new(needs(self, write))))
     }
 
     /// Continues the checks of a write. Returns whether all have passed, and refuses the write if one fails.
@@ -205,20 +228,32 @@ impl State {
     pub fn may_execute(&self, user: Option<&str>, txn: &Txn) -> Result<(), Refusal> {
         self.may(user, || {
             let mut needs = Vec::new();
-            add_txn(txn, &mut needs);
+            add_txn(self, txn, &mut needs);
             needs
         })
     }
 
     /// Whether a user may renew all these leases. The answer can change with their keys, and with [`crate::applied::AuthSettings`].
     pub fn may_renew(&self, user: Option<&str>, ids: &[LeaseId]) -> Result<(), Refusal> {
-        self.may(user, || ids.iter().copied().map(Need::Lease).collect())
+        self.check_secrets(ids)?;
+        self.may(user, || ids.iter().map(|id| self.need_to_renew(*id)).collect())
+    }
+
+    /// Refuses a renewal that names a holder-only lease by its own ID.
+    pub(crate) fn check_secrets(&self, ids: &[LeaseId]) -> Result<(), Refusal> {
+        let is_refused =
+            ids.iter().any(|id| self.leases.is_holder_only(*id)) && !self.bugs.has(Bug::SecretUnchecked);
+        if is_refused { Err(Refusal::PermissionDenied) } else { Ok(()) }
+    }
+
+    fn need_to_renew(&self, id: LeaseId) -> Need {
+        Need::Lease(self.leases.resolve(id))
     }
 
     /// The leases of `ids` that a user may not renew. Records no denial.
     pub fn unrenewable(&self, user: Option<&str>, ids: &[LeaseId]) -> BTreeSet<LeaseId> {
         let mut ids: BTreeSet<LeaseId> = ids.iter().copied().collect();
-        ids.retain(|id| !self.has(user, Need::Lease(*id)));
+        ids.retain(|id| self.leases.is_holder_only(*id) || !self.has(user, self.need_to_renew(*id)));
         ids
     }
 
@@ -228,7 +263,8 @@ impl State {
         let ttl = renewal.ttl.filter(|_| self.format >= RESERVED_FORMAT && self.auth.is_enabled());
         let is_longer =
             |id: &LeaseId| ttl.zip(self.leases.terms(*id)).is_some_and(|(ttl, old)| old.ttl > ttl);
-        let longer: BTreeSet<LeaseId> = renewal.ids.iter().copied().filter(is_longer).collect();
+        let longer: BTreeSet<LeaseId> =
+            renewal.ids.iter().map(|id| self.leases.resolve(*id)).filter(is_longer).collect();
         Checks::new(longer.into_iter().map(Need::Tree).collect())
     }
 

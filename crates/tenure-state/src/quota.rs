@@ -164,7 +164,10 @@ fn changes_data(write: &Write) -> bool {
         | Write::Grant(_)
         | Write::GrantAll(_)
         | Write::Revoke { .. }
-        | Write::RevokeAll { .. } => true,
+        | Write::RevokeAll { .. }
+        | Write::Release { .. }
+        | Write::Break(_)
+        | Write::AllowCaches { .. } => true,
         Write::Txn(txn) => !txn.is_read_only(),
         Write::Renew(_) | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => false,
     }
@@ -183,6 +186,10 @@ pub fn cost(write: &Write) -> u64 {
         | Write::Renew(_)
         | Write::Revoke { .. }
         | Write::RevokeAll { .. }
+        | Write::Release { .. }
+        // The note about a broken claim replaces the last one, and the prefixes are few.
+        | Write::Break(_)
+        | Write::AllowCaches { .. }
         | Write::Alarm { .. }
         | Write::Member(_) => 0,
     }

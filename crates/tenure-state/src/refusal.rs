@@ -31,6 +31,15 @@ pub enum Refusal {
     /// A key with the name of the claim exists without the lease.
     #[error("the key of the claim already exists")]
     ClaimExists,
+    /// See [`crate::caches`].
+    #[error("the prefix does not allow strict caches")]
+    CachesNotAllowed,
+    #[error("too many strict caches")]
+    TooManyCaches,
+    #[error("too many prefixes allow strict caches")]
+    TooManyCachePrefixes,
+    #[error("the lease of a cache can have no keys and no children")]
+    CacheLease,
     /// See [`crate::txn::KEYS_READ_MAX`].
     #[error("transaction reads too many keys")]
     TxnReadsTooMuch,

@@ -5,11 +5,13 @@
 
 mod compare;
 mod execute;
+mod lease;
 mod plan;
 
 pub use self::compare::Comparing;
 pub(crate) use self::execute::Executing;
 pub use self::execute::READ_RECORDS_MAX;
+pub use self::lease::lease_of_key;
 pub use self::plan::{KEYS_READ_MAX, check_revision};
 use crate::State;
 use crate::command::{Op, Txn, Write};

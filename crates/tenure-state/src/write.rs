@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::State;
 use crate::applied::{Change, DeleteReply, EndedLease};
+use crate::caches::PrefixChanges;
 use crate::command::{DeleteRange, Put, PutLease};
 use crate::effort::{self, Effort};
 use crate::ids::{LeaseId, Revision, RevisionAt};
@@ -37,6 +38,7 @@ pub(crate) struct Draft {
     pub unix_ms: u64,
     /// The user to name in the leases that the entry ends.
     pub revoked_by: Option<Arc<str>>,
+    pub prefixes: PrefixChanges,
 }
 
 impl Draft {
@@ -53,6 +55,7 @@ impl Draft {
             put_bytes: 0,
             unix_ms,
             revoked_by: None,
+            prefixes: PrefixChanges::default(),
         }
     }
 
@@ -121,8 +124,8 @@ impl State {
     /// Applies a put and returns the previous version.
     pub(crate) fn put(&mut self, put: &Put, draft: &mut Draft) -> Result<Option<Arc<Record>>, Refusal> {
         // As in etcd, a missing lease is reported before a missing key.
-        if matches!(put.lease, PutLease::Set(id) if !id.is_none() && !self.leases.contains(id)) {
-            return Err(Refusal::LeaseNotFound);
+        if let PutLease::Set(id) = put.lease {
+            self.leases.check_attach(id)?;
         }
         // The entry sees its own changes, so the latest version counts.
         if (put.value.is_none() || put.lease == PutLease::Keep) && self.mvcc.latest(&put.key).is_none() {
@@ -186,6 +189,7 @@ impl State {
         draft: &mut Draft,
         make: impl FnOnce(Option<&Record>, RevisionAt) -> Record,
     ) -> (Arc<Record>, Option<Arc<Record>>) {
+        self.note_cached_key(key, draft);
         let at = RevisionAt { main: draft.main, sub: draft.sub };
         draft.sub =
             draft.sub.checked_add(1).expect("an entry that makes 2^32 records does not fit into memory");

@@ -93,10 +93,13 @@ pub struct Counts {
 
 impl Counts {
     fn of(state: &State) -> Counts {
+        // Neither a restore nor a conversion keeps the leases of caches.
+        let cache_count: usize =
+            state.cache_prefixes().iter().map(|known| state.caches_of(&known.prefix).len()).sum();
         Counts {
             revision: state.revision().0,
             keys: state.stats().keys,
-            leases: state.stats().leases,
+            leases: state.stats().leases - cache_count as u64,
             users: state.auth().users().count(),
             roles: state.auth().roles().count(),
             auth_enabled: state.auth().is_enabled(),
@@ -272,6 +275,7 @@ pub(crate) fn create(
     // The new cluster has a new log, and no member that could have raised an alarm.
     meta.applied = first.meta.applied;
     meta.alarms.clear();
+    meta.assume_unknown_caches();
     // Rows are written in the order of their keys, and users and roles come after the members.
     let auth = state.auth();
     let users = auth.users().cloned().map(AuthRow::User);

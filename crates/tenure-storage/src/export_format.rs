@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tenure_state::applied::{AuthSettings, LeaseRow, Role, User};
+use tenure_state::caches::{CachePrefix, PREFIX_BYTES_MAX, is_valid_prefix};
 use tenure_state::command::{Access, LeaseDetails, LeaseTerms};
 use tenure_state::ids::{COUNT_MAX, LeaseId, Nanos, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
@@ -30,6 +31,8 @@ pub(crate) enum Line {
     Lease(LeaseLine),
     User(UserLine),
     Role(RoleLine),
+    /// A prefix that allows strict caches. Their leases are not exported.
+    Caches(CachesLine),
     /// Shows that the file was not cut off. It has no counts and no checksum, so that people can edit the file.
     End,
 }
@@ -142,6 +145,9 @@ pub(crate) struct LeaseLine {
     forget: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     reserved: bool,
+    /// Of a holder-only lease. Whoever knows it can renew the lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renewal_id: Option<String>,
 }
 
 /// A lease that is not in a tree yet. Its times count from its grant.
@@ -159,7 +165,19 @@ impl LeaseLine {
     pub fn of(row: &LeaseRow, remaining: Nanos, clock: Nanos) -> LeaseLine {
         let LeaseRow { terms, deadline, base, granted_at, depth: _ } = row;
         let LeaseTerms { id, ttl, parent, details: _ } = terms;
-        let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = terms.details();
+        // Like the ended leases, a broken claim is only history.
+        let LeaseDetails {
+            holder,
+            user,
+            resource,
+            grace,
+            lifetime,
+            forget,
+            reserved,
+            renewal_id,
+            cache_prefix: _,
+            broken: _,
+        } = terms.details();
         let (remaining_ms, grace_ms) = (remaining.as_millis(), grace.as_millis());
         let grace_remaining_ms = deadline.saturating_sub(clock).as_millis().saturating_sub(remaining_ms);
         LeaseLine {
@@ -178,6 +196,7 @@ impl LeaseLine {
             age_ms: Some(clock.saturating_sub(*granted_at).as_millis()),
             forget: *forget,
             reserved: *reserved,
+            renewal_id: (!renewal_id.is_none()).then(|| renewal_id.to_string()),
         }
     }
 
@@ -198,6 +217,7 @@ impl LeaseLine {
             age_ms,
             forget,
             reserved,
+            renewal_id,
         } = self;
         if reserved && user.is_empty() {
             return Err("a reserved lease needs a user".to_owned());
@@ -217,6 +237,9 @@ impl LeaseLine {
             lifetime: time("lifetime_ms", lifetime_ms)?,
             forget,
             reserved,
+            renewal_id: renewal_id.map_or(Ok(LeaseId::NONE), |id| lease_id("renewal_id", &id))?,
+            cache_prefix: None,
+            broken: None,
         };
         let terms = LeaseTerms {
             id: lease_id("id", &id)?,
@@ -234,6 +257,27 @@ impl LeaseLine {
             base: usable.saturating_sub(Nanos::from_millis(late_ms)),
             deadline: usable + Nanos::from_millis(grace_remaining_ms.min(TIME_MS_MAX)),
         })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CachesLine {
+    prefix: String,
+}
+
+impl CachesLine {
+    pub fn of(prefix: &CachePrefix) -> CachesLine {
+        CachesLine { prefix: BASE64.encode(&prefix.prefix) }
+    }
+
+    pub fn into_prefix(self) -> Result<Bytes, String> {
+        let prefix = bytes("prefix", &self.prefix)?;
+        if is_valid_prefix(&prefix) {
+            Ok(prefix)
+        } else {
+            Err(format!("prefix must have 1 to {PREFIX_BYTES_MAX} bytes"))
+        }
     }
 }
 

@@ -6,14 +6,16 @@ mod auth;
 mod leases;
 mod objects;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
 use std::path::Path;
 
+use bytes::Bytes;
 use tenure_replica::formats;
 use tenure_state::State;
 use tenure_state::applied::{Change, LeaseRow, Meta, Role, User};
+use tenure_state::caches::{CachePrefix, PREFIXES_MAX};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::record::Record;
@@ -111,6 +113,11 @@ pub fn read(input: &mut dyn BufRead, allow_incomplete: bool) -> Result<(Imported
         compacted: revision,
         format: formats::NEWEST,
         auth: auth.settings,
+        cache_prefixes: lines
+            .cache_prefixes
+            .into_iter()
+            .map(|prefix| CachePrefix::new(prefix, revision))
+            .collect(),
         ..State::new().meta()
     });
     loader.set_index_seed(rand::random());
@@ -154,6 +161,7 @@ struct Lines {
     /// With whether they had a password.
     users: BTreeMap<String, Numbered<(User, bool)>>,
     roles: BTreeMap<String, Numbered<Role>>,
+    cache_prefixes: BTreeSet<Bytes>,
     has_end: bool,
     /// The number of the last line.
     last: u64,
@@ -176,6 +184,12 @@ impl Lines {
             Line::Role(line) => {
                 let role = line.into_role()?;
                 once("role", self.roles.insert(role.name.clone(), (number, role)))?;
+            }
+            Line::Caches(line) => {
+                self.cache_prefixes.insert(line.into_prefix()?);
+                if self.cache_prefixes.len() > PREFIXES_MAX {
+                    return Err(format!("at most {PREFIXES_MAX} prefixes can allow strict caches"));
+                }
             }
             Line::End => self.has_end = true,
         }

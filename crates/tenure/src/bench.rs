@@ -5,9 +5,12 @@
 //! server's process, so it does not depend on the speed of the load or of the machine.
 
 pub mod args;
+mod cache;
 mod clients;
 mod clock;
 mod expire;
+mod gateway;
+mod goal;
 mod handover;
 mod hold;
 mod keepalive;
@@ -56,6 +59,7 @@ pub fn run(bench: &Bench, global: &Global, out: &mut Out) -> Result<()> {
         Bench::Expire(it) => &it.shared,
         Bench::Leases(it) => &it.shared,
         Bench::Watch(it) => &it.shared,
+        Bench::Cache(it) => &it.shared,
         Bench::Report(it) => return print_reports(it, out),
     };
     let mut goals = if let Bench::Leases(it) = bench { it.goals() } else { Vec::new() };
@@ -114,6 +118,7 @@ async fn measure(bench: &Bench, targets: &[Rc<Target>], progress: &Rc<Progress>)
         Bench::Expire(it) => expire::run(it, targets, progress).await,
         Bench::Leases(it) => leases::run(it, targets, progress).await,
         Bench::Watch(it) => watching::run(it, targets, progress).await,
+        Bench::Cache(it) => cache::run(it, targets, progress).await,
         Bench::Report(_) => Ok(Vec::new()),
     }
 }

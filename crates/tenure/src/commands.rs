@@ -5,6 +5,7 @@ mod alarm;
 mod answers;
 mod atomic_file;
 mod auth;
+mod cache;
 mod cert;
 mod compare;
 mod config;
@@ -107,6 +108,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             Command::Lease(lease) => lease::lease(&client, lease, out).await,
             Command::Lock(lock) => lock::lock(&client, lock, out).await,
             Command::Elect(elect) => lock::elect(&client, elect, out).await,
+            Command::Cache(command) => cache::cache(&client, command, out).await,
             Command::Config(command) => config::config(&client, command, out).await,
             Command::Cron(command) => cron::cron(&client, command, out).await,
             Command::Session(command) => session::session(&client, command, out).await,

@@ -1,6 +1,6 @@
 //! Durations on the command line: `250ms`, `10s`, `1h30m`, or a number of seconds, as in etcd's `lease grant 10`.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use tenure_client::whole_seconds;
 
@@ -17,6 +17,16 @@ pub fn parse_ttl(text: &str) -> Result<Duration, String> {
     match parse(text)? {
         Duration::ZERO => Err("must be more than 0".into()),
         ttl => Ok(ttl),
+    }
+}
+
+/// The limits of an adapted TTL, such as `2s..30s`.
+pub fn parse_limits(text: &str, at_least: Duration) -> Result<RangeInclusive<Duration>, String> {
+    let (min, max) = text.split_once("..").ok_or("give the shortest and the longest TTL, such as 2s..30s")?;
+    match (parse(min)?, parse(max)?) {
+        (min, _) if min < at_least => Err(format!("the shortest TTL must be at least {}", show(at_least))),
+        (min, max) if max < min => Err("the shortest TTL must come first".into()),
+        (min, max) => Ok(min..=max),
     }
 }
 

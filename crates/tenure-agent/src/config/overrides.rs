@@ -28,6 +28,7 @@ pub struct Expired {
     pub lease: LeaseId,
     pub set_at_unix_ms: i64,
     pub expired_at_unix_ms: i64,
+    pub set: String,
 }
 
 impl ConfigSet {
@@ -107,7 +108,7 @@ impl ConfigSet {
         self.end_if_unused(item, lease, "the override was ended").await
     }
 
-    /// The expired overrides whose leases the cluster still remembers, the oldest first. etcd does not support this.
+    /// The expired overrides, the oldest first. The cluster remembers at least the last 10,000 of all sets. etcd does not support this.
     pub async fn expired(&self) -> Result<Vec<Expired>, ConfigError> {
         let prefix = overrides_key(&self.name, "");
         let request =
@@ -121,6 +122,7 @@ impl ConfigSet {
                     names.map(|name| name.strip_prefix(NEW.as_bytes()).unwrap_or(name)).collect();
                 expired.extend(items.into_iter().map(|item| Expired {
                     item: String::from_utf8_lossy(item).into_owned(),
+                    set: self.name.clone(),
                     by: lease.holder.clone(),
                     lease: LeaseId(lease.id),
                     set_at_unix_ms: lease.granted_at_unix_ms,

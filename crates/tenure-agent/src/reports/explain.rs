@@ -41,6 +41,11 @@ pub struct Explanation {
     pub unknown: Vec<String>,
     pub unknown_details: Vec<Unknown>,
     pub lease: view::Lease,
+    /// Whether its own holder revoked it. The `kind` of the cause is `revoked` either way.
+    pub released: bool,
+    /// Whether it ended because the lease above it, which the cause names, was released.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub released_above: bool,
 }
 
 /// What the cluster cannot tell about a lease.
@@ -166,15 +171,22 @@ impl Explanation {
                 Some(above) => Cause::from_above(&lease, above, connection),
                 None => Cause::of(&lease, connection),
             };
-            (cause.to_string(), Some(cause), None)
+            (cause.words(above.unwrap_or(&lease)), Some(cause), None)
         } else {
             let outlook = Outlook::of(&lease);
             (outlook.to_string(), None, Some(outlook))
         };
         let mut explanation = format!("{} {predicate}.", Name::of(&lease));
         explanation[..1].make_ascii_uppercase();
+        if let Some(broken) = &lease.broken {
+            let before = if lease.end.is_some() { "Before that, its" } else { "Its" };
+            explanation += &format!(" {before} lock {}.", Event::of_broken(broken));
+        }
+        let is_released = |lease: &Lease| lease.end.as_ref().is_some_and(|end| end.released);
         Explanation {
             explanation,
+            released: is_released(&lease),
+            released_above: above.is_some_and(is_released),
             cause,
             outlook,
             timeline: timeline::of(&lease, connection.filter(|_| above.is_none()), then),

@@ -41,6 +41,8 @@ pub struct LiveCounts {
     pub active: u64,
     pub pending: u64,
     pub late: u64,
+    /// They wait for a lock, and also count in their states. 0 on older servers.
+    pub waiting: u64,
 }
 
 /// The numbers of leases since the member started.
@@ -77,7 +79,12 @@ pub async fn read(client: &Client) -> Result<Option<Summary>, ClientError> {
         db_size_quota: Some(status.db_size_quota).filter(|quota| *quota > 0),
         quota_warning: status.quota_warning,
         alarms: alarms(&status.errors),
-        leases: live.map(|leases::LiveCounts { active, pending, late }| LiveCounts { active, pending, late }),
+        leases: live.map(|leases::LiveCounts { active, pending, late, waiting }| LiveCounts {
+            active,
+            pending,
+            late,
+            waiting,
+        }),
         totals: totals.map(|leases::Totals { granted, expired, revoked }| Totals {
             granted,
             expired,

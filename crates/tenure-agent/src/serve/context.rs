@@ -21,7 +21,7 @@ use super::{
 use crate::{
     reports::status::Connections,
     services::Services,
-    web_session::{CachedSessions, WebSessions},
+    web_session::{CachedSessions, WebSessionError, WebSessions},
 };
 
 /// The memory for the bodies of all requests that have no response yet.
@@ -63,6 +63,19 @@ pub(super) struct Context {
 }
 
 impl Context {
+    pub(super) async fn session_cache(&self) -> Result<&CachedSessions, WebSessionError> {
+        let Settings { session_max_stale, session_cache_bytes_max: bytes_max, strict_sessions, .. } =
+            self.settings;
+        let start = async move {
+            if strict_sessions {
+                self.sessions.cached_strictly(format!("agent {}", self.local.node.name), bytes_max).await
+            } else {
+                self.sessions.cached(session_max_stale, bytes_max).await
+            }
+        };
+        self.cached_sessions.get_or_try_init(|| Box::pin(start)).await
+    }
+
     pub(super) async fn new(
         client: Client,
         settings: Settings,

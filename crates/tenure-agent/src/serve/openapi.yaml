@@ -274,6 +274,13 @@ paths:
       x-needs: Find
       parameters: [{name: newest_first, in: query, schema: {type: boolean}}, *limit, *page]
       responses: *list
+  /api/v1/config/{app}/expired:
+    parameters: *app
+    get:
+      summary: The overrides whose time was over, by item, each with its author and times
+      x-needs: Find
+      parameters: [*limit, *page]
+      responses: *list
   /api/v1/config/{app}/rollback:
     parameters: *app
     post:
@@ -448,6 +455,7 @@ paths:
           description: "`expired` and `revoked` imply `ended`. The other states cannot be combined with it."}
         - {name: holder, in: query, schema: {type: string}}
         - {name: holder_prefix, in: query, schema: {type: string}}
+        - {name: waiting, in: query, schema: {type: boolean}, description: Only leases that wait for a lock and hold none.}
         - {name: resource, in: query, schema: {type: string}}
         - {name: key_prefix, in: query, schema: {type: string}}
         - {name: parent, in: query, schema: *leaseId,

@@ -84,6 +84,7 @@ routes! {
     PATCH  "/api/v1/config/{app}"                         Admin         api::config::patch;
     DELETE "/api/v1/config/{app}"                         Admin         api::config::delete;
     GET    "/api/v1/config/{app}/history"                 Find          api::config::history;
+    GET    "/api/v1/config/{app}/expired"                 Find          api::config::expired;
     POST   "/api/v1/config/{app}/rollback"                Admin         api::config::roll_back;
     GET    "/api/v1/config/{app}/overrides"               Find          api::config::overrides;
     PUT    "/api/v1/config/{app}/overrides"               Admin         api::config::put_override;

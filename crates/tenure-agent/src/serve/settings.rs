@@ -52,6 +52,8 @@ pub struct Settings {
     /// How long after its end a cached session can still pass a check.
     pub session_max_stale: Duration,
     pub session_cache_bytes_max: usize,
+    /// Makes the cache of sessions strict; see [`WebSessions::cached_strictly`](crate::web_session::WebSessions::cached_strictly).
+    pub strict_sessions: bool,
     pub connection_count_max: usize,
     pub instance_count_max: usize,
 }
@@ -112,6 +114,7 @@ impl Settings {
             session_cookie: "session".to_owned(),
             session_max_stale: Duration::from_secs(1),
             session_cache_bytes_max: 64 << 20,
+            strict_sessions: false,
             connection_count_max: 10_000,
             instance_count_max: 20_000,
         }

@@ -13,6 +13,13 @@ use super::instance::InstanceName;
 pub(super) const DEREGISTERED: &str = "deregistered";
 const REPLACED: &str = "replaced by a new registration";
 
+/// Who may renew the lease of an instance.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Protection {
+    pub(super) is_holder_only: bool,
+    pub(super) is_reserved: bool,
+}
+
 pub(super) enum Lease {
     Grouped {
         lease: GroupLease,
@@ -66,10 +73,18 @@ impl Lease {
         name: &InstanceName,
         ttl: Duration,
         grace: Duration,
+        Protection { is_holder_only: holder_only, is_reserved: reserved }: Protection,
     ) -> Result<Lease, ClientError> {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let holder = name.to_string();
-        let lease = NewLease { ttl_ms: ms(ttl), grace_ms: ms(grace), holder, ..NewLease::default() };
+        let lease = NewLease {
+            ttl_ms: ms(ttl),
+            grace_ms: ms(grace),
+            holder,
+            holder_only,
+            reserved,
+            ..NewLease::default()
+        };
         Ok(Lease::keep(client, group, &client.grant_any(lease).await?))
     }
 
@@ -190,6 +205,14 @@ async fn key_count(client: &Client, id: LeaseId) -> Result<Option<usize>, Client
     match client.time_to_live(id, true).await {
         Err(error) if error.is_passing() => Err(error),
         answer => Ok(answer.ok().map(|lease| lease.keys.len())),
+    }
+}
+
+/// Ends this process's own lease, if it still exists.
+pub(super) async fn release(client: &Client, id: LeaseId, reason: &str) -> Result<(), ClientError> {
+    match client.release_all(&[id], reason).await {
+        Err(error) if error.needs_upgrade() => revoke(client, id, reason).await,
+        released => released.map(drop),
     }
 }
 

@@ -34,6 +34,7 @@ pub(super) struct Registrar {
     pub(super) value: Box<[u8]>,
     pub(super) ttl: Duration,
     pub(super) grace: Duration,
+    pub(super) protection: lease::Protection,
     pub(super) checks: Checks,
     pub(super) audience: Audience,
     /// The lease is also kept while the instance is not listed, because a deregistration arrives as its end.
@@ -104,7 +105,7 @@ impl Registrar {
         if is_detached {
             return Some(id);
         }
-        if let Err(error) = Box::pin(lease::revoke(&self.client, id, DEREGISTERED)).await {
+        if let Err(error) = Box::pin(lease::release(&self.client, id, DEREGISTERED)).await {
             tracing::warn!(instance = %self.name, %error, "not deregistered; it leaves the list when its lease expires");
         }
         None
@@ -217,7 +218,7 @@ impl Registrar {
 
     async fn leave(&mut self, key: &KeyValue, deletes_key: bool) -> Result<Next, ClientError> {
         if let Some(lease) = self.lease.take() {
-            lease::revoke(&self.client, lease.id(), "its checks have failed for too long").await?;
+            lease::release(&self.client, lease.id(), "its checks have failed for too long").await?;
         }
         if deletes_key {
             self.swap(key, Delete::key(self.name.instance_key())).await?;
@@ -251,7 +252,9 @@ impl Registrar {
         if let Some(lease) = &self.lease {
             return Ok(lease.id());
         }
-        let lease = Lease::grant(&self.client, &self.group, &self.name, self.ttl, self.grace).await?;
+        let lease =
+            Lease::grant(&self.client, &self.group, &self.name, self.ttl, self.grace, self.protection)
+                .await?;
         Ok(self.lease.insert(lease).id())
     }
 

@@ -58,13 +58,14 @@ pub struct Expired {
     pub expired_at_unix_ms: i64,
     pub item: String,
     pub lease: String,
+    pub set: String,
     pub set_at_unix_ms: i64,
 }
 
 impl From<config::Expired> for Expired {
     fn from(expired: config::Expired) -> Expired {
-        let config::Expired { item, by, lease, set_at_unix_ms, expired_at_unix_ms } = expired;
-        Expired { item, by, lease: lease.to_string(), set_at_unix_ms, expired_at_unix_ms }
+        let config::Expired { item, by, lease, set, set_at_unix_ms, expired_at_unix_ms } = expired;
+        Expired { item, by, lease: lease.to_string(), set, set_at_unix_ms, expired_at_unix_ms }
     }
 }
 

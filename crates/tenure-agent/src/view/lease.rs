@@ -56,6 +56,30 @@ pub struct LeaseDetails {
     pub hidden: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<End>,
+    /// It has claims, but holds none of their resources.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holder_only: bool,
+    /// The prefix of which its holder has a strict cache.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_prefix: Option<Text>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broken: Option<Broken>,
+}
+
+/// The last lock that was taken from a lease.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Broken {
+    pub resource: Text,
+    pub token: i64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+    /// A user.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub by: String,
+    pub at: String,
 }
 
 /// A lock that is held.
@@ -97,6 +121,9 @@ pub struct End {
     pub revoked_by: String,
     pub revision: i64,
     pub at: String,
+    /// Its holder revoked it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -180,6 +207,16 @@ impl From<leases::Lease> for LeaseDetails {
             reserved_for: lease.reserved_for,
             hidden: lease.hidden,
             end: lease.end.map(End::from),
+            waiting: lease.waiting,
+            holder_only: lease.holder_only,
+            cache_prefix: (!lease.cache_prefix.is_empty()).then_some(Text(lease.cache_prefix)),
+            broken: lease.broken.map(|leases::Broken { resource, token, reason, by, at_unix_ms }| Broken {
+                resource: Text(resource),
+                token,
+                reason,
+                by,
+                at: date(at_unix_ms),
+            }),
         }
     }
 }
@@ -192,6 +229,7 @@ impl From<leases::End> for End {
             at: date(end.at_unix_ms),
             reason: end.reason,
             revoked_by: end.revoked_by,
+            released: end.released,
         }
     }
 }

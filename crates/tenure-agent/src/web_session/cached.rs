@@ -23,6 +23,17 @@ impl WebSessions {
         let cache = self.client.cache(SESSIONS).max_stale(max_stale).open_partial(bytes_max).await?;
         Ok(CachedSessions { sessions: self.clone(), cache })
     }
+
+    /// Starts a [strict](tenure_client::CacheOptions::strict) cache of at most `bytes_max`: when a logout returns, the cache no longer has
+    /// the session. The prefix `/sessions/` must [allow](tenure_client::Client::allow_caches) that.
+    pub async fn cached_strictly(
+        &self,
+        holder: impl Into<String>,
+        bytes_max: usize,
+    ) -> Result<CachedSessions, WebSessionError> {
+        let cache = self.client.cache(SESSIONS).strict(holder).open_partial(bytes_max).await?;
+        Ok(CachedSessions { sessions: self.clone(), cache })
+    }
 }
 
 impl CachedSessions {
@@ -38,6 +49,11 @@ impl CachedSessions {
     /// Call this after a change of the session, so that the next check of this process shows the change.
     pub fn forget(&self, id: SessionId) {
         self.cache.forget(key(id));
+    }
+
+    /// Releases the lease of a strict cache, so that logouts no longer wait for it. Call this before the process exits.
+    pub async fn close(self) -> Result<(), WebSessionError> {
+        Ok(self.cache.close().await?)
     }
 
     /// How many sessions the copy has now.

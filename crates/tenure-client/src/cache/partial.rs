@@ -1,6 +1,6 @@
 //! A cache that keeps only the keys that it was asked for. The watch removes those that change.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::mvccpb::KeyValue;
@@ -53,12 +53,21 @@ impl PartialCache {
             }
         });
         let revision = response.header.unwrap_or_default().revision;
-        Ok(Answer { value, revision, age: sent_at.until(Moment::now()) })
+        Ok(Answer {
+            value,
+            revision,
+            age: if mirror.is_strict { Duration::ZERO } else { sent_at.until(Moment::now()) },
+        })
     }
 
     /// Call this after a write, so that the next [`PartialCache::get`] returns the new value even if the watch lags behind.
     pub fn forget(&self, key: impl AsRef<[u8]>) {
         self.change(|copy| copy.forget(key.as_ref()));
+    }
+
+    /// Like [`Cache::close`].
+    pub async fn close(self) -> Result<(), ClientError> {
+        self.cache.close().await
     }
 
     /// How many keys the copy has now.

@@ -80,6 +80,9 @@ pub enum Reason {
     ServerMayNeedTls,
     /// TLS failed for a reason that only the message gives. Later versions may return a more exact reason.
     OtherTlsFailure,
+
+    /// The prefix does not allow strict caches.
+    CachesNotAllowed,
 }
 
 /// etcd's messages, without their [prefixes](without_prefixes).
@@ -154,6 +157,11 @@ impl ClientError {
                 if message.starts_with("tenure: ") && message.contains(" runs an older version") =>
             {
                 Some(Reason::NeedsUpgrade)
+            }
+            ClientError::Server { code: Code::FailedPrecondition, message }
+                if message.contains(" does not allow strict caches") =>
+            {
+                Some(Reason::CachesNotAllowed)
             }
             // This is tonic's own error.
             ClientError::Server { message, .. } if message.contains("message length too large") => {

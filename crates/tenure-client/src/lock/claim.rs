@@ -13,17 +13,16 @@ use tokio::{runtime, task::JoinSet, time};
 use super::{
     local::Turn,
     queue::{
-        Mode, PERMITTED, SHARED, below, by_age, claim_key, is_in_queue, is_of_rw_mutex, key_of_chosen,
-        number, permits,
+        Mode, PERMITTED, SHARED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits,
     },
     session::Session,
-    strays::deletion,
 };
 use crate::{
     channel::Client,
+    claim_key::{claim_key, deletion},
     error::ClientError,
     kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
-    renew::keep_alive::Loss,
+    renew::loss::Loss,
     watch::{Notice, Watch},
 };
 

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     channel::Client,
     error::ClientError,
-    renew::keep_alive::Loss,
+    renew::loss::Loss,
     watch::{Notice, Watch, Watcher},
 };
 

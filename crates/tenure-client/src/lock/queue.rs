@@ -25,7 +25,6 @@ use crate::{
     channel::Client,
     error::ClientError,
     kv::{Get, KeyRange, Txn},
-    lease::LeaseId,
 };
 
 /// Values of claims that matter to other waiters.
@@ -227,13 +226,6 @@ pub(crate) async fn first_holder(
     Ok((response.kvs.into_iter().find(|key| is_in_queue(lock, key)), revision))
 }
 
-/// The key of a lease in the queue for a lock.
-pub fn claim_key(lock: &[u8], id: LeaseId) -> Bytes {
-    // etcd's clients and the server write negative IDs with a sign.
-    let sign = if id.0 < 0 { "-" } else { "" };
-    Bytes::from([lock, format!("/{sign}{:x}", id.0.unsigned_abs()).as_bytes()].concat())
-}
-
 /// The keys for which users of a lock or an election need permissions. Those of `a` include the lock `a/b`, but not `ab`.
 pub fn lock_key_ranges(lock: &[u8]) -> Vec<KeyRange> {
     vec![KeyRange::between(lock.to_vec(), [lock, b"\x01"].concat()), KeyRange::prefix(below(lock))]
@@ -299,6 +291,7 @@ pub(crate) fn number<N: FromStr>(kv: &KeyValue) -> Option<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{claim_key::claim_key, lease::LeaseId};
 
     #[test]
     fn only_keys_of_rw_mutex_are_taken_for_them() {

@@ -19,13 +19,16 @@ use super::{
     strays::{Owner, Strays},
 };
 use crate::{
-    channel::{Client, Repeat},
+    channel::Client,
     clock::Deadline,
     error::ClientError,
     fallback::AnyGrant,
     lease::LeaseId,
     leases::{NewLease, ttl_ms},
-    renew::keep_alive::{Check, Hold, KeepAlive, Loss, RISK_PARTS},
+    renew::{
+        keep_alive::{Check, Hold, KeepAlive, RISK_PARTS},
+        loss::Loss,
+    },
     used_tokens::UsedTokens,
 };
 
@@ -39,8 +42,9 @@ pub struct Session(Arc<Inner>);
 struct Inner {
     owner: Arc<Owner>,
     alive: KeepAlive,
+    grant: AnyGrant,
     is_detached: AtomicBool,
-    strays: Strays,
+    strays: Arc<Strays>,
 }
 
 /// Options for a session; see [`Client::session`].
@@ -54,6 +58,8 @@ pub struct SessionOptions {
     check: Option<Check>,
     forget: bool,
     reserved: bool,
+    holder_only: bool,
+    grace: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +89,8 @@ impl Client {
             check: None,
             forget: false,
             reserved: false,
+            holder_only: false,
+            grace: Duration::ZERO,
         }
     }
 }
@@ -123,28 +131,51 @@ impl SessionOptions {
         self
     }
 
-    pub async fn open(self) -> Result<Session, ClientError> {
-        let (holder, forget, reserved) = (self.holder.clone(), self.forget, self.reserved);
-        let lease = NewLease { ttl_ms: ttl_ms(self.ttl), holder, forget, reserved, ..NewLease::default() };
-        let grant = self.client.grant_any(lease).await?;
-        Ok(self.hold(&grant))
+    /// Lets only this process renew the session, also without authentication. Another process needs its [secret](Session::secret) to resume
+    /// it. `open` fails with etcd and with older versions of Tenure.
+    pub fn holder_only(mut self) -> SessionOptions {
+        self.holder_only = true;
+        self
     }
 
-    /// Continues a session that another process has detached; see [`Session::detach`].
+    /// Keeps the lease and its keys for this long after its TTL, so that the session can [recover](Session::recover). Its locks also pass on
+    /// later after a crash. etcd has no grace periods.
+    pub fn grace(mut self, grace: Duration) -> SessionOptions {
+        self.grace = grace;
+        self
+    }
+
+    pub async fn open(self) -> Result<Session, ClientError> {
+        let lease = NewLease {
+            ttl_ms: ttl_ms(self.ttl),
+            grace_ms: if self.grace.is_zero() { 0 } else { ttl_ms(self.grace) },
+            holder: self.holder.clone(),
+            forget: self.forget,
+            reserved: self.reserved,
+            holder_only: self.holder_only,
+            ..NewLease::default()
+        };
+        let grant = self.client.grant_any(lease).await?;
+        Ok(self.hold(grant))
+    }
+
+    /// Continues a session that another process has detached; see [`Session::detach`]. For a holder-only session, use a client
+    /// [with its secret](Client::with_lease_secret).
     pub async fn resume(self, id: LeaseId) -> Result<Session, ClientError> {
         let grant = self.client.renew_any(&[id]).await?.pop().ok_or(ClientError::LeaseNotFound { id })?;
-        Ok(self.hold(&grant))
+        Ok(self.hold(grant))
     }
 
-    fn hold(self, grant: &AnyGrant) -> Session {
-        let alive = self.client.hold_any_while(grant, self.limits, self.check);
+    fn hold(self, grant: AnyGrant) -> Session {
+        let alive = self.client.hold_any_while(&grant, self.limits, self.check);
         let (locks, used_tokens) = Default::default();
         let owner = Arc::new(Owner { client: self.client, id: alive.id(), locks, used_tokens });
         Session(Arc::new(Inner {
             owner,
             alive,
+            grant,
             is_detached: AtomicBool::new(false),
-            strays: Strays::default(),
+            strays: Arc::default(),
         }))
     }
 }
@@ -153,6 +184,15 @@ impl Session {
     /// The ID of the lease. Keys attached to it are deleted when the session ends.
     pub fn id(&self) -> LeaseId {
         self.0.alive.id()
+    }
+
+    /// The secret of a [holder-only](SessionOptions::holder_only) session.
+    pub fn secret(&self) -> Option<&str> {
+        self.0
+            .grant
+            .details()
+            .map(|granted| granted.lease.secret.as_str())
+            .filter(|secret| !secret.is_empty())
     }
 
     pub fn state(&self) -> SessionState {
@@ -217,13 +257,37 @@ impl Session {
         self.0.alive.lost().await
     }
 
+    /// Waits until the session is lost, and then tries to get its lease back in its [grace period](SessionOptions::grace); see
+    /// [`KeepAlive::recover`]. This session and its locks stay lost. The new one has the same lease, and its other keys.
+    ///
+    /// ```no_run
+    /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::ClientError> {
+    /// # use std::time::Duration;
+    /// let mut session = client.session("web@node-7").grace(Duration::from_secs(30)).open().await?;
+    /// loop {
+    ///     println!("stop working: {}", session.lost().await);
+    ///     session = session.recover().await?;
+    ///     println!("the lease and its keys are back");
+    /// }
+    /// # }
+    /// ```
+    pub async fn recover(&self) -> Result<Session, ClientError> {
+        let Inner { owner, alive, grant, strays, is_detached } = &*self.0;
+        let alive = alive.recover().await?;
+        let is_detached = AtomicBool::new(is_detached.load(Ordering::Relaxed));
+        Ok(Session(Arc::new(Inner {
+            owner: Arc::clone(owner),
+            alive,
+            grant: grant.clone(),
+            is_detached,
+            strays: Arc::clone(strays),
+        })))
+    }
+
     /// Ends the session for all clones, and releases their locks.
     pub async fn close(self) -> Result<(), ClientError> {
         self.0.is_detached.store(true, Ordering::Relaxed);
-        match self.client().send_revoke(self.id(), Repeat::Idempotent).await {
-            Err(ClientError::LeaseNotFound { .. }) | Ok(_) => Ok(()),
-            Err(error) => Err(error),
-        }
+        self.client().release_any(&self.0.grant, "").await
     }
 
     /// Keeps the lease when this process ends. Another process can [resume](SessionOptions::resume) it within its TTL.
@@ -263,8 +327,8 @@ impl Drop for Inner {
             && self.alive.is_held()
             && let Ok(runtime) = runtime::Handle::try_current()
         {
-            let (client, id) = (self.owner.client.clone(), self.alive.id());
-            runtime.spawn(async move { client.send_revoke(id, Repeat::Idempotent).await });
+            let (client, grant) = (self.owner.client.clone(), self.grant.clone());
+            runtime.spawn(async move { client.release_any(&grant, "").await });
         }
     }
 }

@@ -10,11 +10,12 @@ use std::{
 use bytes::Bytes;
 use tokio::{task::AbortHandle, time};
 
-use super::{local::LocalQueues, queue::claim_key};
+use super::local::LocalQueues;
 use crate::{
     channel::Client,
+    claim_key::{claim_key, deletion},
     error::ClientError,
-    kv::{Compare, Delete, Get, Txn},
+    kv::Get,
     lease::LeaseId,
     used_tokens::UsedTokens,
     watch::{Filter, Notice, Watch},
@@ -76,9 +77,4 @@ impl Owner {
         drop(turn);
         self.client.txn(deletion(key, token)).await.map(drop)
     }
-}
-
-/// Deletes only the claim with this token. So it does no harm if it is applied late.
-pub(super) fn deletion(key: Bytes, token: i64) -> Txn {
-    Txn::new().when(Compare::create_revision(key.clone()).equal(token)).then(Delete::key(key))
 }

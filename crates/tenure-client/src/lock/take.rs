@@ -1,31 +1,36 @@
 //! Takes a lock from its holder, and tells the holder why.
 
 use bytes::Bytes;
+use tenure_proto::leases::BreakRequest;
 use tonic::Code;
 
-use super::queue::{claim_key, key_of_reason};
+use super::queue::key_of_reason;
 use crate::{
-    channel::Client,
+    channel::{Client, Repeat},
+    claim_key::{claim_key, deletion},
     error::ClientError,
-    kv::{Compare, Delete, Get, Put, Txn},
+    kv::{Compare, Get, Put, Txn},
     lease::LeaseId,
-    leases::NewLease,
+    leases::{NewLease, leases},
 };
 
 /// How long a reason is kept. It has a lease of its own: on the holder's lease, it would change which permissions a renewal needs.
 const REASON_TTL_MS: u64 = 60_000;
 
+/// How much of a reason the lease table keeps.
+const REASON_BYTES_MAX: usize = 256;
+
 /// The result of [`Client::break_lock`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct BrokenLock {
-    /// Why the reason could not be stored: the store is full, or a permission is missing. The lock was broken anyway.
+    /// Why the reason could not be stored for the holder: the store is full, or a permission is missing. The lock was broken anyway.
     pub reason_error: Option<ClientError>,
 }
 
 impl Client {
     /// Takes a lock from the holder with this lease and token; see [`Client::lock_queue`]. The holder keeps its lease and its other locks.
-    /// `reason` may be empty.
+    /// `reason` may be empty. The lease remembers it in [`Lease::broken`](crate::leases::Lease::broken).
     ///
     /// Returns `None` if this claim no longer exists. A later holder is never affected.
     pub async fn break_lock(
@@ -36,32 +41,48 @@ impl Client {
         reason: &str,
     ) -> Result<Option<BrokenLock>, ClientError> {
         // Keys that do not exist have the create revision 0.
-        if token == 0 {
+        if token <= 0 {
             return Ok(None);
         }
         let key = claim_key(lock, lease);
-        let deletion =
-            Txn::new().when(Compare::create_revision(key.clone()).equal(token)).then(Delete::key(key));
-        let mut reason_error = None;
-        if !reason.is_empty() {
-            match self.with_reason(deletion.clone(), key_of_reason(lock, token), reason).await {
-                Err(error)
-                    if matches!(error.code(), Some(Code::ResourceExhausted | Code::PermissionDenied)) =>
-                {
-                    reason_error = Some(error);
-                }
-                is_deleted => return Ok(is_deleted?.then_some(BrokenLock { reason_error })),
+        // First, so that a holder that notices the deletion finds the reason.
+        let reason_error = match self.leave_reason(&key, token, key_of_reason(lock, token), reason).await {
+            Err(error) if matches!(error.code(), Some(Code::ResourceExhausted | Code::PermissionDenied)) => {
+                Some(error)
             }
-        }
-        Ok(self.txn(deletion).await?.succeeded.then_some(BrokenLock { reason_error }))
+            stored => stored.map(|()| None)?,
+        };
+        let fitting = reason.char_indices().take_while(|(at, char)| at + char.len_utf8() <= REASON_BYTES_MAX);
+        let reason = fitting.map(|(_, char)| char).collect();
+        let request = BreakRequest { resource: Bytes::copy_from_slice(lock), lease: lease.0, token, reason };
+        let answer = self.unary(Repeat::Never, |channel| {
+            let request = request.clone();
+            async move { leases(channel).r#break(request).await }
+        });
+        let is_broken = match answer.await {
+            Err(error) if error.needs_upgrade() => self.txn(deletion(key, token)).await?.succeeded,
+            answer => answer?.broken,
+        };
+        Ok(is_broken.then_some(BrokenLock { reason_error }))
     }
 
-    /// Uses one transaction, so that a holder that notices the deletion finds the reason.
-    async fn with_reason(&self, deletion: Txn, key: Bytes, reason: &str) -> Result<bool, ClientError> {
+    /// Stores the reason in a key, where holders on any server look for it, if the claim exists.
+    async fn leave_reason(
+        &self,
+        claim: &Bytes,
+        token: i64,
+        key: Bytes,
+        reason: &str,
+    ) -> Result<(), ClientError> {
+        if reason.is_empty() {
+            return Ok(());
+        }
         let holder = "reason of a broken lock".to_owned();
         let lease = NewLease { ttl_ms: REASON_TTL_MS, holder, forget: true, ..NewLease::default() };
         let put = Put::new(key, reason.to_owned()).lease(self.grant_anywhere(lease).await?);
-        Ok(self.txn(deletion.then(put)).await?.succeeded)
+        self.txn(Txn::new().when(Compare::create_revision(claim.clone()).equal(token)).then(put))
+            .await
+            .map(drop)
     }
 
     /// The reason with which a lock was taken from the holder of this token. It is kept for a minute.

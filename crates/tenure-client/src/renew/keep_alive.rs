@@ -11,23 +11,23 @@ use std::{
     time::Duration,
 };
 
-use tenure_proto::{etcdserverpb as pb, leases::KeepAliveRequest};
 use tokio::{
     sync::{Notify, watch},
     task::AbortHandle,
     time,
 };
 
+use super::{
+    api::{Api, Terms},
+    grace,
+    loss::Loss,
+};
 use crate::{
-    channel::{
-        Client,
-        cluster_check::ClusterCheck,
-        renewal_stream::{RenewalStream, server_delay_max},
-    },
+    channel::Client,
     clock::{Deadline, Moment},
     error::ClientError,
-    lease::{Grant, LeaseId, Renewed, answered},
-    leases::{Granted, State, check_permitted, ttl_ms},
+    lease::{Grant, LeaseId, Renewed},
+    leases::Granted,
 };
 
 /// A lease is renewed after this fraction of its remaining TTL, so that two successive renewals may fail.
@@ -55,9 +55,6 @@ const RETRY_PAUSES_PER_TTL: u32 = 20;
 /// not be renewed all the time.
 const TICK: Duration = Duration::from_millis(5);
 
-/// An adapted TTL is this many times as long as the slowest recent renewal took. So an attempt to renew may take twice as long as that.
-const DELAYS_PER_TTL: u32 = 6;
-
 /// tokio's timers stop while the machine is suspended, so the deadline is checked at least this often.
 const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -79,40 +76,6 @@ pub enum Hold {
 /// Tells whether a process is healthy.
 pub(crate) type Check = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Why a lease was lost.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Loss {
-    /// The lease no longer exists: it expired or was revoked.
-    Gone { id: LeaseId },
-    /// The key with which the lease held its resource, or waited for it, was deleted.
-    Unclaimed { id: LeaseId },
-    /// All endpoints that answer belong to another cluster than the one that granted the lease.
-    OtherCluster { id: LeaseId, why: String },
-    /// No renewal was answered in time. The lease may still exist, but the holder cannot be sure.
-    Unanswered { id: LeaseId, last_error: Option<String> },
-    /// The handle was dropped, its runtime shut down, or the renewals were [stopped](crate::Session::stop_renewing).
-    Stopped { id: LeaseId },
-}
-
-impl fmt::Display for Loss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Loss::Gone { id } => write!(f, "lease {id} lost: it expired or was revoked"),
-            Loss::Unclaimed { id } => {
-                write!(f, "lease {id} lost its resource: the key of its claim was deleted")
-            }
-            Loss::OtherCluster { id, why } => write!(f, "lease {id} lost: {why}"),
-            Loss::Unanswered { id, last_error: Some(error) } => {
-                write!(f, "lease {id} lost: no renewal was answered in time ({error})")
-            }
-            Loss::Unanswered { id, last_error: None } => {
-                write!(f, "lease {id} lost: no renewal was answered in time")
-            }
-            Loss::Stopped { id } => write!(f, "lease {id} is no longer renewed"),
-        }
-    }
-}
-
 /// Why the server refused the last renewal. `None` if it did not.
 type Refusal = Arc<Mutex<Option<String>>>;
 
@@ -124,10 +87,10 @@ type Refusal = Arc<Mutex<Option<String>>>;
 /// client.keep_alive(&grant); // Renews nothing, so the compiler warns.
 /// # }
 /// ```
-#[derive(Debug)]
 #[must_use = "dropping it stops the renewals"]
 pub struct KeepAlive {
-    id: LeaseId,
+    terms: Box<Terms>,
+    check: Option<Check>,
     hold: watch::Receiver<Hold>,
     refusal: Refusal,
     last: Arc<Notify>,
@@ -141,8 +104,17 @@ impl Client {
     }
 
     pub(crate) fn keep_alive_while(&self, grant: &Grant, check: Option<Check>) -> KeepAlive {
-        let api = Api::Etcd(RenewalStream::new(self, ClusterCheck::of(&grant.header)));
-        Keeper::start(api, grant.id, grant.ttl, grant.deadline, check)
+        let Grant { id, ttl, deadline, header } = *grant;
+        let terms = Terms {
+            client: self.clone(),
+            id,
+            ttl,
+            header,
+            is_precise: false,
+            adapt: None,
+            needs_claim: false,
+        };
+        Keeper::start(Api::new(&terms), terms, ttl, deadline, check)
     }
 
     /// The same through `tenure.v1`, where TTLs are milliseconds. A child without a TTL is not renewed: renew its parent.
@@ -161,20 +133,15 @@ impl Client {
         check: Option<Check>,
     ) -> KeepAlive {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
-        let api = Api::Tenure(Precise {
-            stream: RenewalStream::new(self, ClusterCheck::of(&granted.header)),
-            ttl,
-            is_ttl_sure: true,
-            has_stray_ttl: false,
-            adaptation: adapt.map(|limits| Adaptation::new(limits, ttl)),
-        });
-        Keeper::start(api, granted.id(), ttl, granted.deadline, check)
+        let (client, id, header) = (granted.holder(self), granted.id(), granted.header);
+        let terms = Terms { client, id, ttl, header, is_precise: true, adapt, needs_claim: true };
+        Keeper::start(Api::new(&terms), terms, ttl, granted.deadline, check)
     }
 }
 
 impl KeepAlive {
     pub fn id(&self) -> LeaseId {
-        self.id
+        self.terms.id
     }
 
     /// Whether the lease is held now. This is correct even right after the machine was suspended.
@@ -216,13 +183,32 @@ impl KeepAlive {
 
     /// Waits until the lease is lost.
     pub async fn lost(&self) -> Loss {
-        loss(self.id, self.hold.clone()).await
+        loss(self.id(), self.hold.clone()).await
     }
 
     /// Calls a function once when the lease is lost or no longer renewed.
     pub fn on_lost(&self, react: impl FnOnce(Loss) + Send + 'static) {
-        let loss = loss(self.id, self.hold.clone());
+        let loss = loss(self.id(), self.hold.clone());
         tokio::spawn(async move { react(loss.await) });
+    }
+
+    /// Waits until the lease is lost, and then tries to get it back in its [grace period](crate::leases::NewLease::grace_ms). It keeps
+    /// trying until the cluster answers. If the lease has ended, the error is [`ClientError::LeaseNotFound`].
+    ///
+    /// Its locks stay lost: this deletes its claims. Its other keys remain. The result renews the lease from then on.
+    pub async fn recover(&self) -> Result<KeepAlive, ClientError> {
+        self.lost().await;
+        let terms = Terms { needs_claim: false, ..(*self.terms).clone() };
+        let mut api = Api::new(&terms);
+        let is_healthy = || self.check.as_ref().is_none_or(|check| check());
+        let (ttl, deadline) = grace::recover(&terms, &mut api, is_healthy).await?;
+        Ok(Keeper::start(api, terms, ttl, deadline, self.check.clone()))
+    }
+}
+
+impl fmt::Debug for KeepAlive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeepAlive").field("id", &self.id()).field("hold", &self.hold()).finish()
     }
 }
 
@@ -256,134 +242,15 @@ struct Keeper {
     hold: watch::Sender<Hold>,
 }
 
-/// The API through which a lease is renewed.
-enum Api {
-    Etcd(RenewalStream<pb::LeaseKeepAliveRequest>),
-    Tenure(Precise),
-}
-
-impl Api {
-    /// Sends a renewal and waits for the answer, which may be that the lease is lost.
-    async fn renew(&mut self, id: LeaseId, patience: Duration) -> Result<Result<Renewed, Loss>, ClientError> {
-        let stream = match self {
-            Api::Etcd(stream) => stream,
-            Api::Tenure(precise) => return precise.renew(id, patience).await,
-        };
-        let request = pb::LeaseKeepAliveRequest { id: id.0 };
-        let (sent_at, answer) = stream.ask(request, patience).await?;
-        if answer.id != id.0 {
-            stream.leave();
-            return Err(OTHER_LEASE);
-        }
-        if let Some(remaining) = answered(answer.ttl) {
-            return Ok(Ok(Renewed { sent_at, remaining }));
-        }
-        // Tenure also answers a refused renewal like this, unless it is the first one of its stream.
-        stream.close();
-        match stream.ask(request, patience.saturating_sub(sent_at.until(Moment::now()))).await {
-            Err(error) if error.is_permission_denied() => Err(error),
-            _ => Ok(Err(Loss::Gone { id })),
-        }
-    }
-
-    fn can_fail_over(&self) -> bool {
-        match self {
-            Api::Etcd(stream) => stream.can_fail_over(),
-            Api::Tenure(precise) => precise.stream.can_fail_over(),
-        }
-    }
-
-    fn is_nowhere(&self) -> bool {
-        match self {
-            Api::Etcd(stream) => stream.is_nowhere(),
-            Api::Tenure(precise) => precise.stream.is_nowhere(),
-        }
-    }
-}
-
-const OTHER_LEASE: ClientError =
-    ClientError::Protocol { what: "the answer to a renewal names another lease" };
-
-/// A lease that is renewed through `tenure.v1`.
-struct Precise {
-    stream: RenewalStream<KeepAliveRequest>,
-    ttl: Duration,
-    /// Whether an answer has confirmed this TTL.
-    is_ttl_sure: bool,
-    /// A member that hung may apply an old change of the TTL at any time. Answers do not show the TTL, so each renewal must then set it.
-    has_stray_ttl: bool,
-    adaptation: Option<Adaptation>,
-}
-
-impl Precise {
-    async fn renew(&mut self, id: LeaseId, patience: Duration) -> Result<Result<Renewed, Loss>, ClientError> {
-        if let Some(adaptation) = &mut self.adaptation {
-            adaptation.since.get_or_insert_with(Moment::now);
-        }
-        let ttl_ms = if self.is_ttl_sure && !self.has_stray_ttl { 0 } else { ttl_ms(self.ttl) };
-        let answered = self.stream.ask(KeepAliveRequest { ids: vec![id.0], ttl_ms }, patience).await;
-        self.has_stray_ttl |= ttl_ms != 0 && !self.stream.is_settled();
-        let (sent_at, answer) = answered?;
-        check_permitted(&answer)?;
-        self.is_ttl_sure = true;
-        let remaining = match answer.exceptions.first() {
-            None => self.ttl,
-            Some(lease) if lease.id != id.0 => {
-                self.stream.leave();
-                return Err(OTHER_LEASE);
-            }
-            Some(lease) => match lease.state() {
-                State::Unspecified => return Ok(Err(Loss::Gone { id })),
-                State::Pending if lease.claims.is_empty() && !lease.hidden => {
-                    return Ok(Err(Loss::Unclaimed { id }));
-                }
-                _ => Duration::from_millis(lease.remaining_ms),
-            },
-        };
-        if let Some(adaptation) = &mut self.adaptation {
-            let ttl = adaptation.next_ttl(self.ttl, Moment::now());
-            self.is_ttl_sure = ttl == self.ttl;
-            self.ttl = ttl;
-        }
-        Ok(Ok(Renewed { sent_at, remaining }))
-    }
-}
-
-/// Chooses the TTL by the time that renewals take.
-struct Adaptation {
-    limits: RangeInclusive<Duration>,
-    /// When the current renewal was first tried.
-    since: Option<Moment>,
-    /// How long the slowest recent renewal took, with all attempts. It is forgotten bit by bit.
-    slowest: Duration,
-}
-
-impl Adaptation {
-    fn new(limits: RangeInclusive<Duration>, ttl: Duration) -> Adaptation {
-        Adaptation { limits, since: None, slowest: ttl / DELAYS_PER_TTL }
-    }
-
-    /// The TTL after a renewal was answered.
-    fn next_ttl(&mut self, ttl: Duration, now: Moment) -> Duration {
-        let took = self.since.take().map_or(Duration::ZERO, |since| since.until(now));
-        self.slowest = took.max(self.slowest - self.slowest / 8);
-        let wanted = (self.slowest * DELAYS_PER_TTL).min(*self.limits.end()).max(*self.limits.start());
-        // A small change is not worth a log entry. The server's own delay is no reason to raise the TTL.
-        let close = ttl - ttl / 4..=ttl + ttl / 4 + server_delay_max(ttl) * DELAYS_PER_TTL;
-        let is_close = close.contains(&wanted) && self.limits.contains(&ttl);
-        if is_close { ttl } else { wanted }
-    }
-}
-
 impl Keeper {
-    fn start(api: Api, id: LeaseId, ttl: Duration, deadline: Deadline, check: Option<Check>) -> KeepAlive {
+    fn start(api: Api, terms: Terms, ttl: Duration, deadline: Deadline, check: Option<Check>) -> KeepAlive {
         let (sender, hold) = watch::channel(Hold::Held { deadline, ttl, renewals: 0 });
         let (last, refusal) = (Arc::new(Notify::new()), Refusal::default());
         let keeper = Keeper {
             api,
-            id,
+            id: terms.id,
             deadline,
-            check,
+            check: check.clone(),
             last: Arc::clone(&last),
             renewals: 0,
             last_error: None,
@@ -391,7 +258,7 @@ impl Keeper {
             hold: sender,
         };
         let task = tokio::spawn(keeper.run(ttl)).abort_handle();
-        KeepAlive { id, hold, refusal, last, task }
+        KeepAlive { terms: Box::new(terms), check, hold, refusal, last, task }
     }
 
     async fn run(mut self, granted: Duration) {
@@ -484,6 +351,8 @@ impl Keeper {
 
 /// If the answer to the grant was slow, the lease is renewed earlier, because the TTL counts from when the request was sent.
 fn first_pause(granted: Duration, left: Duration, can_fail_over: bool) -> Duration {
+    // After its TTL was shortened, a lease can have much more time left. A child without a TTL is not renewed.
+    let left = if granted.is_zero() { left } else { left.min(granted) };
     left.saturating_sub(granted - jittered(interval(granted, can_fail_over)))
 }
 
@@ -514,6 +383,7 @@ fn jittered(interval: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::channel::{cluster_check::ClusterCheck, renewal_stream::RenewalStream};
 
     #[test]
     fn renewals_come_after_a_third_of_the_time_or_a_little_earlier() {
@@ -567,54 +437,5 @@ mod tests {
         };
         let slept = time::timeout(Duration::from_secs(60), keeper.sleep(Duration::from_secs(600))).await;
         assert_eq!(slept, Ok(false));
-    }
-    #[test]
-    fn an_adapted_ttl_grows_at_once_and_shrinks_bit_by_bit_within_its_limits() {
-        let ms = Duration::from_millis;
-        let mut adaptation = Adaptation::new(ms(200)..=ms(5000), ms(1000));
-        let mut ttl = ms(1000);
-        let mut after = |took: u64| {
-            let now = Moment::now();
-            adaptation.since = Some(now);
-            let before = ttl;
-            ttl = adaptation.next_ttl(before, now.plus(ms(took)));
-            (before, ttl)
-        };
-        assert_eq!(after(500).1, ms(3000));
-        assert_eq!(after(499).1, ms(3000), "a small change is not worth it");
-        assert_eq!(after(9000).1, ms(5000));
-        let mut changes = 0;
-        for _ in 0..60 {
-            let (before, now) = after(1);
-            assert!(now == before || now < before && now >= before / 2, "{before:?} {now:?}");
-            changes += usize::from(now != before);
-        }
-        assert!(after(1).1 <= ms(250), "it is as low as is worth a change");
-        assert!(changes < 20, "{changes}");
-    }
-
-    #[test]
-    fn the_delay_of_the_server_does_not_raise_an_adapted_ttl() {
-        let ms = Duration::from_millis;
-        let settled = |is_delayed: bool| {
-            let mut ttl = ms(3000);
-            let mut adaptation = Adaptation::new(ms(100)..=ms(60_000), ttl);
-            for _ in 0..100 {
-                let now = Moment::now();
-                adaptation.since = Some(now);
-                let delay = if is_delayed { server_delay_max(ttl) } else { Duration::ZERO };
-                ttl = adaptation.next_ttl(ttl, now.plus(ms(600) + delay));
-            }
-            ttl
-        };
-        assert_eq!([settled(true), settled(false)], [ms(3000); 2]);
-    }
-
-    #[test]
-    fn an_adapted_ttl_does_not_stay_outside_its_limits() {
-        let second = Duration::from_secs(1);
-        let now = Moment::now();
-        let mut adaptation = Adaptation::new(second..=9 * second, 10 * second);
-        assert!(adaptation.next_ttl(10 * second, now) <= 9 * second);
     }
 }

@@ -1,4 +1,4 @@
-//! Renews many leases of a process with few messages. Leases with the same TTL are renewed together.
+//! Renews many leases of a process with few messages. Leases with the same TTL and secret are renewed together.
 //!
 //! Such a lease is lost only when the server says so. Holders of locks must stop earlier: they use a [`Session`](crate::Session).
 
@@ -28,7 +28,14 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 #[must_use = "nothing is renewed until `keep` is called"]
 pub struct LeaseGroup {
     client: Client,
-    by_ttl: Arc<Mutex<BTreeMap<Duration, Members>>>,
+    batches: Arc<Mutex<BTreeMap<Arc<Batch>, Members>>>,
+}
+
+/// What the leases of one message have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Batch {
+    ttl: Duration,
+    secret: String,
 }
 
 /// The semaphore has no permits, and is closed when the lease is lost. A channel would take six times the memory.
@@ -38,7 +45,7 @@ type Members = BTreeMap<LeaseId, Arc<Semaphore>>;
 #[must_use = "dropping it stops the renewals"]
 pub struct GroupLease {
     id: LeaseId,
-    ttl: Duration,
+    batch: Arc<Batch>,
     group: LeaseGroup,
     kept: Arc<Semaphore>,
 }
@@ -46,37 +53,41 @@ pub struct GroupLease {
 impl Client {
     /// Renews leases of `tenure.v1` together. One group is enough for a process.
     pub fn lease_group(&self) -> LeaseGroup {
-        LeaseGroup { client: self.clone(), by_ttl: Arc::default() }
+        LeaseGroup { client: self.clone(), batches: Arc::default() }
     }
 }
 
 impl LeaseGroup {
-    /// Renews a lease that was just granted.
+    /// Renews a lease that was just granted. Holder-only leases share messages if they have the same secret; see
+    /// [`Client::with_lease_secret`].
     pub fn keep(&self, granted: &Granted) -> GroupLease {
         let (id, ttl) = (granted.id(), Duration::from_millis(granted.lease.ttl_ms));
         let kept = Arc::new(Semaphore::new(0));
-        let mut by_ttl = self.lock();
-        let members = by_ttl.entry(ttl).or_insert_with(|| {
-            tokio::spawn(self.clone().renew(ttl));
+        let mut batches = self.lock();
+        let entry = batches.entry(Arc::new(Batch { ttl, secret: granted.lease.secret.clone() }));
+        let batch = Arc::clone(entry.key());
+        let members = entry.or_insert_with(|| {
+            tokio::spawn(self.clone().renew(Arc::clone(&batch)));
             Members::new()
         });
         members.insert(id, Arc::clone(&kept)).inspect(|replaced| replaced.close());
-        GroupLease { id, ttl, group: self.clone(), kept }
+        GroupLease { id, batch, group: self.clone(), kept }
     }
 
-    /// Renews all leases with this TTL, until there are none.
-    async fn renew(self, ttl: Duration) {
-        let new_stream = || Renewals::new(&self.client, ttl / RENEWALS_PER_TTL);
+    /// Renews all leases of this batch, until there are none.
+    async fn renew(self, batch: Arc<Batch>) {
+        let (ttl, client) = (batch.ttl, self.client.with_lease_secret(&batch.secret));
+        let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL);
         let mut renewals = new_stream();
         let mut pause = renew_after(ttl);
         loop {
             time::sleep(pause).await;
-            let Some(ids) = self.members(ttl) else { return };
+            let Some(ids) = self.members(&batch) else { return };
             let began = Moment::now();
-            pause = match self.renew_once(&mut renewals, ttl, &ids).await {
+            pause = match self.renew_once(&mut renewals, &batch, &ids).await {
                 Ok(()) => renew_after(ttl).saturating_sub(began.until(Moment::now())),
                 Err(ClientError::OtherCluster { .. }) if renewals.is_nowhere() => {
-                    self.lose(ttl, &ids);
+                    self.lose(&batch, &ids);
                     renewals = new_stream();
                     continue;
                 }
@@ -91,7 +102,7 @@ impl LeaseGroup {
     async fn renew_once(
         &self,
         renewals: &mut Renewals,
-        ttl: Duration,
+        batch: &Batch,
         ids: &[LeaseId],
     ) -> Result<(), ClientError> {
         for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
@@ -102,30 +113,30 @@ impl LeaseGroup {
             };
             let gone = renewed.exceptions.iter().filter(|lease| lease.state() == State::Unspecified);
             let gone = gone.map(|lease| LeaseId(lease.id)).filter(|id| !renewed.refused.contains(id));
-            self.lose(ttl, &gone.collect::<Vec<_>>());
+            self.lose(batch, &gone.collect::<Vec<_>>());
         }
         Ok(())
     }
 
-    /// The leases with this TTL. `None` means that there are none, and that the next one needs a new task.
-    fn members(&self, ttl: Duration) -> Option<Vec<LeaseId>> {
-        let mut by_ttl = self.lock();
-        let ids: Vec<_> = by_ttl.get(&ttl)?.keys().copied().collect();
+    /// The leases of this batch. `None` means that there are none, and that the next one needs a new task.
+    fn members(&self, batch: &Batch) -> Option<Vec<LeaseId>> {
+        let mut batches = self.lock();
+        let ids: Vec<_> = batches.get(batch)?.keys().copied().collect();
         if ids.is_empty() {
-            by_ttl.remove(&ttl);
+            batches.remove(batch);
             return None;
         }
         Some(ids)
     }
 
-    fn lose(&self, ttl: Duration, ids: &[LeaseId]) {
-        if let Some(members) = self.lock().get_mut(&ttl) {
+    fn lose(&self, batch: &Batch, ids: &[LeaseId]) {
+        if let Some(members) = self.lock().get_mut(batch) {
             ids.iter().filter_map(|id| members.remove(id)).for_each(|kept| kept.close());
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Duration, Members>> {
-        self.by_ttl.lock().expect("nothing panics while it is locked")
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<Batch>, Members>> {
+        self.batches.lock().expect("nothing panics while it is locked")
     }
 }
 
@@ -142,6 +153,6 @@ impl GroupLease {
 
 impl Drop for GroupLease {
     fn drop(&mut self) {
-        self.group.lose(self.ttl, &[self.id]);
+        self.group.lose(&self.batch, &[self.id]);
     }
 }

@@ -38,6 +38,10 @@ pub struct LeaseInfo {
     pub claims: Vec<Claim>,
     /// See [`crate::input::LeaseQuery::is_brief`].
     pub claims_omitted: bool,
+    /// It has claims, but holds none of their resources. Unlike `claims`, this does not depend on the user.
+    pub is_waiting: bool,
+    /// For the lease of a cache: no key with its prefix has changed after this revision.
+    pub cache_revision: Revision,
     pub key_count: usize,
     /// Empty unless requested.
     pub keys: Vec<Bytes>,
@@ -79,6 +83,8 @@ pub struct LiveCounts {
     pub active: usize,
     pub pending: usize,
     pub late: usize,
+    /// They also count in their states.
+    pub waiting: usize,
 }
 
 /// A page of the queues that have claims.

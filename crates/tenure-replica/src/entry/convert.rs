@@ -3,11 +3,11 @@
 use bytes::{Buf, Bytes};
 use tenure_proto::log;
 use tenure_state::command::{
-    Access, Alarm, AlarmAction, AuthChange, Compare, CompareResult, CompareTarget, DeleteRange, LeaseDetails,
-    LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort, SortOrder,
-    SortTarget, Stamp, TokenHash, Txn, Valid, Write,
+    Access, Alarm, AlarmAction, AuthChange, Break, Compare, CompareResult, CompareTarget, DeleteRange,
+    LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort,
+    SortOrder, SortTarget, Stamp, TokenHash, Txn, Valid, Write,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 
 use super::EntryError;
@@ -37,7 +37,18 @@ pub(super) fn grants_to_log(leases: &[Valid<NewLease>], stamp: Stamp) -> log::Gr
 fn new_lease_to_log(lease: &NewLease) -> log::NewLease {
     let NewLease { terms, claim, only_if_free, keys } = lease;
     let LeaseTerms { id, ttl, parent, details: _ } = terms;
-    let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = terms.details();
+    let LeaseDetails {
+        holder,
+        user,
+        resource,
+        grace,
+        lifetime,
+        forget,
+        reserved,
+        renewal_id,
+        cache_prefix,
+        broken: _,
+    } = terms.details();
     log::NewLease {
         id: id.0,
         ttl: ttl.0,
@@ -49,6 +60,8 @@ fn new_lease_to_log(lease: &NewLease) -> log::NewLease {
         lifetime: lifetime.0,
         forget: *forget,
         reserved: *reserved,
+        renewal_id: renewal_id.0,
+        cache_prefix: cache_prefix.as_deref().map(Bytes::copy_from_slice).unwrap_or_default(),
         claim: claim.clone(),
         only_if_free: *only_if_free,
         keys: keys.iter().cloned().map(|(key, value)| log::KeyValue { key, value }).collect(),
@@ -70,6 +83,9 @@ fn new_lease_from_log(lease: log::NewLease) -> NewLease {
         lifetime: Nanos(lease.lifetime),
         forget: lease.forget,
         reserved: lease.reserved,
+        renewal_id: LeaseId(lease.renewal_id),
+        cache_prefix: (!lease.cache_prefix.is_empty()).then(|| lease.cache_prefix[..].into()),
+        broken: None,
     };
     let terms = LeaseTerms::new(LeaseId(lease.id), Nanos(lease.ttl)).with(details);
     NewLease {
@@ -95,6 +111,40 @@ pub(super) fn renewal_from_log(renew: log::Renew) -> (Renewal, Stamp) {
     let log::Renew { term, clock, ids, ttl, at_least } = renew;
     let ids = ids.into_iter().map(LeaseId).collect();
     (Renewal { ids, ttl: ttl.map(Nanos), at_least: Nanos(at_least) }, Stamp { term, clock: Nanos(clock) })
+}
+
+pub(super) fn revoke_to_log(
+    ids: &[LeaseId],
+    reason: &str,
+    renewal_ids: &[LeaseId],
+    stamp: Stamp,
+) -> log::RevokeAll {
+    let [ids, renewal_ids] = [ids, renewal_ids].map(|ids| ids.iter().map(|id| id.0).collect());
+    log::RevokeAll { ids, reason: reason.to_owned(), renewal_ids, term: stamp.term, clock: stamp.clock.0 }
+}
+
+pub(super) fn revoke_from_log(revoke: log::RevokeAll, is_release: bool) -> (Write, Stamp) {
+    let log::RevokeAll { ids, reason, renewal_ids, term, clock } = revoke;
+    let [ids, renewal_ids] = [ids, renewal_ids].map(|ids| ids.into_iter().map(LeaseId).collect());
+    let write = if is_release {
+        Write::Release { ids, reason, renewal_ids }
+    } else {
+        Write::RevokeAll { ids, reason }
+    };
+    (write, Stamp { term, clock: Nanos(clock) })
+}
+
+pub(super) fn break_to_log(claim: &Break, stamp: Stamp) -> log::Break {
+    let Break { resource, lease, token, reason } = claim.clone();
+    log::Break { term: stamp.term, clock: stamp.clock.0, resource, lease: lease.0, token: token.0, reason }
+}
+
+pub(super) fn break_from_log(claim: log::Break) -> (Break, Stamp) {
+    let log::Break { term, clock, resource, lease, token, reason } = claim;
+    (
+        Break { resource, lease: LeaseId(lease), token: Revision(token), reason },
+        Stamp { term, clock: Nanos(clock) },
+    )
 }
 
 pub(super) fn batch_to_log(batch: &ProposalId) -> log::Batch {
@@ -406,6 +456,8 @@ pub(super) fn txn_to_log(txn: &Txn) -> log::Txn {
         compare: txn.compare.iter().map(compare_to_log).collect(),
         success: txn.success.iter().map(op_to_log).collect(),
         failure: txn.failure.iter().map(op_to_log).collect(),
+        term: 0,
+        clock: 0,
     }
 }
 

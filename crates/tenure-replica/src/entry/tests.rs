@@ -1,8 +1,8 @@
 use proptest::prelude::*;
 use tenure_state::command::{
-    Access, Alarm, AlarmAction, AuthChange, Compare, CompareResult, CompareTarget, DeleteRange, LeaseDetails,
-    LeaseTerms, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort, SortOrder, SortTarget,
-    TokenHash, Txn,
+    Access, Alarm, AlarmAction, AuthChange, Break, Compare, CompareResult, CompareTarget, DeleteRange,
+    LeaseDetails, LeaseTerms, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort, SortOrder,
+    SortTarget, TokenHash, Txn,
 };
 use tenure_state::key::KeyRange;
 
@@ -72,7 +72,10 @@ fn compare() -> impl Strategy<Value = Compare> {
         CompareResult::Less,
         CompareResult::NotEqual,
     ]);
-    (range(), result, target).prop_map(|(range, result, target)| Compare { range, result, target })
+    prop_oneof![
+        9 => (range(), result, target).prop_map(|(range, result, target)| Compare { range, result, target }),
+        1 => any::<[i64; 2]>().prop_map(|[id, ms]| Compare::of_lease(LeaseId(id), ms)),
+    ]
 }
 
 fn txn() -> impl Strategy<Value = Txn> {
@@ -167,11 +170,30 @@ fn new_lease() -> impl Strategy<Value = NewLease> {
             keys,
         )| {
             let (grace, lifetime) = (Nanos(grace), Nanos(lifetime));
-            let details = LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved };
+            let details = LeaseDetails {
+                holder,
+                user,
+                resource,
+                grace,
+                lifetime,
+                forget,
+                reserved,
+                ..LeaseDetails::default()
+            };
             let terms = LeaseTerms { parent: LeaseId(parent), ..LeaseTerms::new(LeaseId(id), Nanos(ttl)) };
             NewLease { terms: terms.with(details), claim, only_if_free, keys }
         },
     )
+}
+
+/// A holder-only lease, which may be that of a cache.
+fn guarded_lease() -> impl Strategy<Value = NewLease> {
+    (1..i64::MAX, i64::MIN..0, bytes()).prop_map(|(id, renewal_id, prefix)| {
+        let cache_prefix = (!prefix.is_empty()).then(|| prefix[..].into());
+        let details =
+            LeaseDetails { renewal_id: LeaseId(renewal_id), cache_prefix, ..LeaseDetails::default() };
+        NewLease::new(LeaseTerms::new(LeaseId(id), Nanos::from_secs(2)).with(details))
+    })
 }
 
 fn write() -> impl Strategy<Value = Write> {
@@ -199,6 +221,16 @@ fn write() -> impl Strategy<Value = Write> {
             Write::renew(Renewal { ids, ttl: ttl.map(Nanos), at_least: Nanos(at_least) })
         }),
         (ids(), any::<String>()).prop_map(|(ids, reason)| Write::RevokeAll { ids, reason }),
+        guarded_lease().prop_map(|lease| Write::grant_all(vec![lease])),
+        (ids(), any::<String>(), ids()).prop_map(|(ids, reason, renewal_ids)| Write::Release {
+            ids,
+            reason,
+            renewal_ids
+        }),
+        (bytes(), any::<[i64; 2]>(), any::<String>()).prop_map(|(resource, [lease, token], reason)| {
+            Write::Break(Break { resource, lease: LeaseId(lease), token: Revision(token), reason })
+        }),
+        (bytes(), any::<bool>()).prop_map(|(prefix, is_allowed)| Write::AllowCaches { prefix, is_allowed }),
         (action, any::<u64>(), alarm).prop_map(|(action, member, alarm)| Write::Alarm {
             action,
             member: MemberId(member),
@@ -218,7 +250,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => (0..9_u32).prop_map(|format| Command::UseFormat { format }),
+        1 => (0..10_u32).prop_map(|format| Command::UseFormat { format }),
         1 => any::<bool>().prop_map(|forced| Command::Jump { forced }),
     ]
 }
@@ -226,7 +258,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: BOUNDED_FORMAT.. } => BOUNDED_FORMAT,
+        Command::UseFormat { format: STRICT_FORMAT.. } => STRICT_FORMAT,
+        Command::UseFormat { format: BOUNDED_FORMAT } => BOUNDED_FORMAT,
         Command::UseFormat { format: RESERVED_FORMAT } => RESERVED_FORMAT,
         Command::UseFormat { .. } => LEASES_FORMAT,
         Command::Write(write) => format_of_write(write, user),
@@ -260,21 +293,29 @@ proptest! {
                 | Write::GrantAll(_)
                 | Write::Renew(_)
                 | Write::RevokeAll { .. }
+                | Write::Release { .. }
+                | Write::Break(_)
                 | Write::Auth(_),
             )
             | Command::LeaseStep(_) => Some(Stamp { term, clock: Nanos(clock) }),
+            Command::Write(Write::Txn(txn)) if txn.compares_lease() => Some(Stamp { term, clock: Nanos(clock) }),
             Command::TakeOver { .. } => Some(Stamp { term, clock: Nanos::ZERO }),
             _ => None,
         };
         let batches = if matches!(command, Command::LeaseStep(_)) { batches } else { Vec::new() };
-        let ends_leases = matches!(command, Command::Write(Write::Revoke { .. }) | Command::LeaseStep(_));
+        let ends_leases = matches!(
+            command,
+            Command::Write(Write::Revoke { .. } | Write::Release { .. } | Write::AllowCaches { .. }) | Command::LeaseStep(_)
+        );
         let jumps = matches!(command, Command::Jump { .. });
-        let is_dated = ends_leases || jumps || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
+        let grants = matches!(command, Command::Write(Write::GrantAll(_)));
+        let is_dated = ends_leases || jumps || grants || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
         let unix_ms = if is_dated { unix_ms } else { 0 };
         let format = format_of_command(&command, user.as_ref());
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches };
         let data = proposal.encode();
         let version = match format {
+            STRICT_FORMAT => STRICT,
             BOUNDED_FORMAT => BOUNDING,
             RESERVED_FORMAT => RESERVING,
             AUTH_FORMAT => NAMED,
@@ -332,6 +373,15 @@ fn entries_with_a_user_have_these_bytes() {
     let command = Write::Auth(AuthChange::AddRole { name: "staff".into() }).into();
     let add = Proposal { user: None, command, ..named };
     assert_eq!(add.encode(), [&numbers(3, 16)[..], &[0; 8], b"\0", b"\x42\x07\x0a\x05staff"].concat());
+}
+
+/// Its stamp would be of term 0, so it would be refused, although older members have applied it.
+#[test]
+fn a_comparison_of_a_lease_in_an_entry_of_an_older_version_has_no_stamp() {
+    let txn = Txn { compare: vec![Compare::of_lease(LeaseId(7), 0)], ..Txn::default() };
+    let data = Proposal::new(Command::Nothing).frame(Kind::Txn, &convert::txn_to_log(&txn));
+    assert_eq!(format_of(&data), OLDEST);
+    assert_eq!(Proposal::decode(data), Ok(Proposal::new(Write::txn(txn))));
 }
 
 #[test]

@@ -155,7 +155,7 @@ impl Leases {
     fn look_up(ids: &[LeaseId], view: &View<'_>) -> Leases {
         let mut leases = Leases { wait_max: WAIT_MAX, are_due: true, is_repeated: false, is_late: false };
         for id in ids {
-            let Some(lease) = view.state.lease_timing(*id) else {
+            let Some(lease) = view.state.lease_timing(view.state.resolve_renewal(*id)) else {
                 leases.are_due = false;
                 continue;
             };

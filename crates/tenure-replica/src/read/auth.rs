@@ -19,6 +19,7 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
         | Read::Leases
         | Read::LeaseTable(_)
         | Read::Queues(_)
+        | Read::CachePrefixes
         | Read::LeaseChanges { .. } => state.may_connect(user),
         Read::HashKv { .. } | Read::Fingerprint => state.may_administer(user),
         Read::Auth(read) => match read {

@@ -1,4 +1,4 @@
-//! Knows which leases are late or pending, so that counts and filters by state do not read all leases.
+//! Knows which leases are late, pending or waiting, so that counts and filters by state do not read all leases.
 //!
 //! The first read builds it. After that, entries only mark leases and queues as stale, and the next read looks at these. It does so in a
 //! *round*, which covers what was stale when it began. So a read finishes even if writes never stop.
@@ -18,6 +18,7 @@ use tenure_state::lease::Group;
 use tenure_state::record::Record;
 
 use super::PAGE;
+use super::holders::{Holding, Stale};
 use crate::effect::LiveCounts;
 use crate::input::LeaseState;
 
@@ -36,6 +37,7 @@ pub(super) struct Census {
     late: BTreeSet<LeaseId>,
     /// Without those that are also late.
     pending: BTreeSet<LeaseId>,
+    holding: Holding,
     /// What the next round must look at, and its lease clock. `None` until a read asks for the first round.
     next: Option<Round>,
     round: Option<Round>,
@@ -67,6 +69,7 @@ struct Round {
     groups: Vec<(Group<'static>, Option<LeaseId>)>,
     queues: BTreeSet<Bytes>,
     reading: Option<Reading>,
+    locks: Stale,
 }
 
 /// A queue of which a part was read.
@@ -79,7 +82,8 @@ struct Reading {
 impl Census {
     /// Returns the number of a round that covers all changes so far, and has at least this lease clock.
     pub(super) fn ask(&mut self, clock: Nanos) -> u64 {
-        let first = || Round { groups: vec![(Group::LateOrPending, None)], ..Round::default() };
+        let first =
+            || Round { groups: vec![(Group::LateOrPending, None)], locks: Stale::all(), ..Round::default() };
         let next = self.next.get_or_insert_with(first);
         next.clock = next.clock.max(clock);
         self.finished_count + 1 + u64::from(self.round.is_some())
@@ -95,7 +99,12 @@ impl Census {
 
     pub(super) fn counts(&self, state: &State) -> LiveCounts {
         let (pending, late) = (self.pending.len(), self.late.len());
-        LiveCounts { active: state.lease_count() - pending - late, pending, late }
+        LiveCounts {
+            active: state.lease_count() - pending - late,
+            pending,
+            late,
+            waiting: self.holding.waiting_count(state),
+        }
     }
 
     /// The lease must exist.
@@ -107,6 +116,10 @@ impl Census {
         }
     }
 
+    pub(super) fn is_waiting(&self, state: &State, id: LeaseId) -> bool {
+        self.holding.is_waiting(state, id)
+    }
+
     pub(super) fn late(&self) -> &BTreeSet<LeaseId> {
         &self.late
     }
@@ -116,7 +129,7 @@ impl Census {
     }
 
     /// These changes were applied.
-    pub(super) fn note(&mut self, changes: &[Change]) {
+    pub(super) fn note(&mut self, state: &State, changes: &[Change]) {
         let Some(mut next) = self.next.take() else { return };
         for change in changes {
             match change {
@@ -133,6 +146,7 @@ impl Census {
                         last.map(|(resource, _)| resource)
                     };
                     next.queues.extend(resources_above(&record.key, last_up_to).cloned());
+                    self.holding.note(state, &record.key, &mut next.locks);
                 }
                 _ => {}
             }
@@ -182,7 +196,7 @@ impl Census {
                 round.queues.pop_first().map(|resource| Reading { resource, next: None, oldest: None })
             }) {
                 round.reading = self.read_queue(state, reading, looks);
-            } else {
+            } else if !self.holding.advance(state, &mut round.locks, looks) {
                 self.finished_count += 1;
                 return;
             }

@@ -118,17 +118,19 @@ impl EndedRead {
         let LeaseQuery { resource, holder, holder_prefix, key_prefix, parent, with_claims, .. } = &self.query;
         let EndedLease { terms, keys, .. } = lease;
         let mut names = keys.iter().map(|key| &key.key);
+        let broken = terms.details().broken.as_ref();
         // A match would reveal the holder or the parent of a hidden lease.
         let is_found_if_hidden = holder.is_empty()
             && holder_prefix.is_empty()
             && parent.is_none()
-            && !(self.ids.is_empty() && keys.is_empty());
+            && !(self.ids.is_empty() && keys.is_empty() && broken.is_none());
         (!is_hidden || is_found_if_hidden)
             && (holder.is_empty() || terms.details().holder == *holder)
             && terms.details().holder.starts_with(holder_prefix)
             && self.query.state.is_none_or(|state| state == LeaseState::of_ended(lease))
             && (parent.is_none() || self.is_below(state, terms.parent, *parent))
             && (resource.is_empty()
+                || broken.is_some_and(|broken| broken.resource == *resource)
                 || (terms.details().resource == *resource
                     && state.sees_claim(self.user.as_deref(), terms, resource))
                 || names.clone().any(|key| resource_of(key, terms.id).as_ref() == Some(resource)))

@@ -133,3 +133,14 @@ pub(super) fn time_to_live(
 fn remaining(row: &LeaseRow, clock: Nanos) -> Nanos {
     row.usable_until().saturating_sub(clock).min(row.terms.ttl)
 }
+
+/// The prefixes that allow strict caches, and that a user may read.
+pub(super) fn cache_prefixes(state: &State, user: Option<&str>) -> Answer {
+    let allowed = state
+        .cache_prefixes()
+        .iter()
+        .filter(|known| known.is_allowed && state.sees_prefix(user, &known.prefix));
+    Answer::CachePrefixes(
+        allowed.map(|known| (known.clone(), state.caches_of(&known.prefix).len())).collect(),
+    )
+}

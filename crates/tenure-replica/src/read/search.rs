@@ -98,8 +98,18 @@ impl Search {
 
     pub(super) fn restart(&mut self) {
         let LeaseQuery {
-            resource, holder, holder_prefix, key_prefix, parent, with_claims, state, after, ..
+            resource,
+            holder,
+            holder_prefix,
+            key_prefix,
+            parent,
+            with_claims,
+            waiting,
+            state,
+            after,
+            ..
         } = &self.query;
+        let with_claims = *with_claims || *waiting;
         let sorted = |sorted| Source::Sorted(sorted, after.map(|after| LeaseId(after.rank)));
         self.found.clear();
         self.sources = if !resource.is_empty() {
@@ -261,6 +271,7 @@ impl Search {
     fn consider(&mut self, state: &State, census: &Census, rank: i64, id: LeaseId) {
         if self.has_room_for(rank, id)
             && self.query.state.is_none_or(|wanted| wanted == census.state_of(id))
+            && (!self.query.waiting || census.is_waiting(state, id))
             && self.is_wanted(state, id)
         {
             self.found.insert(Found { rank, id });

@@ -18,6 +18,7 @@ use tenure_state::refusal::Refusal;
 
 use super::PAGE;
 use super::census::Census;
+use super::holders::Holders;
 use super::search::Search;
 use crate::effect::{Claim, LeaseInfo, LeasePage};
 use crate::input::{BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX, PageEnd};
@@ -59,6 +60,7 @@ struct Queue {
     places: Vec<QueuedClaim>,
     /// The key to continue with.
     next: Option<Bytes>,
+    holders: Holders,
 }
 
 /// The place of a claim. Keys that were created together are in the order of their names, as for etcd's clients.
@@ -93,7 +95,7 @@ impl TableRead {
     }
 
     pub(super) fn needs_census(&self) -> bool {
-        self.search.query.counts || self.search.query.state.is_some()
+        self.search.query.counts || self.search.query.waiting || self.search.query.state.is_some()
     }
 
     /// Starts again with the current state.
@@ -142,6 +144,7 @@ impl TableRead {
                 self.page.live.retain(|lease| {
                     (is_atomic || lives(&lease.row))
                         && !(query.with_claims && lease.claims.is_empty())
+                        && (!query.waiting || lease.is_waiting)
                         && query.state.is_none_or(|state| state == lease.state(clock))
                 });
                 return Some(std::mem::take(&mut self.page));
@@ -191,12 +194,24 @@ impl TableRead {
             // Its parent is not shown, so it has the TTL that counts for it, as in etcd's API.
             row.terms.ttl = timing.terms.ttl;
         }
+        state.hide_broken(self.search.user.as_deref(), &mut row.terms);
         self.bytes += row.terms.details().holder.len();
         let claims_omitted = self.search.query.is_brief && state.lease_claim_count(id) > BRIEF_CLAIMS_MAX;
         let chosen = claims_omitted.then(|| brief_claims(&self.search.query, &row.terms));
         let (usable_until, key_count) = (timing.usable_until(), state.lease_key_count(id));
-        let (claims, keys) = (Vec::new(), Vec::new());
-        self.page.live.push(LeaseInfo { place, row, usable_until, claims, claims_omitted, key_count, keys });
+        let cached =
+            row.terms.details().cache_prefix.as_deref().and_then(|prefix| state.cache_prefix(prefix));
+        self.page.live.push(LeaseInfo {
+            place,
+            cache_revision: cached.map_or(Revision::ZERO, |prefix| prefix.changed),
+            row,
+            usable_until,
+            claims: Vec::new(),
+            claims_omitted,
+            is_waiting: false,
+            key_count,
+            keys: Vec::new(),
+        });
         match chosen {
             Some(keys) => self.add_claims(state, &keys, looks),
             None => self.rest = (key_count > 0).then_some(None),
@@ -222,7 +237,7 @@ impl TableRead {
     fn add_claims(&mut self, state: &State, keys: &[Bytes], looks: &mut usize) {
         *looks = looks.saturating_sub(keys.len());
         let lease = self.page.live.len() - 1;
-        let LeaseInfo { row, claims, .. } = &mut self.page.live[lease];
+        let LeaseInfo { row, claims, claims_omitted, is_waiting, .. } = &mut self.page.live[lease];
         for key in keys {
             let Some(resource) = resource_of(key, row.terms.id) else { continue };
             // Claims that are newer than the revision of the page are left out.
@@ -233,20 +248,24 @@ impl TableRead {
             self.queues.entry(resource.clone()).or_default().places.push(place);
             self.bytes += NAME_OVERHEAD_BYTES + resource.len();
             claims.push(Claim { resource, token, ahead: 0 });
+            // Until it is found among the holders.
+            *is_waiting = !*claims_omitted;
         }
     }
 
     /// Counts how many keys are ahead of the claims on a resource. The queue may be much longer than the page.
     fn count(&mut self, state: &State, looks: &mut usize) -> Result<(), Refusal> {
         let Some(mut entry) = self.queues.first_entry() else { return Ok(()) };
-        let range = queue_of(entry.key());
-        let Queue { places, next } = entry.get_mut();
+        let resource = entry.key().clone();
+        let range = queue_of(&resource);
+        let Queue { places, next, holders } = entry.get_mut();
         if next.is_none() {
             places.sort_unstable_by(|a, b| (a.token, &a.key).cmp(&(b.token, &b.key)));
         }
         let page = state.range_page(&range, next.as_ref(), self.at, PAGE.records)?;
         *looks = looks.saturating_sub(page.looks + 1);
         for record in page.records {
+            holders.add(&resource, &record);
             let is_ahead = |place: &QueuedClaim| (place.token, &place.key) <= (record.create, &record.key);
             let behind = places.partition_point(is_ahead);
             if let Some(place) = places.get_mut(behind) {
@@ -255,10 +274,14 @@ impl TableRead {
         }
         *next = page.next;
         if next.is_none() {
+            let Queue { places, holders, .. } = entry.remove();
+            let holders: BTreeSet<LeaseId> = holders.finish(state, &resource, self.at).into_iter().collect();
             let mut ahead = 0;
-            for QueuedClaim { between, lease, claim, .. } in entry.remove().places {
+            for QueuedClaim { between, lease, claim, .. } in places {
                 ahead += between;
-                self.page.live[lease].claims[claim].ahead = ahead;
+                let lease = &mut self.page.live[lease];
+                lease.claims[claim].ahead = ahead;
+                lease.is_waiting &= !holders.contains(&lease.row.terms.id);
             }
         }
         Ok(())

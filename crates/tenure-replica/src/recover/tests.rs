@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tenure_state::KEPT_MAX;
 use tenure_state::applied::{AuthSettings, Change, Meta, Progress};
-use tenure_state::command::{Command, Entry, LEASES_FORMAT, LeaseTerms, NewLease};
+use tenure_state::command::{
+    Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, NewLease, STRICT_FORMAT, Stamp,
+};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
+use tenure_state::{ARCHIVED_MAX, KEPT_MAX};
 
 use super::*;
 use crate::effect::Checkpoint;
@@ -34,6 +36,7 @@ fn rows() -> Stored {
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
         pending_jump: None,
+        cache_prefixes: [].into(),
     };
     let membership = Membership { voters: vec![2], ..Membership::default() };
     let mut rows = vec![
@@ -138,6 +141,100 @@ fn ended_leases_take_a_limited_number_of_rows() {
     let loaded = load(&rows.into_iter().collect()).expect("they are sound").state;
     assert_eq!((loaded.last_ended(), loaded.digest()), (last, state.digest()));
     assert!(loaded.reaches_ended(last - KEPT_MAX as u64) && !loaded.reaches_ended(before));
+}
+
+/// A state whose rows are committed to a checkpoint, and loaded again, whenever the test says so.
+struct Checkpointed {
+    state: State,
+    merged: MergedCheckpoint,
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+impl Checkpointed {
+    fn new() -> Checkpointed {
+        let (name, peer_urls, client_urls) = Default::default();
+        let member = Member { id: MemberId(ORIGIN.member), name, peer_urls, client_urls, is_learner: false };
+        let mut merged = MergedCheckpoint::default();
+        merged.add(Checkpoint::first(vec![member.clone()]));
+        Checkpointed { state: State::first([member]), merged, rows: BTreeMap::new() }
+    }
+
+    /// Each entry is a second after the last one.
+    fn apply(&mut self, command: impl Into<Command>) {
+        let stamp = Some(Stamp { term: 1, clock: self.state.clock() + Nanos::from_secs(1) });
+        let changes = self
+            .state
+            .apply_whole(&Entry { stamp, ..Entry::new(self.state.applied() + 1, 1, command) })
+            .changes;
+        let membership = Membership::of(self.state.members());
+        self.merged.add(Checkpoint { meta: self.state.meta(), term: 1, membership, changes });
+    }
+
+    /// Grants a lease with each of these keys, and lets them expire.
+    fn expire(&mut self, keys: impl IntoIterator<Item = Vec<String>>) {
+        let lease = |(id, keys): (i64, Vec<String>)| NewLease {
+            keys: keys.into_iter().map(|key| (key.into(), "".into())).collect(),
+            ..NewLease::new(LeaseTerms::new(LeaseId(id), Nanos(1)))
+        };
+        self.apply(Write::grant_all((1..).zip(keys).map(lease).collect()));
+        self.apply(Command::LeaseStep(LeaseStep { renew: Vec::new(), limit: u32::MAX, may_expire: true }));
+    }
+
+    fn reload(&mut self) {
+        let merged = std::mem::take(&mut self.merged);
+        for (key, value) in merged.rows(ORIGIN) {
+            match value {
+                Some(value) => self.rows.insert(key.to_vec(), value),
+                None => self.rows.remove(&key[..]),
+            };
+        }
+        self.rows.remove(&RowKey::Head.encode()[..]);
+        self.rows.insert(RowKey::Head.encode().to_vec(), merged.head(self.rows.len() as u64 + 1));
+        let loaded = load(&self.rows.clone().into_iter().collect()).expect("they are sound").state;
+        assert_eq!(loaded.fingerprint(), self.state.fingerprint());
+        self.state = loaded;
+    }
+
+    /// The items of the overrides before this number, newest first.
+    fn items_before(&self, number: u64) -> Vec<String> {
+        let overrides = self.state.ended_before(number).filter_map(|kept| kept.lease.expired_override());
+        overrides.map(|(_, item)| String::from_utf8_lossy(item).into_owned()).collect()
+    }
+}
+
+#[test]
+fn only_newer_overrides_push_expired_overrides_out_of_the_history() {
+    let mut store = Checkpointed::new();
+    store.apply(Command::UseFormat { format: STRICT_FORMAT });
+    let key = |item: &str| format!("/config-overrides/app/{item}");
+    let revoked = NewLease {
+        keys: vec![(key("revoked").into(), "".into())],
+        ..NewLease::new(LeaseTerms::new(LeaseId(1), Nanos(1)))
+    };
+    store.apply(Write::grant_all(vec![revoked]));
+    store.apply(Write::Revoke { id: LeaseId(1) });
+    let long = "x".repeat(400);
+    store.expire([
+        vec![key("first")],
+        vec![key(&format!(".new/{long}")), key(&long)],
+        vec!["other".to_owned()],
+    ]);
+    let numbers_end = store.state.last_ended() + 1;
+    store.expire((1..ARCHIVED_MAX).map(|number| vec![key(&number.to_string())]));
+    store.expire(vec![Vec::new(); KEPT_MAX - ARCHIVED_MAX + 1]);
+    store.reload();
+    assert!(!store.state.reaches_ended(numbers_end - 2));
+    assert_eq!(
+        (store.state.ended_before(numbers_end).count(), store.items_before(numbers_end)),
+        (2, vec![long.clone(), "first".into()])
+    );
+
+    store.expire(vec![Vec::new(); ARCHIVED_MAX]);
+    store.reload();
+    store.state.assert_invariants();
+    assert_eq!(store.items_before(numbers_end), [long]);
+    assert_eq!(store.items_before(u64::MAX).len(), ARCHIVED_MAX);
+    assert_eq!(store.state.ended_before(u64::MAX).count(), KEPT_MAX + ARCHIVED_MAX);
 }
 
 #[test]

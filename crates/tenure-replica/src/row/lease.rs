@@ -1,8 +1,9 @@
-//! The rows of leases that exist and that ended.
+//! The rows of leases that exist and that ended, and the prefixes of caches.
 
 use bytes::Bytes;
 use tenure_state::applied::{EndCause, EndedKey, EndedLease, LeaseRow};
-use tenure_state::command::{LeaseDetails, LeaseTerms};
+use tenure_state::caches::CachePrefix;
+use tenure_state::command::{Broken, LeaseDetails, LeaseTerms};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 
 use super::parts::{Content, put_bytes, put_i64, put_text, put_u32, put_u64};
@@ -10,6 +11,10 @@ use super::parts::{Content, put_bytes, put_i64, put_text, put_u32, put_u64};
 /// The flags in the details of a lease.
 const FORGET: u8 = 1;
 const RESERVED: u8 = 2;
+/// Each of these says that its field follows the resource.
+const HOLDER_ONLY: u8 = 4;
+const CACHE: u8 = 8;
+const BROKEN: u8 = 16;
 /// A flag in the cause of an end: the name of a user follows the reason.
 const BY_USER: u8 = 0x80;
 
@@ -32,13 +37,51 @@ pub(super) fn put_lease(out: &mut Vec<u8>, row: &LeaseRow) {
 }
 
 fn put_details(out: &mut Vec<u8>, details: &LeaseDetails) {
-    let LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } = details;
+    let LeaseDetails {
+        holder,
+        user,
+        resource,
+        grace,
+        lifetime,
+        forget,
+        reserved,
+        renewal_id,
+        cache_prefix,
+        broken,
+    } = details;
     put_u64(out, grace.0);
     put_u64(out, lifetime.0);
-    out.push(flag_if(*forget, FORGET) | flag_if(*reserved, RESERVED));
+    out.push(
+        flag_if(*forget, FORGET)
+            | flag_if(*reserved, RESERVED)
+            | flag_if(details.is_holder_only(), HOLDER_ONLY)
+            | flag_if(cache_prefix.is_some(), CACHE)
+            | flag_if(broken.is_some(), BROKEN),
+    );
     put_text(out, holder);
     put_text(out, user);
     put_bytes(out, resource);
+    if details.is_holder_only() {
+        put_i64(out, renewal_id.0);
+    }
+    if let Some(prefix) = cache_prefix {
+        put_bytes(out, prefix);
+    }
+    if let Some(Broken { resource, token, reason, by, at }) = broken.as_deref() {
+        put_bytes(out, resource);
+        put_i64(out, token.0);
+        put_text(out, reason);
+        put_text(out, by);
+        put_u64(out, at.0);
+    }
+}
+
+pub(super) fn put_cache_prefix(out: &mut Vec<u8>, prefix: &CachePrefix) {
+    let CachePrefix { prefix, is_allowed, changed, revoked_until } = prefix;
+    put_bytes(out, prefix);
+    out.push(u8::from(*is_allowed));
+    put_i64(out, changed.0);
+    put_u64(out, revoked_until.0);
 }
 
 pub(super) fn put_ended(out: &mut Vec<u8>, lease: &EndedLease) {
@@ -73,6 +116,7 @@ pub(super) fn put_ended(out: &mut Vec<u8>, lease: &EndedLease) {
         EndCause::Revoked { reason } => (3, &**reason),
         EndCause::ParentExpired => (4, ""),
         EndCause::ParentRevoked => (5, ""),
+        EndCause::Released { reason } => (6, &**reason),
     };
     out.push(cause | flag_if(revoked_by.is_some(), BY_USER));
     put_text(out, reason);
@@ -99,7 +143,9 @@ impl Content<'_> {
 
     fn details(&mut self) -> Option<LeaseDetails> {
         let [grace, lifetime] = [self.u64()?, self.u64()?].map(Nanos);
-        let [flags] = self.number::<1>().filter(|[flags]| flags & !(FORGET | RESERVED) == 0)?;
+        let [flags] = self
+            .number::<1>()
+            .filter(|[flags]| flags & !(FORGET | RESERVED | HOLDER_ONLY | CACHE | BROKEN) == 0)?;
         Some(LeaseDetails {
             grace,
             lifetime,
@@ -108,6 +154,32 @@ impl Content<'_> {
             holder: self.text()?,
             user: self.text()?,
             resource: Bytes::copy_from_slice(self.bytes()?),
+            renewal_id: if flags & HOLDER_ONLY == 0 {
+                LeaseId::NONE
+            } else {
+                LeaseId(self.i64().filter(|id| *id != 0)?)
+            },
+            cache_prefix: if flags & CACHE == 0 { None } else { Some(self.bytes()?.into()) },
+            broken: if flags & BROKEN == 0 { None } else { Some(self.broken()?.into()) },
+        })
+    }
+
+    fn broken(&mut self) -> Option<Broken> {
+        Some(Broken {
+            resource: Bytes::copy_from_slice(self.bytes()?),
+            token: Revision(self.signed_count()?),
+            reason: self.text()?,
+            by: self.text()?,
+            at: Nanos(self.u64()?),
+        })
+    }
+
+    pub(super) fn cache_prefix(&mut self) -> Option<CachePrefix> {
+        Some(CachePrefix {
+            prefix: Bytes::copy_from_slice(self.bytes()?),
+            is_allowed: self.flag()?,
+            changed: Revision(self.signed_count()?),
+            revoked_until: Nanos(self.u64()?),
         })
     }
 
@@ -124,6 +196,7 @@ impl Content<'_> {
         let revoked_by = if cause & BY_USER == 0 { None } else { Some(self.text()?.into()) };
         let cause = match cause & !BY_USER {
             3 => EndCause::Revoked { reason: reason.into() },
+            6 => EndCause::Released { reason: reason.into() },
             _ if !reason.is_empty() => return None,
             1 => EndCause::NotRenewed,
             2 => EndCause::LifetimeOver,

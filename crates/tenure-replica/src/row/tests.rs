@@ -7,7 +7,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tenure_state::State;
 use tenure_state::applied::{EndCause, EndedKey};
-use tenure_state::command::{AUTH_FORMAT, Access, LeaseDetails, LeaseTerms, PasswordHash, TokenHash};
+use tenure_state::caches::CachePrefix;
+use tenure_state::command::{AUTH_FORMAT, Access, Broken, LeaseDetails, LeaseTerms, PasswordHash, TokenHash};
 use tenure_state::ids::Nanos;
 use tenure_state::key::KeyRange;
 
@@ -45,21 +46,38 @@ prop_compose! {
 prop_compose! {
     fn details()(
         texts: [String; 2], resource in bytes(0..20), times: [u64; 2], forget: bool, reserved: bool, any: bool,
+        renewal_id: Option<i64>, prefix in prop::option::of(bytes(1..20)), broken in prop::option::of(broken()),
     ) -> LeaseDetails {
         let ([holder, user], [grace, lifetime]) = (texts, times.map(Nanos));
-        if any { LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved } } else { LeaseDetails::default() }
+        let renewal_id = renewal_id.map_or(LeaseId::NONE, LeaseId);
+        let (cache_prefix, broken) = (prefix.map(|prefix| prefix[..].into()), broken.map(Arc::new));
+        let details = LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved, renewal_id, cache_prefix, broken };
+        if any { details } else { LeaseDetails::default() }
+    }
+}
+
+prop_compose! {
+    fn broken()(resource in bytes(0..20), token in count(), reason: String, by: String, at: u64) -> Broken {
+        Broken { resource, token: Revision(token), reason, by, at: Nanos(at) }
+    }
+}
+
+prop_compose! {
+    fn cache_prefix()(prefix in bytes(1..20), is_allowed: bool, changed in count(), until: u64) -> CachePrefix {
+        CachePrefix { prefix, is_allowed, changed: Revision(changed), revoked_until: Nanos(until) }
     }
 }
 
 prop_compose! {
     fn ended()(
-        row in lease(), number in 0..=COUNT_MAX, ended_at: u64, revision in count(), cause in 0..5_usize,
+        row in lease(), number in 0..=COUNT_MAX, ended_at: u64, revision in count(), cause in 0..6_usize,
         reason: String, numbers: [u64; 3], keys in prop::collection::vec((bytes(0..20), count()), 0..3),
     ) -> EndedLease {
         let causes = [
             EndCause::NotRenewed,
             EndCause::LifetimeOver,
-            EndCause::Revoked { reason: reason.into() },
+            EndCause::Revoked { reason: reason.as_str().into() },
+            EndCause::Released { reason: reason.into() },
             EndCause::ParentExpired,
             EndCause::ParentRevoked,
         ];
@@ -88,6 +106,7 @@ prop_compose! {
         revision in count(), compacted in count(), scrubbed in at(),
         alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..5_u32,
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
+        cache_prefixes in prop::collection::vec(cache_prefix(), 0..3),
     ) -> Head {
         let ([row_count, clock], [term, applied]) = (numbers, counts);
         let alarm = |kind| [Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged, Alarm::Quota][kind];
@@ -102,6 +121,7 @@ prop_compose! {
             led_since: Nanos(if format > 0 { clock } else { 0 }),
             auth: AuthSettings { enabled, revision: auth_revision },
             pending_jump: compact.map(|compact| Jump { compact }),
+            cache_prefixes: cache_prefixes.into(),
         };
         Head { meta, term, row_count }
     }
@@ -165,6 +185,8 @@ fn stored() -> impl Strategy<Value = (Vec<u8>, Vec<u8>, Row)> {
         ended().prop_map(move |lease| {
             change(Change::LeaseEnded(Arc::new(lease.clone())), Row::LeaseEnded(lease))
         }),
+        ended()
+            .prop_map(move |lease| change(Change::Archived(Arc::new(lease.clone())), Row::Archived(lease))),
         member().prop_map(move |member| change(Change::Member(member.clone()), Row::Member(member))),
         any::<u64>()
             .prop_map(move |id| { change(Change::MemberGone(MemberId(id)), Row::MemberGone(MemberId(id))) }),
@@ -198,6 +220,7 @@ fn key() -> impl Strategy<Value = RowKey> {
         any::<u32>().prop_map(RowKey::LeaseEnded),
         any::<u64>().prop_map(RowKey::User),
         any::<u64>().prop_map(RowKey::Role),
+        any::<u64>().prop_map(RowKey::Archived),
     ]
 }
 
@@ -271,7 +294,35 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     meta.pending_jump = Some(Jump { compact: true });
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 4 * 9 + 4, 4));
     assert_eq!(format_of(&Meta { format: RESERVED_FORMAT, ..meta.clone() }), 5);
-    assert_eq!(format_of(&Meta { format: BOUNDED_FORMAT, ..meta }), 6);
+    assert_eq!(format_of(&Meta { format: BOUNDED_FORMAT, ..meta.clone() }), 6);
+    assert_eq!(format_of(&Meta { format: STRICT_FORMAT, ..meta }), 7);
+}
+
+/// Released versions read these bytes, so they can never change.
+#[test]
+fn the_details_of_a_lease_have_these_bytes() {
+    let (key, plain_len) = (RowKey::Lease(LeaseId(5)).encode(), 5 * 8 + 4);
+    let content = |details: &LeaseDetails| {
+        let row = lease_of(details.clone());
+        let value = encode_change(&Change::Lease(row.clone())).expect("it is no deletion");
+        assert_eq!(decode(&key, &value), Ok(Row::Lease(row)));
+        unseal(&key, &value).expect("its checksum is right")[plain_len..].to_vec()
+    };
+    let (times, texts) = (&[0; 16][..], &b"\x01\0\0\0h\0\0\0\0\x01\0\0\0r"[..]);
+    let old =
+        LeaseDetails { holder: "h".into(), resource: "r".into(), reserved: true, ..LeaseDetails::default() };
+    assert_eq!(content(&old), [times, &[2], texts].concat(), "as in format 6");
+    let broken =
+        Broken { resource: "b".into(), token: Revision(3), reason: "x".into(), by: "y".into(), at: Nanos(4) };
+    let new = LeaseDetails {
+        renewal_id: LeaseId(9),
+        cache_prefix: Some(b"p"[..].into()),
+        broken: Some(broken.into()),
+        ..old
+    };
+    let [id, token, at] = [9_u64, 3, 4].map(u64::to_le_bytes);
+    let rest = [&id[..], b"\x01\0\0\0p\x01\0\0\0b", &token, b"\x01\0\0\0x\x01\0\0\0y", &at].concat();
+    assert_eq!(content(&new), [times, &[30], texts, &rest].concat());
 }
 
 fn lease_of(details: LeaseDetails) -> LeaseRow {
@@ -327,6 +378,7 @@ fn numbers_that_no_log_gets_to_are_refused() {
             led_since: Nanos::ZERO,
             auth: AuthSettings::default(),
             pending_jump: None,
+            cache_prefixes: [].into(),
         };
         decode(&RowKey::Head.encode(), &encode_head(&Head { meta, term, row_count: u64::MAX }))
     };

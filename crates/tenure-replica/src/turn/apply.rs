@@ -8,13 +8,23 @@ use tenure_state::ids::Nanos;
 use tenure_state::ids::Revision;
 use tenure_state::refusal::Refusal;
 
+use crate::cache_waits::{Awaited, Response};
 use crate::commit::{Kind, Outcome, Running};
 use crate::effect::{Answer, Checkpoint, Effect, Failure, Halt};
 use crate::entry::Reconfig;
 use crate::ids::ProposalId;
 use crate::lookahead::Lookahead;
+use crate::membership::others;
+use crate::message::Message;
 use crate::proposals::Pending;
 use crate::{Replica, watch};
+
+/// What was true right after an entry. The state may be further by now.
+struct After {
+    revision: Revision,
+    denial: Option<Denial>,
+    awaited: Awaited,
+}
 
 impl Replica {
     /// Applies as many entries as a turn may.
@@ -30,12 +40,18 @@ impl Replica {
         self.applying.store(applied_before + 1, Ordering::Relaxed);
         self.commits.apply(&mut self.state, |state, running, applied| {
             self.divergence.applied(state);
-            done.push((running, applied, state.revision(), state.take_denial()));
+            let is_awaited = !applied.awaited.is_empty() && self.proposals.is_own(running.origin);
+            let awaited = if is_awaited { Awaited::of(applied.awaited, state) } else { Awaited::default() };
+            done.push((
+                running,
+                applied,
+                After { revision: state.revision(), denial: state.take_denial(), awaited },
+            ));
             self.applying.store(state.applied() + 1, Ordering::Relaxed);
         });
         self.applying.store(0, Ordering::Relaxed);
         self.with_divergence(now, |divergence, view, requests| divergence.send_taken(view, requests));
-        for (running, mut applied, revision, denial) in done {
+        for (running, mut applied, after) in done {
             let op = self.counters.applied(&running, &applied, self.role.is_leader);
             self.counters.count_lateness(&applied.ended, self.state.clock(), self.lease_steps.lost());
             self.applied_ops.extend(op);
@@ -46,7 +62,7 @@ impl Replica {
             if !applied.ended.is_empty() {
                 self.effects.push(Effect::LeasesEnded(std::mem::take(&mut applied.ended)));
             }
-            self.entry_applied(now, running, applied, revision, denial);
+            self.entry_applied(now, running, applied, after);
         }
         self.lease_changes.applying(&self.state);
         self.reads.note(&self.state, &outcome.changes);
@@ -92,16 +108,23 @@ impl Replica {
         }
     }
 
-    /// Updates the parts that an entry concerns, and answers the client that waits for it. `revision` is the one right after the entry.
-    /// The state may be further by now.
-    fn entry_applied(
-        &mut self,
-        now: Nanos,
-        running: Running,
-        applied: Applied,
-        revision: Revision,
-        denial: Option<Denial>,
-    ) {
+    /// Sends the confirmations of caches to the other members, and the responses that waited for caches to their clients.
+    pub(crate) fn end_cache_waits(&mut self, now: Nanos) {
+        let confirmed = self.cache_waits.take_unsent();
+        if !confirmed.is_empty() {
+            for other in others(&self.state, self.config.member).collect::<Vec<_>>() {
+                self.send(other, Message::Confirmed(confirmed.clone()));
+            }
+        }
+        for (Response { ticket, revision, answer }, wait) in self.cache_waits.turn(&self.state, now) {
+            self.answer_at(revision, ticket, answer);
+            self.effects.push(Effect::CachesAwaited(wait));
+        }
+    }
+
+    /// Updates the parts that an entry concerns, and answers the client that waits for it.
+    fn entry_applied(&mut self, now: Nanos, running: Running, applied: Applied, after: After) {
+        let After { revision, denial, awaited } = after;
         let pending = self.proposals.applied(running.origin);
         match (running.kind, &applied.reply) {
             (Kind::LeaseStep { may_expire }, Ok(Reply::LeaseStep(reply))) => {
@@ -147,6 +170,9 @@ impl Replica {
             self.old_versions.wait(ticket, applied.reply);
         } else {
             let answer = applied.reply.map(Answer::Applied).map_err(Failure::from);
+            if !awaited.is_empty() {
+                return self.cache_waits.add(Response { ticket, revision, answer }, awaited, now);
+            }
             if !matches!(running.kind, Kind::Member { change: Some(_), .. }) {
                 return self.answer_at(revision, ticket, answer);
             }

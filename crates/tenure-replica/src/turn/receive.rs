@@ -38,6 +38,9 @@ impl Replica {
                 {
                     return self.fail([ticket], Failure::OldMembers { member });
                 }
+                if self.cache_waits.is_full() && !self.state.prefixes_named(&write).is_empty() {
+                    return self.fail([ticket], Failure::TooManyRequests);
+                }
                 if matches!(write, Write::Renew(_)) {
                     // Its response may have to follow those of earlier renewals on its stream.
                     self.renewals.limit(Delay::NONE);
@@ -54,6 +57,10 @@ impl Replica {
                 let delay = Delay::of(pace, &ids, &self.delay_view(now));
                 self.renewals.add(ticket, ids, delay, only_exceptions, now);
                 self.answer_as_follower();
+            }
+            Input::Confirm { ticket, renewal_id, revision } => {
+                self.cache_waits.confirm(&self.state, renewal_id, revision, now);
+                self.answer(ticket, Ok(Answer::Confirmed));
             }
             Input::Read { ticket, read, consistency } => {
                 self.read(now, ticket, Asked { user, read }, consistency)
@@ -237,6 +244,9 @@ impl Replica {
                 Ok(end_of_log) => self.send(from, end_of_log),
                 Err(halt) => self.halt(halt),
             },
+            Message::Confirmed(confirmed) => {
+                confirmed.into_iter().for_each(|(id, revision)| self.cache_waits.heard(id, revision, now));
+            }
             Message::Memory { bytes } => self.room.announce(from, bytes),
             Message::Behind { behind } => {
                 self.slow_checkpoints.heard(from, behind);

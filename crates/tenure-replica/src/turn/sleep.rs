@@ -62,6 +62,7 @@ impl Replica {
             self.lease_steps.next_deadline(now, &self.state, &self.renewals),
             self.pauses.next_deadline(now),
             self.hub.next_deadline(),
+            self.cache_waits.next_deadline(),
             self.lease_changes.next_late().and_then(|at| self.lease_steps.when(now, at)),
             self.early_election.next_deadline(),
             self.transfer.next_deadline(),

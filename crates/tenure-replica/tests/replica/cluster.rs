@@ -1,6 +1,7 @@
 //! Tests a cluster of several members without sockets, disks or clocks.
 
 mod auth;
+mod caches;
 mod disks;
 mod divergence;
 mod formats;

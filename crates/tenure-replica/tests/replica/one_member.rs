@@ -1,5 +1,6 @@
 //! Tests a single member without sockets, disks or clocks.
 
+mod caches;
 mod lease_changes;
 mod lease_clock;
 mod lease_states;

@@ -18,7 +18,8 @@ use tonic::server::NamedService;
 use super::{errors, large};
 
 /// The generated methods whose request is a stream. Each of its messages is decoded where it arrives.
-const STREAMS: [&str; 2] = ["/etcdserverpb.Lease/LeaseKeepAlive", "/tenure.v1.Leases/KeepAlive"];
+const STREAMS: [&str; 3] =
+    ["/etcdserverpb.Lease/LeaseKeepAlive", "/tenure.v1.Leases/KeepAlive", "/tenure.v1.Caches/Confirm"];
 
 type Response = http::Response<Body>;
 

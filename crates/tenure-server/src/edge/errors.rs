@@ -2,6 +2,7 @@
 
 use tenure_replica::effect::Failure;
 use tenure_state::auth::ROW_BYTES_MAX;
+use tenure_state::caches::PREFIXES_MAX;
 use tenure_state::command::Flaw;
 use tenure_state::refusal::Refusal;
 use tenure_state::txn::KEYS_READ_MAX;
@@ -46,9 +47,11 @@ impl From<Flaw> for Invalid {
             Flaw::EmptyKey => Invalid::EmptyKey,
             Flaw::TooManyOps => Invalid::TooManyOps,
             Flaw::DuplicateKey => Invalid::DuplicateKey,
-            Flaw::RepeatedKey(_) | Flaw::NoLeaseId | Flaw::LeaseDetails | Flaw::ZeroTtl => {
-                Invalid::Other(flaw)
-            }
+            Flaw::RepeatedKey(_)
+            | Flaw::NoLeaseId
+            | Flaw::LeaseDetails
+            | Flaw::ZeroTtl
+            | Flaw::CacheTerms => Invalid::Other(flaw),
         }
     }
 }
@@ -105,6 +108,19 @@ pub(crate) fn refusal(refusal: Refusal) -> Status {
         // Only in results of tenure.v1, which have their own texts.
         Refusal::LeaseDiffers | Refusal::ClaimExists => (Code::AlreadyExists, "tenure: lease already exists"),
         Refusal::ResourceHeld => (Code::FailedPrecondition, "tenure: resource is held"),
+        Refusal::CachesNotAllowed => {
+            (Code::FailedPrecondition, "tenure: the prefix does not allow strict caches")
+        }
+        Refusal::TooManyCaches => (Code::ResourceExhausted, "tenure: too many strict caches"),
+        Refusal::TooManyCachePrefixes => {
+            let text = format!(
+                "tenure: up to {PREFIXES_MAX} prefixes can allow strict caches; disallow one that `tenure cache ls` shows"
+            );
+            return Status::new(Code::FailedPrecondition, text);
+        }
+        Refusal::CacheLease => {
+            (Code::FailedPrecondition, "tenure: the lease of a cache can have no keys and no children")
+        }
         Refusal::TxnReadsTooMuch => {
             let text = format!(
                 "tenure: a transaction that writes or is nested may compare and read up to {KEYS_READ_MAX} keys; read in a \

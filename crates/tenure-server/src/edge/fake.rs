@@ -125,6 +125,7 @@ impl Fake {
             response_memory: response_memory(),
             stream_failures: stream_failures(),
             renewers: Arc::default(),
+            hosts_answered: Arc::default(),
             auth: auth(),
             snapshots: Arc::new(Semaphore::new(4)),
         };

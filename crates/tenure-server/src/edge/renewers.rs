@@ -7,17 +7,19 @@ use std::fmt;
 use std::hash::BuildHasherDefault;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
 
 use rustc_hash::FxHasher;
-use tenure_state::ids::LeaseId;
+use tenure_state::ids::{LeaseId, Nanos};
+
+use crate::glimpse::Glimpse;
 
 /// For how many leases connections are remembered. They take about 50 bytes each.
 const LEASES_MAX: usize = 100_000;
 /// Making room looks at all leases, so it must make much room.
 const ROOM_MIN: usize = LEASES_MAX / 4;
 
-/// The client's address, as an extension of the requests that renew leases or log in. Once users must log in, all requests have it.
+/// The client's address, as an extension of the requests that renew or revoke leases, or log in. Once users must log in, all requests have
+/// it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientAddress(pub(crate) SocketAddr);
 
@@ -28,7 +30,10 @@ impl fmt::Display for ClientAddress {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Renewers(Mutex<Known>);
+pub(crate) struct Renewers {
+    known: Mutex<Known>,
+    glimpse: Arc<Glimpse>,
+}
 
 #[derive(Debug, Default)]
 struct Known {
@@ -42,13 +47,13 @@ struct Known {
 #[derive(Debug)]
 pub(crate) struct Renewer {
     pub(crate) address: SocketAddr,
-    closed: OnceLock<Instant>,
+    closed: OnceLock<Nanos>,
 }
 
 impl Renewer {
-    /// How long ago the stream was closed. `None` if it is open.
-    pub(crate) fn closed_for(&self) -> Option<Duration> {
-        self.closed.get().map(Instant::elapsed)
+    /// When the stream was closed, on the lease clock. `None` if it is open.
+    pub(crate) fn closed_at(&self) -> Option<Nanos> {
+        self.closed.get().copied()
     }
 }
 
@@ -63,6 +68,10 @@ pub(crate) struct Renewing {
 }
 
 impl Renewers {
+    pub(crate) fn new(glimpse: Arc<Glimpse>) -> Renewers {
+        Renewers { known: Mutex::default(), glimpse }
+    }
+
     /// A client starts to renew leases.
     pub(crate) fn stream(self: &Arc<Renewers>, address: Option<&ClientAddress>) -> Renewing {
         let stream = |ClientAddress(address): &ClientAddress| {
@@ -83,52 +92,69 @@ impl Renewers {
 
     fn lock(&self) -> MutexGuard<'_, Known> {
         // Each change of the map is complete, even if a thread panicked.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Known {
-    /// Forgets closed streams if there is no room. If there still is none, the lease is not noted.
-    fn note(&mut self, lease: LeaseId, stream: &Arc<Renewer>) {
+    /// Forgets closed streams if there is no room. If there still is none, the lease is not noted. Returns the earlier stream.
+    fn note(&mut self, lease: LeaseId, stream: &Arc<Renewer>) -> Option<Arc<Renewer>> {
         if self.by_lease.len() >= LEASES_MAX && self.closed >= ROOM_MIN {
             self.by_lease.retain(|_, stream| stream.closed.get().is_none());
             self.closed = 0;
         }
-        if self.by_lease.len() < LEASES_MAX || self.by_lease.contains_key(&lease) {
-            self.by_lease.insert(lease, Arc::clone(stream));
-        }
+        let has_room = self.by_lease.len() < LEASES_MAX || self.by_lease.contains_key(&lease);
+        has_room.then(|| self.by_lease.insert(lease, Arc::clone(stream))).flatten()
     }
 }
 
+/// Who has renewed a lease last. The closest comes last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RenewedBy {
+    Unknown,
+    /// Another connection from the same IP address.
+    Host,
+    /// Another stream of the same connection.
+    Connection,
+    Stream,
+}
+
 impl Renewing {
-    /// Returns whether the stream has renewed all of them before.
-    pub(crate) fn renews(&mut self, leases: &[LeaseId]) -> bool {
-        let mut are_known = true;
+    /// Returns who has renewed all of them before.
+    pub(crate) fn renews(&mut self, leases: &[LeaseId]) -> RenewedBy {
+        let mut by = RenewedBy::Stream;
         for lease in leases {
             if *lease == self.first || self.others.contains(lease) {
                 continue;
             }
-            are_known = false;
             if self.others.len() == LEASES_MAX {
+                by = RenewedBy::Unknown;
                 continue;
             }
-            if let Some(stream) = &self.stream {
-                self.renewers.lock().note(*lease, stream);
-            }
+            by = by.min(self.note(*lease));
             if self.first.is_none() {
                 self.first = *lease;
             } else {
                 self.others.insert(*lease);
             }
         }
-        are_known
+        by
+    }
+
+    fn note(&self, lease: LeaseId) -> RenewedBy {
+        let Some(stream) = &self.stream else { return RenewedBy::Unknown };
+        match self.renewers.lock().note(lease, stream) {
+            Some(earlier) if earlier.address == stream.address => RenewedBy::Connection,
+            Some(earlier) if earlier.address.ip() == stream.address.ip() => RenewedBy::Host,
+            _ => RenewedBy::Unknown,
+        }
     }
 }
 
 impl Drop for Renewing {
     fn drop(&mut self) {
         if let Some(stream) = &self.stream {
-            let _ = stream.closed.set(Instant::now());
+            let _ = stream.closed.set(self.renewers.glimpse.lease_clock());
             self.renewers.lock().closed += self.others.len() + 1;
         }
     }
@@ -146,14 +172,14 @@ mod tests {
     fn the_last_stream_of_a_lease_is_known_even_after_its_end() {
         let renewers = Arc::new(Renewers::default());
         let port = |lease| {
-            renewers.of(LeaseId(lease)).map(|stream| (stream.address.port(), stream.closed_for().is_some()))
+            renewers.of(LeaseId(lease)).map(|stream| (stream.address.port(), stream.closed_at().is_some()))
         };
         let mut one = renewers.stream(Some(&address(1)));
         one.renews(&[LeaseId(7), LeaseId(8)]);
         let mut two = renewers.stream(Some(&address(2)));
         two.renews(&[LeaseId(8)]);
-        assert!(!one.renews(&[LeaseId(8), LeaseId(9)]));
-        assert!(one.renews(&[LeaseId(7), LeaseId(9)]));
+        assert_eq!(one.renews(&[LeaseId(8), LeaseId(9)]), RenewedBy::Unknown);
+        assert_eq!(one.renews(&[LeaseId(7), LeaseId(9)]), RenewedBy::Stream);
         assert_eq!([7, 8, 9, 10].map(port), [Some((1, false)), Some((2, false)), Some((1, false)), None]);
         drop(one);
         assert_eq!([7, 8].map(port), [Some((1, true)), Some((2, false))]);

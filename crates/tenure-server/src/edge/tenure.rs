@@ -1,10 +1,12 @@
 //! `tenure.v1`: leases with all that etcd's API cannot express. [`from_proto`] checks requests, [`to_proto`] builds responses.
 
+mod caches;
 mod claim_budget;
 mod from_proto;
 pub(crate) mod fuzzed;
 mod keep_alive;
 mod old_client;
+mod secret;
 mod to_proto;
 mod watch;
 
@@ -24,11 +26,12 @@ use tenure_state::refusal::Refusal;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+pub(crate) use self::caches::Caches;
 use self::claim_budget::ClaimBudget;
+use self::from_proto::{Asked, Revocation};
 use self::old_client::OldClient;
 use self::to_proto::Describer;
 use crate::edge::large::Weighed;
-use crate::edge::renewers::ClientAddress;
 use crate::edge::{Context, errors};
 
 /// Approximate memory for a lease in a response, without its keys.
@@ -52,14 +55,16 @@ impl Leases {
     ) -> Result<Response<pb::GrantResponse>, Status> {
         let Context { handle, limits, response_memory, .. } = &self.ctx;
         let leases = from_proto::grants(request, request_bytes, limits.max_request_bytes)?;
-        let valid: Vec<_> = leases.iter().flatten().cloned().collect();
+        let valid: Vec<_> = leases.iter().flatten().map(|asked| asked.lease.clone()).collect();
         let (header, granted) = if valid.is_empty() {
             (self.ctx.barrier().await?, Vec::new())
         } else {
             handle.grant_all(valid).await.map_err(|failure| self.failure(failure))?
         };
         let mut budget = ClaimBudget::default();
-        let holders = self.holders(leases.iter().flatten().zip(&granted), &mut budget).await?;
+        let holders = self
+            .holders(leases.iter().flatten().map(|asked| &asked.lease).zip(&granted), &mut budget)
+            .await?;
         let ids = granted.iter().flatten().map(|granted| granted.id).collect();
         let current = current(&self.ctx, ids).await?;
         budget.spend(granted.iter().flatten().filter_map(|granted| current.get(&granted.id)))?;
@@ -71,12 +76,13 @@ impl Leases {
         let make = move |current: ById| {
             let mut granted = granted.into_iter();
             let mut next = || granted.next().expect("each valid lease has a result");
-            let result = |lease: Result<Valid<NewLease>, String>| match lease.map(|lease| (next(), lease)) {
+            let result = |asked: Result<Asked, String>| match asked.map(|asked| (next(), asked)) {
                 // If it is missing, it has already ended.
-                Ok((Ok(Granted { id, .. }), _)) => {
-                    One::Lease(current.get(&id).cloned().unwrap_or_else(|| to_proto::bare(id)))
-                }
-                Ok((Err(why), lease)) => {
+                Ok((Ok(Granted { id, .. }), Asked { secret, .. })) => One::Lease(match current.get(&id) {
+                    Some(lease) => pb::Lease { secret, ..lease.clone() },
+                    None => to_proto::bare(id),
+                }),
+                Ok((Err(why), Asked { lease, .. })) => {
                     let holder = holders.get(&lease.terms.details().resource);
                     let holder = holder.filter(|_| why == Refusal::ResourceHeld);
                     One::Refusal(to_proto::refusal(why, &lease, holder))
@@ -158,7 +164,12 @@ fn bytes_of(page: &LeasePage) -> usize {
     let live = page.live.iter().flat_map(|lease| &lease.keys).map(Bytes::len);
     let ended = page.ended.iter().flat_map(|lease| &lease.keys).map(|key| key.key.len());
     let claims = page.live.iter().flat_map(|lease| &lease.claims).map(|claim| claim.resource.len());
-    (page.live.len() + page.ended.len()) * LEASE_BYTES + live.chain(ended).chain(claims).sum::<usize>()
+    let terms =
+        page.live.iter().map(|lease| &lease.row.terms).chain(page.ended.iter().map(|lease| &lease.terms));
+    let broken =
+        terms.filter_map(|terms| terms.details().broken.as_ref()).map(|broken| broken.resource.len());
+    (page.live.len() + page.ended.len()) * LEASE_BYTES
+        + live.chain(ended).chain(claims).chain(broken).sum::<usize>()
 }
 
 #[tonic::async_trait]
@@ -176,13 +187,20 @@ impl leases_server::Leases for Leases {
         self.grant(request).await
     }
 
+    async fn grant_holder_only(
+        &self,
+        request: Request<pb::GrantRequest>,
+    ) -> Result<Response<pb::GrantResponse>, Status> {
+        self.grant(request).await
+    }
+
     async fn keep_alive(
         &self,
         request: Request<Streaming<pb::KeepAliveRequest>>,
     ) -> Result<Response<BoxStream<pb::KeepAliveResponse>>, Status> {
-        let renewing = self.ctx.renewers.stream(request.extensions().get::<ClientAddress>());
+        let observers = self.ctx.observe_renewals(&request);
         let old_client = OldClient::of(request.metadata());
-        let responses = keep_alive::responses(self.ctx.clone(), request.into_inner(), renewing, old_client);
+        let responses = keep_alive::responses(self.ctx.clone(), request.into_inner(), observers, old_client);
         Ok(Response::new(self.ctx.until_stopped(responses)))
     }
 
@@ -191,13 +209,30 @@ impl leases_server::Leases for Leases {
         request: Request<pb::RevokeRequest>,
     ) -> Result<Response<pb::RevokeResponse>, Status> {
         let work = pin!(async {
-            let (ids, reason) = from_proto::revoke(request.into_inner())?;
-            let answered = self.ctx.handle.revoke_all(ids, reason).await;
+            let Revocation { ids, reason, release } = from_proto::revoke(request.into_inner())?;
+            let handle = &self.ctx.handle;
+            let answered = match release.filter(|_| handle.can_release()) {
+                Some(renewal_ids) => handle.release(ids, reason, renewal_ids).await,
+                None => handle.revoke_all(ids, reason).await,
+            };
             let (header, not_found) = answered.map_err(|failure| self.failure(failure))?;
             let not_found = not_found.into_iter().map(|id| id.0).collect();
             Ok(pb::RevokeResponse { header: Some(self.ctx.header(header)), not_found })
         });
         self.ctx.timed("Leases.Revoke", 0, work).await
+    }
+
+    async fn r#break(
+        &self,
+        request: Request<pb::BreakRequest>,
+    ) -> Result<Response<pb::BreakResponse>, Status> {
+        let work = pin!(async {
+            let claim = from_proto::break_claim(request.into_inner(), self.ctx.limits.max_request_bytes)?;
+            let (header, broken) =
+                self.ctx.handle.break_claim(claim).await.map_err(|failure| self.failure(failure))?;
+            Ok(pb::BreakResponse { header: Some(self.ctx.header(header)), broken })
+        });
+        self.ctx.timed("Leases.Break", 0, work).await
     }
 
     async fn list(&self, request: Request<pb::ListRequest>) -> Result<Response<pb::ListResponse>, Status> {

@@ -33,7 +33,7 @@ impl Kind {
 }
 
 /// All methods, with their kinds. Calls of other methods are not counted, so that clients cannot add metrics with invented names.
-pub(crate) const METHODS: [(&str, Kind); 58] = {
+pub(crate) const METHODS: [(&str, Kind); 64] = {
     use Kind::{BidiStream, ServerStream, Unary};
     [
         ("/etcdserverpb.KV/Range", Unary),
@@ -87,11 +87,17 @@ pub(crate) const METHODS: [(&str, Kind); 58] = {
         ("/v3electionpb.Election/Resign", Unary),
         ("/tenure.v1.Leases/Grant", Unary),
         ("/tenure.v1.Leases/GrantReserved", Unary),
+        ("/tenure.v1.Leases/GrantHolderOnly", Unary),
         ("/tenure.v1.Leases/KeepAlive", BidiStream),
         ("/tenure.v1.Leases/Revoke", Unary),
+        ("/tenure.v1.Leases/Break", Unary),
         ("/tenure.v1.Leases/List", Unary),
         ("/tenure.v1.Leases/ListQueues", Unary),
         ("/tenure.v1.Leases/Watch", ServerStream),
+        ("/tenure.v1.Caches/Allow", Unary),
+        ("/tenure.v1.Caches/Disallow", Unary),
+        ("/tenure.v1.Caches/ListPrefixes", Unary),
+        ("/tenure.v1.Caches/Confirm", BidiStream),
         ("/grpc.health.v1.Health/Check", Unary),
         ("/grpc.health.v1.Health/Watch", ServerStream),
     ]

@@ -8,13 +8,17 @@ use std::time::{Duration, Instant};
 use tenure_proto::etcdserverpb as pb;
 use tenure_proto::etcdserverpb::cluster_client::ClusterClient;
 use tenure_proto::etcdserverpb::kv_client::KvClient;
+use tenure_proto::leases::caches_client::CachesClient;
 use tenure_proto::leases::leases_client::LeasesClient;
-use tenure_proto::leases::{GrantRequest, GrantResponse, ListRequest, NewLease};
+use tenure_proto::leases::{
+    AllowRequest, ConfirmRequest, GrantRequest, GrantResponse, ListRequest, NewLease,
+};
 use tenure_server::config::Asked;
 use tenure_server::{Config, Server};
 use tonic::{Code, Status};
 
-use crate::served::{PATIENCE, connect};
+use crate::logged;
+use crate::served::{PATIENCE, connect, put_of, within};
 
 /// A free port. It is unlikely that another process gets it before it is used.
 fn port() -> u16 {
@@ -315,4 +319,41 @@ async fn a_cluster_moves_from_plain_connections_to_tls_without_an_outage() {
     for server in servers {
         server.stop();
     }
+}
+
+#[tokio::test]
+async fn a_confirmation_ends_the_wait_of_a_write_on_another_member() {
+    const SECRET: &str = "only-the-cache-knows-this";
+    logged::record();
+    let dir = tempfile::tempdir().expect("a directory");
+    let members = [("n1", port()), ("n2", port()), ("n3", port())];
+    let all = members.map(|(name, port)| format!("{name}=http://127.0.0.1:{port}"));
+    let initial = format!("--initial-cluster={}", all.join(","));
+    let config_of = |(name, port)| Config { no_fsync: true, ..config(dir.path(), name, port, &[&initial]) };
+    let servers = start_all(members.map(config_of).into());
+    // Each member writes once, so the confirmations go to the leader, from it, and between followers.
+    for (nth, key) in ["a", "b", "c"].into_iter().enumerate() {
+        let (writer, reader, id) = (&servers[nth], &servers[(nth + 1) % 3], nth as i64 + 1);
+        let mut caches = CachesClient::new(connect(reader).await);
+        within(async { while caches.allow(AllowRequest { prefix: key.into() }).await.is_err() {} }).await;
+        let (holder, secret) = ("confirming-reader".into(), SECRET.into());
+        let cache =
+            NewLease { id, ttl_ms: 4_000, cache_prefix: key.into(), holder, secret, ..NewLease::default() };
+        let mut leases = LeasesClient::new(connect(reader).await);
+        leases.grant_holder_only(GrantRequest { leases: vec![cache] }).await.expect("a cache");
+        let confirm = async {
+            while get(reader, key).await == 0 {}
+            let revision =
+                crate::served::get(&mut KvClient::new(connect(reader).await), key).await.kvs[0].mod_revision;
+            let request = tokio_stream::once(ConfirmRequest { id, secret: SECRET.into(), revision });
+            caches.confirm(request).await.expect("a stream").into_inner().message().await
+        };
+        let mut kv = KvClient::new(connect(writer).await);
+        let (put, confirmed) = within(async { tokio::join!(kv.put(put_of(key, "v")), confirm) }).await;
+        assert!(put.is_ok() && confirmed.is_ok(), "{put:?} {confirmed:?}");
+    }
+    let mut lines = logged::lines_with("a write waited for a strict cache");
+    lines.retain(|line| line.contains("confirming-reader"));
+    assert_eq!(lines, [""; 0]);
+    servers.into_iter().for_each(Server::stop);
 }

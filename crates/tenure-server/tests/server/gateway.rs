@@ -30,7 +30,7 @@ async fn response(mut stream: TcpStream) -> (u16, String) {
     (head[9..12].parse().expect("a status"), body.to_owned())
 }
 
-async fn post(served: &Served, path: &str, body: &str) -> (u16, String) {
+pub(super) async fn post(served: &Served, path: &str, body: &str) -> (u16, String) {
     response(send(served, path, body).await).await
 }
 
@@ -41,7 +41,7 @@ async fn status_line(stream: impl tokio::io::AsyncRead + Unpin) -> String {
 }
 
 /// Waits until the metrics have this line.
-async fn until(served: &Served, line: &str) {
+pub(super) async fn until(served: &Served, line: &str) {
     let scrape = async || response(begin(served, "GET /metrics", "Accept: */*").await).await.1;
     within(async { while !scrape().await.lines().any(|found| found == line) {} }).await;
 }

@@ -69,7 +69,8 @@ async fn grant(served: &Served, new: Vec<NewLease>) -> Result<(), Status> {
 }
 
 async fn renew(served: &Served, ids: Vec<i64>, ttl_ms: usize) -> Result<(), Status> {
-    let requests = tokio_stream::once(pb::KeepAliveRequest { ids, ttl_ms: ttl_ms as u64 });
+    let requests =
+        tokio_stream::once(pb::KeepAliveRequest { ids, ttl_ms: ttl_ms as u64, ..Default::default() });
     leases(served).keep_alive(requests).await?.into_inner().message().await.map(drop)
 }
 
@@ -148,7 +149,7 @@ async fn the_terms_of_leases_are_accepted_up_to_their_limits() {
     let chain =
         |depth| (0..=depth as i64).map(|parent| NewLease { id: parent + 1, parent, ..lease() }).collect();
     check(Max(64), "64 levels", async |depth| grant(&served, chain(depth)).await).await;
-    let revoke = |len| pb::RevokeRequest { ids: vec![id], reason: "r".repeat(len) };
+    let revoke = |len| pb::RevokeRequest { ids: vec![id], reason: "r".repeat(len), ..Default::default() };
     check(Max(256), "reason", async |len| leases(&served).revoke(revoke(len)).await).await;
     check_restart(served).await;
 }

@@ -5,5 +5,6 @@ mod etcd_api;
 mod gateway;
 mod leases;
 mod limits;
+mod logged;
 mod reflection;
 mod served;

@@ -107,7 +107,12 @@ fn txn_is(evidence: &Evidence<'_>, txn: &Txn, reply: &TxnReply) -> Option<String
         OpReply::Range(_) | OpReply::Txn(_) => false,
     });
     let before = if wrote { revision - 1 } else { revision };
-    let succeeded = txn.compare.iter().all(|compare| holds(evidence, compare, before));
+    // L26 checks comparisons of leases.
+    let succeeded = if txn.compares_lease() {
+        reply.succeeded
+    } else {
+        txn.compare.iter().all(|compare| holds(evidence, compare, before))
+    };
     if succeeded != reply.succeeded {
         return Some(format!("at revision {before} the comparison says {succeeded}"));
     }

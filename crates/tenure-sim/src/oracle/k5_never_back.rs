@@ -1,9 +1,7 @@
 //! K5: Revisions never go back or fork.
 
-use tenure_replica::input::Consistency;
-
 use super::{Evidence, Report, broken};
-use crate::history::{Ask, Finding};
+use crate::history::Finding;
 
 const PROMISE: &str = "K5";
 
@@ -13,11 +11,9 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
             broken(report, PROMISE, format!("revision {revision} is two things: {what}"));
         }
     }
-    // A restarted member may return a past state for serializable reads.
+    // A restarted member may return a past state for serializable reads. A member also answers a confirmation on its own.
     let sure =
-        evidence.history.ops.iter().enumerate().filter(|(_, op)| {
-            op.ok().is_some() && !matches!(op.ask, Ask::Read(_, Consistency::Serializable))
-        });
+        evidence.history.ops.iter().enumerate().filter(|(_, op)| op.ok().is_some() && !op.ask.is_local());
     let mut by_recv = Vec::new();
     let mut by_send = Vec::new();
     for (index, op) in sure {

@@ -3,7 +3,7 @@
 
 use super::{Evidence, Report, Said, broken};
 use crate::clock::{MS, shortest};
-use crate::history::Ask;
+use crate::history::{Ask, Lease};
 
 const PROMISE: &str = "L13";
 /// How long a renewal may take through two members, their disks and the network, in addition to a part of the TTL.
@@ -45,7 +45,9 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
 /// After the first take-over since the last renewal, a lease lives for its TTL or the grace period, whichever is shorter.
 fn grace(evidence: &Evidence<'_>, report: &mut Report) {
     let history = evidence.history;
-    for (life, lease) in history.leases.iter().filter(|(_, lease)| lease.is_independent()) {
+    // Writes rely on the TTL of a cache, so a take-over does not extend it.
+    let is_extended = |lease: &Lease| lease.is_independent() && lease.details.cache_prefix.is_none();
+    for (life, lease) in history.leases.iter().filter(|(_, lease)| is_extended(lease)) {
         let Some(end) = lease.end else { continue };
         let Some(take_over) = history.take_overs.iter().copied().find(|at| *at > lease.renewed) else {
             continue;

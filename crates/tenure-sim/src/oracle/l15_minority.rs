@@ -1,10 +1,7 @@
 //! L15: A member that cannot commit acknowledges nothing, and soon returns an error.
 
-use tenure_replica::input::Consistency;
-
 use super::{Evidence, Report, broken};
 use crate::clock::MS;
-use crate::history::Ask;
 
 const PROMISE: &str = "L15";
 /// In addition to two election timeouts: one until the leader notices that it cannot commit, and one for the request.
@@ -15,7 +12,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     let patience = 2 * history.election_timeout + SLACK;
     for (member, from, until) in &history.isolated {
         let asked = history.ops.iter().filter(|op| op.member == *member && op.send >= *from);
-        for op in asked.filter(|op| !matches!(op.ask, Ask::Read(_, Consistency::Serializable))) {
+        for op in asked.filter(|op| !op.ask.is_local()) {
             let recv = op.recv.unwrap_or(u64::MAX);
             if op.ok().is_some() && recv < *until {
                 let what = format!("member {member:x} alone from {from} to {until} acknowledged {op:?}");
@@ -39,6 +36,7 @@ mod tests {
     use super::super::example::Example;
     use super::*;
     use crate::clock::{MS, SEC};
+    use crate::history::Ask;
 
     #[test]
     fn an_answer_of_a_member_that_is_alone_is_found() {

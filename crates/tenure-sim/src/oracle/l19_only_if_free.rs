@@ -97,6 +97,8 @@ mod tests {
             usable_until: Nanos(SEC),
             claims: vec![Claim { resource: "r".into(), token: Revision(id), ahead }],
             claims_omitted: false,
+            is_waiting: false,
+            cache_revision: tenure_state::ids::Revision::ZERO,
             key_count: 1,
             keys: Vec::new(),
         };

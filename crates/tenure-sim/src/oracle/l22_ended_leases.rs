@@ -66,8 +66,13 @@ fn is_right(evidence: &Evidence<'_>, life: LeaseLife, lease: &EndedLease) -> boo
                 Ask::Write(Write::RevokeAll { ids, reason: given }) => {
                     ids.contains(&life.id) && **given == **reason
                 }
+                Ask::Write(Write::AllowCaches { is_allowed: false, .. }) => lease.terms.is_cache(),
                 _ => false,
             };
+            asks && op.send <= end.at && op.may_have_happened()
+        }),
+        EndCause::Released { .. } => history.ops.iter().any(|op| {
+            let asks = matches!(&op.ask, Ask::Write(Write::Release { ids, .. }) if ids.contains(&life.id));
             asks && op.send <= end.at && op.may_have_happened()
         }),
     }

@@ -37,6 +37,7 @@ fn count(page: &LeasePage) -> LiveCounts {
         active: of(LeaseState::Active),
         pending: of(LeaseState::Pending),
         late: of(LeaseState::Late),
+        waiting: page.live.iter().filter(|lease| lease.is_waiting).count(),
     }
 }
 
@@ -59,6 +60,8 @@ mod tests {
             usable_until: Nanos(SEC),
             claims: Vec::new(),
             claims_omitted: false,
+            is_waiting: false,
+            cache_revision: tenure_state::ids::Revision::ZERO,
             key_count: 0,
             keys: Vec::new(),
         };
@@ -79,7 +82,9 @@ mod tests {
 
     #[test]
     fn a_wrong_count_is_found() {
-        answered(LeaseQuery::default(), Some(LiveCounts { active: 1, pending: 0, late: 0 })).is_good();
-        answered(LeaseQuery::default(), Some(LiveCounts { active: 0, pending: 1, late: 0 })).breaks(PROMISE);
+        answered(LeaseQuery::default(), Some(LiveCounts { active: 1, pending: 0, late: 0, waiting: 0 }))
+            .is_good();
+        answered(LeaseQuery::default(), Some(LiveCounts { active: 0, pending: 1, late: 0, waiting: 0 }))
+            .breaks(PROMISE);
     }
 }

@@ -1,9 +1,7 @@
 //! M1: A removed member acknowledges nothing, and only a majority of the current members commits entries.
 
-use tenure_replica::input::Consistency;
-
 use super::{Evidence, Report, broken};
-use crate::history::{Ask, Finding};
+use crate::history::Finding;
 
 const PROMISE: &str = "M1";
 
@@ -18,7 +16,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         let asked = evidence.history.ops.iter().filter(|op| op.member == *member && op.send > *at);
         for op in asked.filter(|op| op.ok().is_some()) {
             // It may still return its old state for serializable reads.
-            if !matches!(op.ask, Ask::Read(_, Consistency::Serializable)) {
+            if !op.ask.is_local() {
                 broken(report, PROMISE, format!("member {member:x}, removed at {at}, acknowledged {op:?}"));
             }
         }

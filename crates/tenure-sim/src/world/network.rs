@@ -1,8 +1,10 @@
 //! Connections between clients and members.
 
 use tenure_replica::input::Pace;
+use tenure_state::ids::Revision;
 
 use super::*;
+use crate::history::renewal_id;
 
 impl World {
     pub(super) fn disconnect(&mut self, client: usize) {
@@ -118,8 +120,16 @@ impl World {
         }
     }
 
-    pub(super) fn answer(&mut self, ticket: Ticket, header: Header, answer: Result<Answer, Failure>) {
+    pub(super) fn answer(&mut self, ticket: Ticket, header: Header, mut answer: Result<Answer, Failure>) {
         let op = ticket.0 as usize;
+        if let Ok(Answer::Renewed(renewed)) = &mut answer {
+            // Like the server, which hides renewal IDs.
+            for renewed in
+                renewed.iter_mut().filter(|renewed| self.holder_only.contains(&renewal_id(renewed.id)))
+            {
+                renewed.id = renewal_id(renewed.id);
+            }
+        }
         self.trace.event(self.h, "answer", ticket.0);
         self.trace.number(header.revision.0 as u64);
         self.trace.number(u64::from(answer.is_ok()));
@@ -189,11 +199,20 @@ impl World {
         }
         let op = self.history.ops.len();
         let ticket = Ticket(op as u64);
+        let renew =
+            |ids| Input::Renew { ticket, ids, pace: Pace::arbitrary(ticket.0), only_exceptions: false };
         let input = match ask.clone() {
             Ask::Write(write) => Input::Write { ticket, write },
             Ask::Read(read, consistency) => Input::Read { ticket, read, consistency },
             Ask::Renew(ids) => {
-                Input::Renew { ticket, ids, pace: Pace::arbitrary(ticket.0), only_exceptions: false }
+                let is_holder_only = |id| self.holder_only.contains(&id);
+                renew(
+                    ids.into_iter().map(|id| if is_holder_only(id) { renewal_id(id) } else { id }).collect(),
+                )
+            }
+            Ask::RenewWithoutSecret(id) => renew(vec![id]),
+            Ask::Confirm(id, revision) => {
+                Input::Confirm { ticket, renewal_id: renewal_id(id), revision: Revision(revision) }
             }
             Ask::MoveLeader(to) => Input::MoveLeader { ticket, to },
         };

@@ -225,6 +225,13 @@ impl World {
                 Effect::Watch { stream, output } => self.watch_output(stream, output),
                 // Clients of the simulator have logged in from the start.
                 Effect::Auth(_) | Effect::Denied(_) => {}
+                Effect::CachesAwaited(wait) => {
+                    self.history.cache_waits.push(crate::history::CacheWait {
+                        member: id,
+                        took: wait.took.0,
+                        end: h,
+                    });
+                }
                 Effect::LeasesEnded(leases) => ended.extend(leases.iter().map(|lease| lease.terms.id)),
                 Effect::Checkpoint(checkpoint) => {
                     let gone = checkpoint.changes.iter().filter_map(|change| match change {

@@ -1,9 +1,12 @@
 //! The clients of a run. Each has a role, a clock and one connection, and records its requests and responses in the history.
 
 mod admin;
+mod cache;
+mod cache_writer;
 mod filler;
 mod fleet;
 mod holder;
+mod keyholder;
 mod kv;
 mod lease_watcher;
 mod lock_holder;
@@ -14,18 +17,23 @@ mod renewer;
 mod visitor;
 mod watcher;
 
-use tenure_replica::effect::WatchOutput;
-use tenure_state::ids::Nanos;
+use tenure_replica::effect::{Answer, WatchOutput};
+use tenure_state::applied::Reply;
+use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease, Write};
+use tenure_state::ids::{LeaseId, Nanos};
 
 use crate::clock::{Clock, MS, SEC};
-use crate::history::{Ask, Op};
+use crate::history::{Ask, Op, renewal_id};
 use crate::rng::Rng;
 use crate::world::{Event, World};
 
 pub use admin::{Admin, Author, USERS};
+pub use cache::Cache;
+pub use cache_writer::CacheWriter;
 pub use filler::Filler;
 pub use fleet::Fleet;
 pub use holder::Holder;
+pub use keyholder::Keyholder;
 pub use kv::{Compactor, Kv};
 pub use lease_watcher::LeaseWatcher;
 pub use lock_holder::LockHolder;
@@ -42,6 +50,9 @@ const RETRY: u64 = 20 * MS;
 pub enum Role {
     Admin(Admin),
     Author(Author),
+    Cache(Box<Cache>),
+    CacheWriter(CacheWriter),
+    Keyholder(Keyholder),
     Kv(Kv),
     Compactor(Compactor),
     Holder(Box<Holder>),
@@ -158,9 +169,37 @@ impl Cx<'_> {
         value.into()
     }
 
+    /// The ID of a new lease.
+    pub fn lease_id(&mut self) -> LeaseId {
+        LeaseId((self.rng().next() >> 1).max(1) as i64)
+    }
+
+    /// The request for a new holder-only lease.
+    pub fn grant_holder_only(&mut self, id: LeaseId, ttl: u64, details: LeaseDetails) -> Ask {
+        self.world.holder_only.insert(id);
+        let terms =
+            LeaseTerms::new(id, Nanos(ttl)).with(LeaseDetails { renewal_id: renewal_id(id), ..details });
+        Ask::Write(Write::grant_all(vec![NewLease::new(terms)]))
+    }
+
     pub fn is_over(&self) -> bool {
         self.world.h >= self.world.heal_at
     }
+}
+
+/// A holder counts on less than the server's TTL: one percent, because its clock may be slower, and a fixed margin.
+fn deadline(sent: Nanos, remaining: u64) -> Nanos {
+    sent + Nanos((remaining - remaining / 100).saturating_sub(5 * MS))
+}
+
+/// The request with which a holder ends its holder-only lease.
+fn release(id: LeaseId) -> Ask {
+    Ask::Write(Write::Release { ids: vec![id], reason: String::new(), renewal_ids: vec![renewal_id(id)] })
+}
+
+/// Whether the grant of [`Cx::grant_holder_only`] has succeeded.
+fn is_granted(op: &Op) -> bool {
+    matches!(op.ok(), Some((_, Answer::Applied(Reply::GrantAll { results, .. }))) if results[0].is_ok())
 }
 
 /// Something that a role does.
@@ -185,6 +224,9 @@ pub fn wake(world: &mut World, client: usize, token: u64) {
     with(world, client, move |role, cx| match role {
         Role::Admin(admin) => admin.wake(cx),
         Role::Author(author) => author.wake(cx),
+        Role::Cache(cache) => cache.wake(cx, token),
+        Role::CacheWriter(writer) => writer.wake(cx),
+        Role::Keyholder(holder) => holder.wake(cx),
         Role::Kv(kv) => kv.wake(cx),
         Role::Compactor(compactor) => compactor.wake(cx),
         Role::Holder(holder) => holder.wake(cx, token),
@@ -207,6 +249,9 @@ pub fn answered(world: &mut World, client: usize, op: usize) {
     world.clients[client].open_ops.retain(|open| *open != op);
     with(world, client, move |role, cx| match role {
         Role::Admin(admin) => admin.answered(cx, op),
+        Role::Cache(cache) => cache.answered(cx, op),
+        Role::CacheWriter(writer) => writer.answered(cx, op),
+        Role::Keyholder(holder) => holder.answered(cx, op),
         Role::Kv(kv) => kv.answered(cx, op),
         Role::Author(_) | Role::Compactor(_) | Role::Renewer(_) | Role::Watcher(_) => {}
         Role::Holder(holder) => holder.answered(cx, op),
@@ -224,6 +269,7 @@ pub fn answered(world: &mut World, client: usize, op: usize) {
 
 pub fn broken(world: &mut World, client: usize) {
     with(world, client, |role, cx| match role {
+        Role::Cache(cache) => cache.broken(cx),
         Role::LockHolder(holder) => holder.broken(cx),
         Role::Watcher(watcher) => watcher.broken(cx),
         Role::Prober(prober) => prober.broken(cx),
@@ -242,6 +288,7 @@ pub fn reconnected(world: &mut World, client: usize) {
 
 pub fn watched(world: &mut World, client: usize, watch: usize, output: WatchOutput) {
     with(world, client, move |role, cx| match role {
+        Role::Cache(cache) => cache.watched(cx, watch, &output),
         Role::LockHolder(holder) => holder.watched(cx, watch, &output),
         Role::Watcher(watcher) => watcher.watched(cx, watch, output),
         Role::Prober(prober) => prober.watched(cx, output),

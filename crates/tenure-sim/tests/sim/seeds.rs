@@ -10,7 +10,10 @@ use tenure_state::applied::Reply;
 fn fixed_seeds_violate_no_guarantee() {
     let first = |workload, count| (1..=count).map(move |seed| (workload, seed));
     let seeds = failed_seeds().chain(first(Workload::Mixed, 12)).chain(first(Workload::Locks, 6));
-    let seeds = seeds.chain(first(Workload::Users, 6)).chain(first(Workload::Full, 6));
+    let seeds = seeds
+        .chain(first(Workload::Users, 6))
+        .chain(first(Workload::Full, 6))
+        .chain(first(Workload::Caches, 6));
     let seeds = Mutex::new(seeds);
     let next = || seeds.lock().expect("it does not panic").next();
     let run_some = || {

@@ -12,6 +12,7 @@ use core::ops::Deref;
 use thiserror::Error;
 
 use super::{Command, LeaseTerms, NewLease, Put, Renewal, Txn, Write};
+use crate::caches;
 use crate::claim::claim_key;
 use crate::ids::{LeaseId, Nanos};
 
@@ -53,6 +54,11 @@ pub enum Flaw {
     /// A child with this TTL would have no deadline of its own.
     #[error("the new TTL of a lease is 0")]
     ZeroTtl,
+    /// See [`crate::caches`].
+    #[error(
+        "the lease of a cache has a TTL of at most 4 s and a secret, and no parent, resource, keys, grace period or lifetime"
+    )]
+    CacheTerms,
 }
 
 impl Put {
@@ -102,6 +108,9 @@ impl NewLease {
         if self.terms.id.is_none() {
             return Err(Flaw::NoLeaseId);
         }
+        if self.terms.is_cache() && !self.suits_cache() {
+            return Err(Flaw::CacheTerms);
+        }
         let resource = &self.terms.details().resource;
         let claim =
             (!resource.is_empty() && !self.keys.is_empty()).then(|| claim_key(resource, self.terms.id));
@@ -115,6 +124,17 @@ impl NewLease {
             }
         }
         Ok(Valid(self))
+    }
+
+    fn suits_cache(&self) -> bool {
+        let (terms, details) = (&self.terms, self.terms.details());
+        terms.ttl <= caches::TTL_MAX
+            && details.is_holder_only()
+            && terms.parent.is_none()
+            && details.resource.is_empty()
+            && self.keys.is_empty()
+            && details.grace.is_zero()
+            && details.lifetime.is_zero()
     }
 }
 

@@ -16,7 +16,7 @@ pub enum Fact<'a> {
     HasClaim,
     Expired,
     Revoked,
-    /// The lease was granted with this resource, or one of its keys starts with the resource and a slash.
+    /// The lease was granted with this resource or lost it to a break, or one of its keys starts with the resource and a slash.
     Below(&'a [u8]),
 }
 
@@ -35,6 +35,9 @@ impl Sketch {
         }
         if !details.resource.is_empty() {
             sketch.add(Fact::Below(&details.resource));
+        }
+        if let Some(broken) = &details.broken {
+            sketch.add(Fact::Below(&broken.resource));
         }
         for key in lease.keys.iter().map(|key| &key.key) {
             if is_claim(key, lease.terms.id) {

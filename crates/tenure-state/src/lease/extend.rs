@@ -31,7 +31,8 @@ impl LeaseTable {
     }
 
     /// deadline := max(deadline, at + ttl + grace period) for each lease, and base accordingly, both capped by the parent's deadline and the
-    /// end of the lifetime. Renews parents before children. Returns results in the order of the IDs, and adds new rows to `changed`.
+    /// end of the lifetime. Renews parents before children. Returns results in the order of the IDs, and adds new rows to `changed`. A
+    /// holder-only lease is found only by its renewal ID, which is also in its result.
     pub fn renew_as(&mut self, renewal: &Renewal, at: Nanos, changed: &mut Vec<LeaseRow>) -> Vec<Renewed> {
         self.renew_protecting(renewal, &[], at, changed)
     }
@@ -69,12 +70,25 @@ impl LeaseTable {
                     *slot = self.slot(*id);
                 }
             }
+            if !self.guards.is_empty() {
+                for (slot, id) in found.iter_mut().zip(block) {
+                    *slot = match *slot {
+                        None => self.slot(self.resolve(*id)),
+                        Some(slot) => {
+                            let is_guarded = self.slab.get(slot).terms.details().is_holder_only();
+                            (!is_guarded || self.bugs.has(Bug::SecretUnchecked)).then_some(slot)
+                        }
+                    };
+                }
+            }
             let roots = found.map(|slot| slot.is_some_and(|slot| self.slab.get(slot).terms.parent.is_none()));
             for ((&id, slot), is_root) in block.iter().zip(found).zip(roots) {
                 let missing = Renewed { id, remaining: None, is_whole: false };
                 renewed.push(match slot {
                     None => missing,
-                    Some(slot) if is_root => self.renew_slot(slot, Nanos::MAX, span, at, changed),
+                    Some(slot) if is_root => {
+                        Renewed { id, ..self.renew_slot(slot, Nanos::MAX, span, at, changed) }
+                    }
                     Some(slot) => {
                         nested.push((self.slab.get(slot).depth, renewed.len(), slot));
                         missing
@@ -85,12 +99,13 @@ impl LeaseTable {
         nested.sort_unstable();
         for (_, position, slot) in nested {
             let lease = self.slab.get(slot);
-            renewed[position] = if lease.bucket == UNTIMED {
+            let result = if lease.bucket == UNTIMED {
                 self.follow(lease, at)
             } else {
                 let end_above = self.end_above(lease.terms.parent);
                 self.renew_slot(slot, end_above, span, at, changed)
             };
+            renewed[position] = Renewed { id: renewed[position].id, ..result };
         }
         renewed
     }
@@ -115,6 +130,8 @@ impl LeaseTable {
         let now = self.clock.max(at);
         let lease = self.slab.get_mut(slot);
         let id = lease.terms.id;
+        let is_cache = lease.terms.is_cache();
+        let span = if is_cache { Span::default() } else { span };
         let is_protected = span.protected.binary_search(&id).is_ok();
         let ttl = span.ttl.filter(|_| !is_protected).unwrap_or(lease.terms.ttl);
         // Nearly all leases have no details, so they are looked at only once.
@@ -133,7 +150,8 @@ impl LeaseTable {
         let deadline = lease.deadline.max((usable + grace).min(cap));
         let base = lease.base.max(usable.min(cap)).max(deadline.saturating_sub(grace));
         let remaining = base.saturating_sub(now).min(lasting);
-        let is_whole = remaining >= ttl && has_claim && !is_protected;
+        // A cache needs the revision of its prefix with each renewal.
+        let is_whole = remaining >= ttl && has_claim && !is_protected && !is_cache;
         let renewed = Renewed { id, remaining: Some(remaining), is_whole };
         if (deadline, base, ttl) == (lease.deadline, lease.base, lease.terms.ttl) {
             return renewed;
@@ -192,7 +210,8 @@ impl LeaseTable {
             } else {
                 extended
             };
-            if extended > lease.deadline {
+            // The time that a cache has left must not exceed what writes wait for.
+            if extended > lease.deadline && !lease.terms.is_cache() {
                 self.fingerprint.remove(fingerprint::of_lease(&lease.row()));
                 lease.deadline = extended;
                 let row = lease.row();

@@ -164,6 +164,10 @@ impl LeaseTable {
         self.children.contains_key(&id)
     }
 
+    pub(crate) fn claiming_count(&self) -> usize {
+        self.groups.claims.len()
+    }
+
     pub(crate) fn claim_count(&self, id: LeaseId) -> usize {
         self.groups.claims.get(&id).map_or(0, Keys::len)
     }

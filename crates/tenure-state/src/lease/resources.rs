@@ -20,6 +20,10 @@ impl Resources {
         self.counts.range(first..).map(|(resource, _)| resource)
     }
 
+    pub fn contains(&self, resource: &[u8]) -> bool {
+        self.counts.contains_key(resource)
+    }
+
     /// The resources with several claims, each with their number: the most claims first, then by name. Starts with this pair.
     pub fn contended(&self, count: usize, first: Bytes) -> impl Iterator<Item = (usize, &Bytes)> {
         self.contended.range((Reverse(count), first)..).map(|(count, resource)| (count.0, resource))

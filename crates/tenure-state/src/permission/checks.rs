@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::{self, Vec};
 use core::task::Poll;
 
-use super::Need;
+use super::{Need, cached_range};
 use crate::State;
 use crate::applied::User;
 use crate::auth::End;
@@ -90,7 +90,10 @@ impl State {
     /// Whether a user has [`Need::Lease`].
     fn may_change(&self, user: &User, lease: LeaseId, effort: &mut Effort) -> bool {
         effort.spend(1);
-        !self.is_reserved_for_other(user, lease) && self.covers_keys_of(user, Access::Write, lease, effort)
+        let cached = self.leases.terms(lease).and_then(cached_range);
+        cached.is_none_or(|range| self.auth.covers(user, Access::Read, &range))
+            && !self.is_reserved_for_other(user, lease)
+            && self.covers_keys_of(user, Access::Write, lease, effort)
     }
 
     fn is_granted_to(&self, user: &User, lease: LeaseId) -> bool {

@@ -12,7 +12,7 @@ use super::Need;
 use crate::State;
 use crate::applied::{EndedKey, EndedLease};
 use crate::claim::{claim_key, queue_of, resource_of};
-use crate::command::{Access, LeaseTerms};
+use crate::command::{Access, LeaseDetails, LeaseTerms};
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
 use crate::refusal::Refusal;
@@ -38,6 +38,11 @@ impl State {
     /// Whether a user may read all keys in the queue for a resource.
     pub fn sees_queue(&self, user: Option<&str>, resource: &[u8]) -> bool {
         self.check(user, || Vec::from([Need::Read(queue_of(resource))])).is_ok()
+    }
+
+    /// Whether a user may read all keys with a prefix.
+    pub fn sees_prefix(&self, user: Option<&str>, prefix: &Bytes) -> bool {
+        self.has(user, Need::Read(KeyRange::prefix(prefix.clone())))
     }
 
     /// Like [`State::sees`], for a lease that has ended. Only some of its keys may be known.
@@ -83,6 +88,18 @@ impl State {
         next.is_some()
     }
 
+    /// Removes the note about a broken claim if the user may not see that claim.
+    pub fn hide_broken(&self, user: Option<&str>, terms: &mut LeaseTerms) {
+        if self.is_broken_hidden(user, terms) {
+            *terms = terms.clone().with(LeaseDetails { broken: None, ..terms.details().clone() });
+        }
+    }
+
+    fn is_broken_hidden(&self, user: Option<&str>, terms: &LeaseTerms) -> bool {
+        let broken = terms.details().broken.as_ref();
+        broken.is_some_and(|broken| !self.sees_claim(user, terms, &broken.resource))
+    }
+
     /// An ended lease without the keys whose names a user may not learn.
     pub fn with_seen_keys(&self, user: Option<&str>, lease: &Arc<EndedLease>) -> Arc<EndedLease> {
         let is_seen = |EndedKey { key, .. }: &EndedKey| {
@@ -93,6 +110,9 @@ impl State {
         let mut seen = Arc::clone(lease);
         if !lease.keys.iter().all(is_seen) {
             Arc::make_mut(&mut seen).keys.retain(is_seen);
+        }
+        if self.is_broken_hidden(user, &lease.terms) {
+            self.hide_broken(user, &mut Arc::make_mut(&mut seen).terms);
         }
         seen
     }

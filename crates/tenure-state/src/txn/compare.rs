@@ -5,10 +5,12 @@ use core::mem;
 
 use bytes::Bytes;
 
+use super::lease::Verdict;
 use crate::State;
+use crate::claim::{queue_of, resource_of};
 use crate::command::{Compare, CompareResult, CompareTarget};
 use crate::effort::{self, Effort};
-use crate::ids::Revision;
+use crate::ids::{LeaseId, Revision};
 use crate::record::Record;
 use crate::refusal::Refusal;
 
@@ -36,6 +38,13 @@ impl Comparing {
                 return Ok(None);
             }
             state.mvcc.check_readable(at)?;
+            if let Some((id, ms)) = state.compared_lease(compare) {
+                match self.lease_holds(state, id, ms, effort) {
+                    Some(true) => self.place += 1,
+                    other => return Ok(other),
+                }
+                continue;
+            }
             let from = self.next.take();
             for (key, record) in state.mvcc.keys_in(&compare.range, from.as_ref(), at) {
                 if effort.is_spent() {
@@ -57,6 +66,30 @@ impl Comparing {
             self.place += 1;
         }
         Ok(Some(true))
+    }
+
+    /// Whether a lease is active, and has more than `ms` left. `None` if `effort` is spent first.
+    fn lease_holds(&mut self, state: &State, id: LeaseId, ms: i64, effort: &mut Effort) -> Option<bool> {
+        let claim = match state.has_time_left(id, ms) {
+            Verdict::IfFirst(claim) => claim,
+            Verdict::Known(holds) => {
+                effort.spend(1);
+                return Some(holds);
+            }
+        };
+        let (queue, from) =
+            (queue_of(&resource_of(&claim.key, id).expect("it is a claim")), self.next.take());
+        for (key, record) in state.mvcc.keys_in(&queue, from.as_ref(), state.revision()) {
+            if effort.is_spent() {
+                self.next = Some(key.clone());
+                return None;
+            }
+            effort.spend(1);
+            if record.is_some_and(|record| (record.create, &record.key) < (claim.create, &claim.key)) {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 }
 

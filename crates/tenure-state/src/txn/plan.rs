@@ -153,11 +153,8 @@ impl Planning {
     /// Checks a put. As in a plain put, a missing lease is reported before a missing key. If the transaction itself deletes the key first,
     /// there is no value or lease to keep. (etcd notices this too late and crashes.)
     fn check_put(&self, state: &State, put: &Put) -> Result<(), Refusal> {
-        if let PutLease::Set(id) = put.lease
-            && !id.is_none()
-            && !state.leases.contains(id)
-        {
-            return Err(Refusal::LeaseNotFound);
+        if let PutLease::Set(id) = put.lease {
+            state.leases.check_attach(id)?;
         }
         let keeps = put.value.is_none() || put.lease == PutLease::Keep;
         let is_gone = self.gone_from.as_ref().is_some_and(|start| *start <= put.key);

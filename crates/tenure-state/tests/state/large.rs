@@ -59,6 +59,8 @@ impl Log {
                 Change::Lease(_)
                 | Change::LeaseGone(_)
                 | Change::LeaseEnded(_)
+                | Change::Archived(_)
+                | Change::ArchivedGone(_)
                 | Change::Member(_)
                 | Change::MemberGone(_)
                 | Change::Auth(_) => {}

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tenure_state::applied::{AuthSettings, EndCause, EndedLease, LeaseRow, Meta, Role, User};
-use tenure_state::command::{Alarm, AuthChange, Command, Entry, LEASES_FORMAT, LeaseTerms, Write};
+use tenure_state::caches::CachePrefix;
+use tenure_state::command::{
+    Alarm, AuthChange, Command, Entry, LEASES_FORMAT, LeaseDetails, LeaseTerms, Write,
+};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
@@ -36,6 +39,7 @@ fn sound() -> Rows {
             led_since: Nanos::from_secs(2),
             auth: AuthSettings { enabled: true, revision: 6 },
             pending_jump: None,
+            cache_prefixes: [].into(),
         },
         records: vec![
             put("a", 2, 2, 1, 0),
@@ -265,5 +269,36 @@ fn without_the_user_root_the_last_user_with_its_role_stays() {
         let applied = format!("{:?}", state.apply(&Entry { user: Some(name.as_str().into()), ..entry }));
         assert!(applied.contains("InvalidAuthManagement"), "{applied}");
         state.assert_invariants();
+    }
+}
+
+#[test]
+fn invalid_prefixes_for_caches_are_refused() {
+    let prefix = |prefix: &[u8]| CachePrefix::new(Bytes::copy_from_slice(prefix), Revision(6));
+    for prefixes in [
+        vec![prefix(b"")],
+        vec![prefix(&[1; 257])],
+        vec![prefix(b"b"), prefix(b"a")],
+        vec![prefix(b"a"), prefix(b"a")],
+        vec![CachePrefix::new("a".into(), Revision(7))],
+        (0..101).map(|byte| prefix(&[byte])).collect(),
+    ] {
+        refused(
+            |rows| rows.meta.cache_prefixes = prefixes.into(),
+            "the prefixes for strict caches are invalid",
+        );
+    }
+}
+
+#[test]
+fn a_renewal_id_that_means_two_leases_is_refused() {
+    for renewal_ids in [[9, 9], [8, 0], [0, 7], [7, 0]] {
+        let mut rows = sound();
+        for (row, id) in rows.leases.iter_mut().zip(renewal_ids) {
+            row.terms =
+                row.terms.clone().with(LeaseDetails { renewal_id: LeaseId(id), ..LeaseDetails::default() });
+        }
+        let error = load(rows).map(drop).expect_err("it is ambiguous");
+        assert!(error.contains("two leases have the same id"), "{renewal_ids:?}: {error}");
     }
 }

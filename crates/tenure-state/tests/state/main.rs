@@ -1,13 +1,17 @@
 //! Tests of the replicated state through its public interface.
 
 mod auth;
+mod caches;
+mod holders;
 mod invalid;
 mod large;
+mod lease_compares;
 mod lease_model;
 mod lease_rules;
 mod loader;
 mod model;
 mod permissions;
 mod scripts;
+mod store;
 mod txn_check;
 mod work;

@@ -19,9 +19,9 @@ use tenure_state::applied::{
 };
 use tenure_state::claim::resource_of;
 use tenure_state::command::{
-    Access, Alarm, AlarmAction, AuthChange, Command, Compare, CompareResult, CompareTarget, DeleteRange,
-    Entry, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease, Range, Renewal,
-    Sort, SortOrder, SortTarget, Stamp, Txn, Valid, Write,
+    Access, Alarm, AlarmAction, AuthChange, Break, Command, Compare, CompareResult, CompareTarget,
+    DeleteRange, Entry, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease,
+    Range, Renewal, Sort, SortOrder, SortTarget, Stamp, Txn, Valid, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
@@ -90,6 +90,7 @@ impl Rows {
                     let before = self.ended.insert(lease.number, Arc::clone(lease));
                     assert_eq!(before, None, "a number is given once");
                 }
+                Change::Archived(_) | Change::ArchivedGone(_) => panic!("no run ends so many leases"),
                 Change::Member(member) => {
                     self.members.insert(member.id, Some(member.clone()));
                 }
@@ -207,10 +208,21 @@ fn entry(step: &Step, model: &Model, index: u64, term: u64) -> Entry {
             let mut leases: Vec<_> = leases.into_iter().map(Valid::into_inner).collect();
             for lease in &mut leases {
                 if let Some(row) = model.leases.get(&lease.terms.id) {
-                    lease.terms = row.terms.clone();
+                    let details = LeaseDetails { broken: None, ..row.terms.details().clone() };
+                    let claim = claim_of(row.terms.id, &details.resource);
+                    lease.keys.retain(|(key, _)| *key != claim && !row.terms.is_cache());
+                    lease.terms = row.terms.clone().with(details);
                 }
             }
             Write::grant_all(leases).into()
+        }
+        // Random values would rarely name a claim.
+        Command::Write(Write::Break(claim)) if claim.token == Revision::ZERO => {
+            let existing = model.at(model.revision()).values().find_map(|record| {
+                let resource = resource_of(&record.key, record.lease)?;
+                Some(Break { resource, lease: record.lease, token: record.create, ..claim.clone() })
+            });
+            Write::Break(existing.unwrap_or(claim)).into()
         }
         command => command,
     };
@@ -293,6 +305,11 @@ fn run(steps: &[Step], split: usize, login: Option<&Login>) {
         assert_eq!((&slices.reply, &slices.events), (&applied.reply, &applied.events));
         assert_eq!(slices.changes, applied.changes);
         assert!(applied.ended.iter().map(|lease| &**lease).eq(&model.ended), "the ends by {entry:?}");
+        assert_eq!(slices.awaited, applied.awaited);
+        for known in state.cache_prefixes() {
+            let is_changed = applied.events.iter().any(|event| event.record.key.starts_with(&known.prefix));
+            assert!(!is_changed || applied.awaited.of(&state).any(|awaited| awaited == known), "{entry:?}");
+        }
         if let Some(rebuilt) = &mut rebuilt {
             let again = apply(rebuilt, &entry);
             assert_eq!((again.reply, again.events), (applied.reply.clone(), applied.events.clone()));
@@ -360,6 +377,7 @@ fn compare(state: &State, model: &Model, step: &Step) {
     };
     assert_eq!(state.read_txn(&reads), model.read_txn(&reads), "{reads:?}");
     assert_eq!((state.format(), state.led_since()), (model.format, model.led_since));
+    assert!(state.cache_prefixes().iter().eq(model.prefixes.values()));
     compare_leases(state, model);
 }
 
@@ -541,6 +559,19 @@ fn lease_id() -> impl Strategy<Value = LeaseId> {
     select(vec![-3, 1, 2, 3, 4]).prop_map(LeaseId)
 }
 
+/// One of them is also the ID of a lease.
+fn renewal_id() -> impl Strategy<Value = LeaseId> {
+    select(vec![4, 7, 8, 9]).prop_map(LeaseId)
+}
+
+fn renewed_id() -> impl Strategy<Value = LeaseId> {
+    prop_oneof![3 => lease_id(), 1 => renewal_id()]
+}
+
+fn cache_prefix() -> impl Strategy<Value = Bytes> {
+    select(vec!["a", "a", "a/"]).prop_map(Bytes::from)
+}
+
 fn time(secs: std::ops::Range<u64>) -> impl Strategy<Value = Nanos> {
     secs.prop_map(Nanos::from_secs)
 }
@@ -566,7 +597,7 @@ fn terms() -> impl Strategy<Value = LeaseTerms> {
                 grace: grace.unwrap_or(Nanos::ZERO),
                 lifetime: lifetime.unwrap_or(Nanos::ZERO),
                 forget,
-                reserved: false,
+                ..LeaseDetails::default()
             };
             // Only a child can have no TTL.
             let ttl = ttl.unwrap_or(if parent.is_none() { Nanos::from_secs(2) } else { Nanos::ZERO });
@@ -575,21 +606,31 @@ fn terms() -> impl Strategy<Value = LeaseTerms> {
     )
 }
 
+fn cache() -> impl Strategy<Value = NewLease> {
+    (lease_id(), time(1..5), renewal_id(), cache_prefix()).prop_map(|(id, ttl, renewal_id, prefix)| {
+        let details =
+            LeaseDetails { renewal_id, cache_prefix: Some(prefix[..].into()), ..LeaseDetails::default() };
+        NewLease::new(LeaseTerms::new(id, ttl).with(details))
+    })
+}
+
 fn new_lease() -> impl Strategy<Value = NewLease> {
-    (terms(), value(), any::<bool>(), btree_map(key(), value(), 0..3)).prop_map(
-        |(terms, claim, only_if_free, mut keys)| {
+    (terms(), option::weighted(0.25, renewal_id()), value(), any::<bool>(), btree_map(key(), value(), 0..3))
+        .prop_map(|(terms, renewal_id, claim, only_if_free, mut keys)| {
+            let details =
+                LeaseDetails { renewal_id: renewal_id.unwrap_or(LeaseId::NONE), ..terms.details().clone() };
+            let terms = terms.with(details);
             let resource = &terms.details().resource;
             let only_if_free = only_if_free && !resource.is_empty();
             // No key may occur twice.
             keys.remove(&claim_of(terms.id, resource));
             NewLease { terms, claim, only_if_free, keys: keys.into_iter().collect() }
-        },
-    )
+        })
 }
 
 fn renewal() -> impl Strategy<Value = Renewal> {
     let at_least = prop_oneof![2 => Just(Nanos::ZERO), 1 => time(1..4)];
-    (vec(lease_id(), 0..5), option::of(time(1..8)), at_least).prop_map(|(ids, ttl, at_least)| Renewal {
+    (vec(renewed_id(), 0..5), option::of(time(1..8)), at_least).prop_map(|(ids, ttl, at_least)| Renewal {
         ids,
         ttl,
         at_least,
@@ -683,7 +724,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => Just(Command::Nothing),
         42 => write().prop_map(Command::Write),
         6 => prop_oneof![0..5_u32, Just(1000)].prop_map(|limit| Command::Scrub { limit }),
-        5 => (btree_set(lease_id(), 0..3), 0..12_u32, proptest::bool::weighted(0.8)).prop_map(
+        5 => (btree_set(renewed_id(), 0..4), 0..12_u32, proptest::bool::weighted(0.8)).prop_map(
             |(renew, limit, may_expire)| {
                 Command::LeaseStep(LeaseStep { renew: renew.into_iter().collect(), limit, may_expire })
             }
@@ -708,6 +749,14 @@ fn write() -> impl Strategy<Value = Write> {
         8 => vec(new_lease(), 0..4).prop_map(Write::grant_all),
         4 => renewal().prop_map(Write::renew),
         1 => lease_id().prop_map(|id| Write::Revoke { id }),
+        4 => (cache_prefix(), proptest::bool::weighted(0.75))
+            .prop_map(|(prefix, is_allowed)| Write::AllowCaches { prefix, is_allowed }),
+        4 => vec(cache(), 1..3).prop_map(Write::grant_all),
+        2 => (vec(lease_id(), 0..3), btree_set(renewal_id(), 0..4))
+            .prop_map(|(ids, known)| Write::Release { ids, reason: "done".into(), renewal_ids: known.into_iter().collect() }),
+        2 => (select(RESOURCES.to_vec()), lease_id(), prop_oneof![Just(0), 2..9_i64]).prop_map(|(resource, lease, token)| {
+            Write::Break(Break { resource: resource.into(), lease, token: Revision(token), reason: "stuck".into() })
+        }),
         1 => (vec(lease_id(), 0..4), select(vec!["", "deploy"]))
             .prop_map(|(ids, reason)| Write::RevokeAll { ids, reason: reason.to_string() }),
         1 => (action, alarm, 1..3_u64).prop_map(|(action, alarm, member)| Write::Alarm {

@@ -124,7 +124,14 @@ impl Rows {
             return Ok(false);
         };
         reader.row(place, key, value)?;
-        Ok(matches!(RowKey::decode(key), Ok(RowKey::Record(_) | RowKey::Lease(_))))
+        Ok(match RowKey::decode(key) {
+            Ok(RowKey::Record(_)) => true,
+            // The copy of a cache may have data that the backup lacks. Without its lease, it reads all keys again.
+            Ok(RowKey::Lease(_)) => {
+                !matches!(read_row(place, key, value)?, Row::Lease(row) if row.terms.is_cache())
+            }
+            _ => false,
+        })
     }
 
     fn finish(self) -> Result<(Loaded, Origin), RowsError> {

@@ -11,7 +11,8 @@ use tenure_replica::snapshot::Writer;
 use tenure_replica::wal::Origin;
 use tenure_state::FIRST_POSITION;
 use tenure_state::applied::{AuthRow, AuthSettings, Change, EndCause, EndedLease, LeaseRow, Meta, User};
-use tenure_state::command::{AUTH_FORMAT, Alarm, LeaseTerms, PasswordHash};
+use tenure_state::caches::CachePrefix;
+use tenure_state::command::{AUTH_FORMAT, Alarm, LeaseDetails, LeaseTerms, PasswordHash, STRICT_FORMAT};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
@@ -85,7 +86,12 @@ fn backup_from(first: Change) -> Vec<u8> {
         led_since: Nanos::from_secs(3),
         auth: AUTH,
         pending_jump: None,
+        cache_prefixes: [].into(),
     };
+    backup_of(meta, &changes)
+}
+
+fn backup_of(meta: Meta, changes: &[Change]) -> Vec<u8> {
     let membership = Membership { voters: vec![0xa1, 0xa2], ..Membership::default() };
     let head = Head { meta, term: 9, row_count: 3 + changes.len() as u64 };
     let mut out = Vec::new();
@@ -93,7 +99,7 @@ fn backup_from(first: Change) -> Vec<u8> {
     writer.row(&RowKey::Format.encode(), &row::encode_format(OLD, row::FORMAT), &mut out);
     writer.row(&RowKey::Head.encode(), &row::encode_head(&head), &mut out);
     writer.row(&RowKey::Membership.encode(), &row::encode_membership(&membership), &mut out);
-    for change in &changes {
+    for change in changes {
         let value = row::encode_change(change).expect("it is there");
         writer.row(&RowKey::of(change).encode(), &value, &mut out);
     }
@@ -276,4 +282,52 @@ fn a_bump_cannot_take_the_revision_to_two_to_the_power_of_53() {
     let error = bumped(5, (1 << 53) - 5).expect_err("it is too large").to_string();
     assert!(error.contains("below 2^53"), "{error}");
     assert!(bumped(1 << 60, WITHOUT_CLOCK).is_ok(), "such a backup can still be restored");
+}
+
+/// Has the cache 8 of the prefix `a`, the holder-only lease 9, and the prefix `b`, which was disallowed a moment ago.
+fn backup_with_caches() -> Vec<u8> {
+    let lease = |id: i64, cache_prefix| {
+        let details = LeaseDetails { renewal_id: LeaseId(-id), cache_prefix, ..LeaseDetails::default() };
+        let terms = LeaseTerms::new(LeaseId(id), Nanos::from_secs(2)).with(details);
+        Change::Lease(LeaseRow::root(terms, Nanos::from_secs(99)))
+    };
+    let disallowed = CachePrefix { is_allowed: false, ..CachePrefix::new("b".into(), Revision(1)) };
+    let meta = Meta {
+        applied: 77,
+        clock: Nanos::from_secs(100),
+        revision: Revision(2),
+        format: STRICT_FORMAT,
+        cache_prefixes: [CachePrefix::new("a".into(), Revision(2)), disallowed].into(),
+        ..State::new().meta()
+    };
+    let members = [0xa1, 0xa2].map(|id| Change::Member(named("old", id)));
+    let rows = [put("a", 2, LeaseId::NONE), lease(8, Some(b"a"[..].into())), lease(9, None)];
+    backup_of(meta, &[&rows[..], &members].concat())
+}
+
+#[test]
+fn a_restore_ends_the_leases_of_caches_and_lets_writes_wait_for_them() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    std::fs::write(&path, backup_with_caches()).expect("a file");
+    let restored = restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
+    let state = open(&root).state;
+    assert_eq!((state.leases(), restored.counts.leases), (vec![LeaseId(9)], 1));
+    assert_eq!(state.resolve_renewal(LeaseId(-9)), LeaseId(9));
+    let prefixes =
+        state.cache_prefixes().iter().map(|known| (known.is_allowed, known.revoked_until.as_secs()));
+    assert_eq!(prefixes.collect::<Vec<_>>(), [(true, 104), (false, 104)]);
+}
+
+#[test]
+fn a_snapshot_for_etcd_has_no_caches_and_names_what_is_lost() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let (from, to) = (dir.path().join("backup"), dir.path().join("etcd"));
+    std::fs::write(&from, backup_with_caches()).expect("a file");
+    let file = File::options().read(true).write(true).create_new(true).open(&to).expect("a file");
+    let converted =
+        convert_to_etcd(&from, &file, &to, &mut |_| ControlFlow::Continue(())).expect("it is good");
+    let losses: Vec<_> = converted.losses.iter().map(|loss| (loss.kind, loss.count)).collect();
+    assert_eq!(losses, [("holder_only", 1), ("strict_caches", 1)]);
+    assert_eq!((status(&to).expect("it is good").counts.leases, converted.counts.leases), (1, 1));
 }

@@ -15,6 +15,7 @@ pub(super) fn rows(
     clock: Nanos,
     gaps: &mut Gaps,
 ) -> Result<BTreeMap<LeaseId, LeaseRow>, ImportError> {
+    check_renewal_ids(&leases)?;
     let mut by_parent: BTreeMap<LeaseId, Vec<Numbered<Lease>>> = BTreeMap::new();
     for (line, lease) in leases.into_values() {
         by_parent.entry(lease.terms.parent).or_default().push((line, lease));
@@ -34,6 +35,20 @@ pub(super) fn rows(
     }
     leave_out(by_parent.into_values().flatten().collect(), gaps)?;
     Ok(rows)
+}
+
+fn check_renewal_ids(leases: &BTreeMap<LeaseId, Numbered<Lease>>) -> Result<(), ImportError> {
+    let mut seen = BTreeSet::new();
+    for (line, lease) in leases.values() {
+        let id = lease.terms.details().renewal_id;
+        if !id.is_none() && (leases.contains_key(&id) || !seen.insert(id)) {
+            return Err(ImportError::Invalid {
+                line: *line,
+                cause: format!("renewal_id {id} is already in use"),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Builds the row of a lease. As in a grant, the leases above it and its lifetime limit its times.

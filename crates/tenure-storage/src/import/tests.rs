@@ -3,6 +3,8 @@
 use std::fs;
 use std::ops::ControlFlow;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
 use tenure_replica::wal::Origin;
 use tenure_state::command::{LeaseDetails, LeaseTerms};
@@ -21,7 +23,7 @@ const EXPORT: &str = r#"{"kind":"cluster","revision":90,"auth_enabled":true,"aut
 {"kind":"key","key":"Yg==","value":"","create_revision":4,"mod_revision":4,"version":1,"lease":"ffffffffffffffff"}
 {"kind":"lease","id":"ffffffffffffffff","ttl_ms":200,"remaining_ms":0,"grace_ms":900,"grace_remaining_ms":600,"late_ms":300,"age_ms":500}
 {"kind":"lease","id":"0000000000000001","ttl_ms":0,"remaining_ms":4000,"parent":"0000000000000002","age_ms":10}
-{"kind":"lease","id":"0000000000000002","ttl_ms":5000,"remaining_ms":4000,"parent":"7fffffffffffffff","holder":"上ਅĀਅ","user":"ann","resource":"�","resource_base64":"/w==","grace_ms":2000,"lifetime_ms":60000,"age_ms":30000,"forget":true,"reserved":true}
+{"kind":"lease","id":"0000000000000002","ttl_ms":5000,"remaining_ms":4000,"parent":"7fffffffffffffff","holder":"上ਅĀਅ","user":"ann","resource":"�","resource_base64":"/w==","grace_ms":2000,"lifetime_ms":60000,"age_ms":30000,"forget":true,"reserved":true,"renewal_id":"0000000000000009"}
 {"kind":"lease","id":"7fffffffffffffff","ttl_ms":10000,"remaining_ms":9000,"age_ms":80000}
 {"kind":"user","name":"ann","has_password":true,"roles":["staff"]}
 {"kind":"user","name":"root","has_password":false,"roles":["root"]}
@@ -53,12 +55,16 @@ fn with(number: usize, field: &str, value: Value) -> String {
 }
 
 fn restore(root: &Path, flow: ControlFlow<()>) -> Result<Restored, BackupError> {
+    restore_state(imported(EXPORT, false).0, root, flow)
+}
+
+fn restore_state(state: State, root: &Path, flow: ControlFlow<()>) -> Result<Restored, BackupError> {
     let (name, peer_urls, client_urls) = Default::default();
     let members = vec![Member { id: MemberId(2), name, peer_urls, client_urls, is_learner: false }];
     let fresh = Fresh { origin: Origin { cluster: 1, member: 2 }, members };
     let options = Options { advance: Advance::ToClock, mark_compacted: true };
     let target = Target { root, fresh, options, on_progress: &mut |_| flow };
-    Imported(imported(EXPORT, false).0).restore(Path::new("export"), target)
+    Imported(state).restore(Path::new("export"), target)
 }
 
 fn exported(root: &Path) -> String {
@@ -79,6 +85,10 @@ fn a_round_trip_loses_only_passwords() {
         lifetime: Nanos::from_secs(60),
         forget: true,
         reserved: true,
+        renewal_id: LeaseId(9),
+        // An export has neither.
+        cache_prefix: None,
+        broken: None,
     };
     let [ttl, granted_at, clock, base, deadline] = [5, 50, 80, 84, 86].map(Nanos::from_secs);
     let terms = LeaseTerms { id: LeaseId(2), ttl, parent: LeaseId(i64::MAX), details: Some(details.into()) };
@@ -90,6 +100,41 @@ fn a_round_trip_loses_only_passwords() {
     restore(dir.path(), ControlFlow::Continue(())).expect("it is empty");
     assert_eq!(exported(dir.path()), EXPORT.replace(r#"password":true"#, r#"password":false"#));
     assert!(crate::fuzzing::import(EXPORT.as_bytes()));
+}
+
+/// The export with these prefixes for strict caches.
+fn with_caches(prefixes: impl IntoIterator<Item = Vec<u8>>) -> String {
+    let line = |prefix| json!({"kind": "caches", "prefix": BASE64.encode(prefix)}).to_string() + "\n";
+    let end = "{\"kind\":\"end\"}\n";
+    EXPORT.replace(end, &(prefixes.into_iter().map(line).collect::<String>() + end))
+}
+
+#[test]
+fn prefixes_for_strict_caches_survive_a_round_trip_and_have_limits() {
+    let export = with_caches([b"a/".to_vec(), vec![0xff; 256]]);
+    let (state, _) = imported(&export, false);
+    assert_eq!(state.cache_prefix(b"a/"), Some(&CachePrefix::new("a/".into(), Revision(90))));
+    assert_eq!(state.resolve_renewal(LeaseId(9)), LeaseId(2));
+    let dir = tempfile::tempdir().expect("a directory");
+    restore_state(state, dir.path(), ControlFlow::Continue(())).expect("it is empty");
+    assert_eq!(exported(dir.path()), export.replace(r#"password":true"#, r#"password":false"#));
+
+    for prefix in [Vec::new(), vec![1; 257]] {
+        assert_refused(&with_caches([prefix]), "line 12: prefix must have 1 to 256 bytes");
+    }
+    imported(with_caches((0..100).map(|byte| vec![byte])), false);
+    assert_refused(&with_caches((0..101).map(|byte| vec![byte])), "line 112: at most 100 prefixes");
+}
+
+#[test]
+fn a_renewal_id_means_only_one_lease() {
+    for taken in ["0000000000000009", "0000000000000001", "7fffffffffffffff"] {
+        assert_refused(
+            &with(8, "renewal_id", json!(taken)),
+            &format!("line 8: renewal_id {taken} is already in use"),
+        );
+    }
+    assert_refused(&with(8, "renewal_id", json!("0000000000000000")), "line 8: renewal_id is not a lease ID");
 }
 
 #[test]

@@ -22,7 +22,7 @@ use tenure_state::record::Record;
 
 use super::{InspectError, guess_origin};
 use crate::datadir::DataDir;
-use crate::export_format::{ClusterLine, KeyLine, LeaseLine, Line, RoleLine, UserLine};
+use crate::export_format::{CachesLine, ClusterLine, KeyLine, LeaseLine, Line, RoleLine, UserLine};
 use crate::load::load_checkpoint;
 use crate::segments;
 use crate::store::pages::{Met, walk};
@@ -79,7 +79,12 @@ impl Contents {
         Contents {
             meta: Some(state.meta()),
             keys: current_keys(state),
-            leases: state.leases().into_iter().filter_map(|id| Some((id, state.lease(id)?))).collect(),
+            leases: state
+                .leases()
+                .into_iter()
+                .filter_map(|id| Some((id, state.lease(id)?)))
+                .filter(|(_, row)| !row.terms.is_cache())
+                .collect(),
             users: state.auth().users().cloned().collect(),
             roles: state.auth().roles().cloned().collect(),
         }
@@ -91,11 +96,17 @@ impl Contents {
             Some(meta) => (meta.revision, Some(meta.auth)),
             None => (keys.iter().map(|record| record.at.main).fold(Revision::FRESH, Revision::max), None),
         };
+        let cache_prefixes = meta.iter().flat_map(|meta| &*meta.cache_prefixes);
         let lines = iter::once(Line::Cluster(ClusterLine::of(revision, auth, !is_complete)))
             .chain(keys.iter().map(|record| Line::Key(KeyLine::of(record))))
             .chain(leases.values().map(|row| Line::Lease(self.lease_line(row))))
             .chain(users.iter().map(|user| Line::User(UserLine::of(user))))
             .chain(roles.iter().map(|role| Line::Role(RoleLine::of(role))))
+            .chain(
+                cache_prefixes
+                    .filter(|prefix| prefix.is_allowed)
+                    .map(|prefix| Line::Caches(CachesLine::of(prefix))),
+            )
             .chain([Line::End]);
         for line in lines {
             serde_json::to_writer(&mut *out, &line)?;
@@ -183,6 +194,7 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
             Ok(Row::Record(record)) => {
                 keys.insert(record.key.clone(), Arc::new(record));
             }
+            Ok(Row::Lease(row)) if row.terms.is_cache() => {}
             Ok(Row::Lease(row)) => {
                 contents.leases.insert(row.terms.id, row);
             }
@@ -196,6 +208,7 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
                 | Row::MemberGone(_)
                 | Row::Installed
                 | Row::LeaseEnded(_)
+                | Row::Archived(_)
                 | Row::Token(_),
             )
             | Err(_) => {}

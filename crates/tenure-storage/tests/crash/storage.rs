@@ -87,6 +87,7 @@ fn checkpoint(applied: u64) -> Checkpoint {
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
         pending_jump: None,
+        cache_prefixes: [].into(),
     };
     // Writes all records again, so that a commit changes many pages.
     let records = (1..=applied).map(|index| Change::Record(Arc::new(record(index))));

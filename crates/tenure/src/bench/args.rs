@@ -1,10 +1,10 @@
 //! The command line of `tenure bench`. With default arguments, every workload ends after a limited time and a limited number of keys.
 
-use std::{path::PathBuf, str::FromStr, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::metric::Metric;
+use super::goal::Goal;
 use crate::duration;
 
 /// Measure throughput, latency, CPU time, memory and disk writes of a server, also compared with another server
@@ -40,6 +40,7 @@ pub enum Bench {
     Expire(Expire),
     Leases(Leases),
     Watch(Watch),
+    Cache(Cache),
     Report(Report),
 }
 
@@ -263,6 +264,7 @@ pub struct Login {
 Examples:
   tenure bench clients --against 127.0.0.1:22379
   tenure bench clients --stream-per-renewal                  # like KeepAliveOnce of etcd's client
+  tenure bench clients --http                                # like Patroni and APISIX
   tenure bench clients --clients 10 --leases-per-client 100  # each renews its leases one by one")]
 pub struct Clients {
     #[command(flatten)]
@@ -285,6 +287,32 @@ pub struct Clients {
     /// Share --connections connections among all clients, instead of one per client
     #[arg(long)]
     pub share_connections: bool,
+    /// Send each renewal as an HTTP request with JSON. Not with TLS or a login
+    #[arg(long, conflicts_with_all = ["stream_per_renewal", "share_connections"])]
+    pub http: bool,
+    /// Open a new connection for each of these requests. On loopback, each client uses an address of its own
+    #[arg(long, requires = "http")]
+    pub connection_per_renewal: bool,
+}
+
+/// Write keys below a prefix that many strict caches follow, and read from these caches
+///
+/// The latency is that of the writes. For comparison, each is followed by a write that as many watchers follow, and by one that nobody
+/// follows. Each cache and watcher has its own connection. After each write, all caches are read, to count stale values. A server without
+/// strict caches, such as etcd, gets only the other writes.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure bench cache --caches 100 --goal 'write_per_watch<=3' --goal 'read_ns<=1000'")]
+pub struct Cache {
+    #[command(flatten)]
+    pub shared: Shared,
+    /// Number of caches, and of watchers
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub caches: u16,
+    /// How long to measure each server
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration::parse_ttl)]
+    pub duration: Duration,
 }
 
 /// Hold leases with one key each: renew each after a third of its TTL, and count the lost ones
@@ -462,48 +490,6 @@ pub struct Report {
     pub setup: Option<String>,
 }
 
-/// A limit for one metric of the first server, or for its ratio to the second.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Goal {
-    pub metric: String,
-    pub ratio: bool,
-    pub at_most: bool,
-    pub bound: f64,
-}
-
-impl Goal {
-    pub fn is_met_by(&self, value: f64) -> bool {
-        if self.at_most { value <= self.bound } else { value >= self.bound }
-    }
-
-    /// As on the command line.
-    pub fn text(&self) -> String {
-        let ratio = if self.ratio { ".ratio" } else { "" };
-        let sign = if self.at_most { "<=" } else { ">=" };
-        format!("{}{ratio}{sign}{}", self.metric, self.bound)
-    }
-}
-
-impl FromStr for Goal {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Goal, String> {
-        let at_most = text.contains("<=");
-        let (left, right) =
-            text.split_once(if at_most { "<=" } else { ">=" }).ok_or("use METRIC<=VALUE or METRIC>=VALUE")?;
-        let left = left.trim();
-        let (metric, ratio) = left.strip_suffix(".ratio").map_or((left, false), |metric| (metric, true));
-        if Metric::find(metric).is_none() {
-            return Err(format!("unknown metric {metric}; use one of {}", Metric::names()));
-        }
-        let bound: f64 = right.trim().parse().map_err(|_| format!("{right} is not a number"))?;
-        if !bound.is_finite() {
-            return Err(format!("{right} is not a finite number"));
-        }
-        Ok(Goal { metric: metric.to_owned(), ratio, at_most, bound })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -583,15 +569,5 @@ mod tests {
         assert_eq!(goals("leases --only renew"), ["cpu_us_per_op<=0.25"]);
         assert_eq!(goals("leases").len(), 9);
         assert_eq!(goals("leases").last().map(String::as_str), Some("short_lost<=0"));
-    }
-
-    #[test]
-    fn a_goal_is_a_bound_on_a_figure_or_on_a_ratio() {
-        let goal: Goal = "cpu_us_per_op.ratio<=0.35".parse().expect("a goal");
-        assert_eq!(goal, Goal { metric: "cpu_us_per_op".into(), ratio: true, at_most: true, bound: 0.35 });
-        assert!(goal.is_met_by(0.35) && !goal.is_met_by(0.36) && !goal.is_met_by(f64::NAN));
-        assert_eq!(goal.text(), "cpu_us_per_op.ratio<=0.35");
-        let goal: Goal = "throughput_per_s>=1000".parse().expect("a goal");
-        assert!(goal.is_met_by(1000.0) && !goal.is_met_by(999.0));
     }
 }

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::{
     args, clock,
+    gateway::Gateway,
     keepalive::Stream,
     progress::Progress,
     report::Figures,
@@ -41,6 +42,8 @@ struct Client {
     ttl: Duration,
     stream: Option<Stream>,
     stream_per_renewal: bool,
+    /// It takes the place of the stream.
+    gateway: Option<Gateway>,
     seen: Rc<Seen>,
 }
 
@@ -105,7 +108,7 @@ pub async fn run(
 }
 
 /// Raises the limit of open files, which is often 1,024.
-fn allow_connections(count: u64) -> Result<()> {
+pub fn allow_connections(count: u64) -> Result<()> {
     let (allowed, needed) = (tenure_server::raise_descriptor_limit(), count + DESCRIPTORS_RESERVED);
     ensure!(
         allowed >= needed,
@@ -130,11 +133,12 @@ async fn revoke(granted: Vec<(LeaseClient<ClientChannel>, Range<i64>)>) {
 
 impl Client {
     async fn connect(bench: &args::Clients, target: &Target, number: u32, seen: &Rc<Seen>) -> Result<Client> {
-        let lease = if bench.share_connections {
+        let lease = if bench.share_connections || bench.http {
             target.lease(number as usize)
         } else {
             target.connect_lease(number as usize).await?
         };
+        let server = bench.http.then(|| target.gateway(number as usize)).transpose()?;
         let first = target.first_lease + i64::from(number) * i64::from(bench.leases_per_client);
         Ok(Client {
             lease,
@@ -142,6 +146,7 @@ impl Client {
             ttl: bench.ttl,
             stream: None,
             stream_per_renewal: bench.stream_per_renewal,
+            gateway: server.map(|server| Gateway::new(server, number, !bench.connection_per_renewal)),
             seen: Rc::clone(seen),
         })
     }
@@ -186,6 +191,9 @@ impl Client {
 
     /// Returns whether the lease exists. After an error, the next renewal opens a new stream.
     async fn renew(&mut self, id: i64) -> Result<bool> {
+        if let Some(gateway) = &mut self.gateway {
+            return gateway.renew(id).await;
+        }
         let mut stream = match self.stream.take() {
             Some(stream) => {
                 stream.requests.send(LeaseKeepAliveRequest { id }).await?;

@@ -130,7 +130,7 @@ async fn renew(target: &Target, progress: &Progress, calls: &mut Calls, figures:
     let ids = calls.grant(RENEWED, 6 * RENEWING, 0).await?;
     let messages: Vec<KeepAliveRequest> = ids
         .chunks(RENEWED_PER_MESSAGE)
-        .map(|ids| KeepAliveRequest { ids: ids.to_vec(), ttl_ms: 0 })
+        .map(|ids| KeepAliveRequest { ids: ids.to_vec(), ..KeepAliveRequest::default() })
         .collect();
     // All lists are always in flight. Answers come in the order of the messages, so each replaces its own list.
     for message in &messages {

@@ -7,7 +7,8 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    args::{Goal, Shared},
+    args::Shared,
+    goal::Goal,
     metric::{METRICS, Metric},
     stats::{Histogram, each, ratio},
     target::Target,

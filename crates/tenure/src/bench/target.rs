@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use tenure_client::{Client, ClientChannel, ClientError, Login};
 use tenure_proto::etcdserverpb::{
@@ -139,6 +139,21 @@ impl Target {
     /// With a new connection. The connections are distributed over the endpoints by number.
     pub async fn connect_lease(&self, number: usize) -> Result<LeaseClient<ClientChannel>> {
         Ok(LeaseClient::new(self.members[number % self.members.len()].open_channel_with_login().await?))
+    }
+
+    /// A client that has a connection of its own.
+    pub fn new_client(&self, number: usize) -> Client {
+        self.members[number % self.members.len()].with_request_timeout(REQUEST_TIMEOUT)
+    }
+
+    /// Where a client with this number sends HTTP requests.
+    pub fn gateway(&self, number: usize) -> Result<SocketAddr> {
+        let endpoint = self.members[number % self.members.len()].endpoints().next().unwrap_or_default();
+        ensure!(
+            endpoint.starts_with("http://") && self.login.is_none(),
+            "--http needs endpoints with http://, and no login"
+        );
+        address(endpoint).with_context(|| format!("cannot resolve {endpoint}"))
     }
 
     pub fn locks(&self, number: usize) -> LockClient<ClientChannel> {

@@ -35,11 +35,12 @@ The command only reads, so the file system can be read-only. Each line has a kin
   key      key, value, create_revision, mod_revision, version; optional: lease
   lease    id, ttl_ms, remaining_ms; optional: parent, holder, user, resource,
            resource_base64 (if not UTF-8), grace_ms, grace_remaining_ms, late_ms, lifetime_ms,
-           age_ms, forget, reserved
+           age_ms, forget, reserved, renewal_id (if holder-only)
+  caches   prefix: it allows strict caches
   user     name, has_password, roles
   role     name, permissions; each permission has key, access, and optionally range_end
   end      no fields
-Keys and values are in base64. Lease IDs are strings of 16 hex digits. Times are in milliseconds,
+Keys, values and prefixes are in base64. Lease IDs are strings of 16 hex digits. Times are in milliseconds,
 as of the member's last log entry.")]
 pub struct Export {
     /// The --data-dir of the server

@@ -147,8 +147,8 @@ pub struct ConfigRm {
 ///
 /// The last 100 versions are kept, also if the history of the keys is compacted.
 ///
-/// After --forget, a rollback keeps the current value of that item. --expired lists an item as long as its lease is among the last 100,000
-/// that ended.
+/// After --forget, a rollback keeps the current value of that item. The cluster keeps at least the last 10,000 items of all sets that
+/// --expired lists.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

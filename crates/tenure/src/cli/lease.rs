@@ -1,13 +1,13 @@
 //! The command line of the commands about leases.
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, ops::RangeInclusive, time::Duration};
 
 use clap::{
     Args, Subcommand,
     builder::{OsStringValueParser, PossibleValuesParser, StringValueParser, TypedValueParser},
 };
 use tenure_agent::view::{LEASE_STATES, lease_state_of};
-use tenure_client::{LeaseId, leases::State};
+use tenure_client::{Client, LeaseId, leases::State};
 
 use crate::duration;
 
@@ -27,10 +27,46 @@ pub(super) fn holder() -> impl TypedValueParser<Value = String> {
     StringValueParser::new().try_map(|text| if text.is_empty() { Err(EMPTY) } else { Ok(text) })
 }
 
+/// The variable for the secret of holder-only leases.
+pub const LEASE_SECRET: &str = "TENURE_LEASE_SECRET";
+
+/// The shortest TTL of a lease.
+const TTL_MIN: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+pub struct Secret {
+    /// Secret of holder-only leases: 16 to 256 bytes. Prefer the variable, because other users of this machine can see arguments
+    #[arg(long = "secret", value_name = "TEXT", env = LEASE_SECRET, hide_env_values = true)]
+    text: Option<String>,
+}
+
+impl Secret {
+    pub fn is_given(&self) -> bool {
+        self.text.as_ref().is_some_and(|text| !text.is_empty())
+    }
+
+    /// The client that uses this secret.
+    pub fn holder(&self, client: &Client) -> Client {
+        client.with_lease_secret(self.text.as_deref().unwrap_or_default())
+    }
+}
+
+/// Who may renew a lease.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Protection {
+    /// Let only your user and the role root renew the lease, revoke it, and attach keys. Authentication must be enabled
+    #[arg(long)]
+    pub reserved: bool,
+    /// Let only the holder renew the lease, also without authentication. Others can still revoke it
+    #[arg(long)]
+    pub holder_only: bool,
+}
+
 /// Grant, renew, list, explain and revoke leases
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A lease ID is 16 hex digits, as in all output, or 0x and hex digits, or a decimal number. Member IDs are always hex.
+A lease ID is 16 hex digits, as in all output, or the key of a claim, such as locks/a/2d8257079fa1bc0c. Fewer digits are hex if they
+have a letter or follow 0x, and otherwise decimal. Member IDs are always hex.
 
 Examples:
   id=$(tenure lease grant 10s -o name)
@@ -58,6 +94,8 @@ pub enum Lease {
 ///
 /// etcd and older versions of Tenure support only --id, and the TTL is rounded up to whole seconds for them.
 ///
+/// A holder-only lease is renewed only with its secret. Set TENURE_LEASE_SECRET, or else the command prints a random one.
+///
 /// A child with a TTL needs its own renewals. Each gives it at most the remaining time of its parent.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -69,6 +107,7 @@ Examples:
   tenure lease grant 10s --on locks/nightly --if-free   # fails with exit code 4 if it is held
   tenure lease grant 250ms --grace 30s     # keeps its keys for 30 more seconds
   tenure lease grant 10s --reserved        # other users cannot renew or revoke it
+  tenure lease grant 10s --holder-only     # prints the secret that renewals need
   tenure lease grant --parent $id          # ends with its parent")]
 pub struct Grant {
     /// 250ms, 10s, 2h, or a number of seconds. At least 100ms. With --parent, it can be omitted. The lease then needs no renewals
@@ -95,9 +134,10 @@ pub struct Grant {
     /// End the lease after this time, even if it is renewed
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
     pub lifetime: Option<Duration>,
-    /// Let only your user and the role root renew the lease, revoke it, and attach keys. Authentication must be enabled
-    #[arg(long)]
-    pub reserved: bool,
+    #[command(flatten)]
+    pub protection: Protection,
+    #[command(flatten)]
+    pub secret: Secret,
 }
 
 /// List the leases: who holds them, what for, and how much time is left
@@ -106,7 +146,7 @@ pub struct Grant {
 /// order of the queue. With --ended, the last one to end comes first. If a lease has no holder, the address that renews it is shown.
 ///
 /// A lease is pending if it does not hold the resource that it was granted for. A lease that joins a queue later, such as that of `lock
-/// run`, stays active while it waits.
+/// run`, stays active while it waits. The column WAITING shows both.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -114,10 +154,11 @@ Examples:
   tenure lease ls --on locks/nightly       # who holds it, and who is next?
   tenure lease ls --holder orders-api@node-3 --watch
   tenure lease ls --state late             # whose TTL has run out?
+  tenure lease ls --waiting                # who waits for a lock?
   tenure lease ls --ended | head
   tenure lease ls -o name                  # only the IDs")]
 pub struct LeaseLs {
-    /// Only the queue for this resource
+    /// Only the queue for this resource. With --ended, also the leases from which it was taken
     #[arg(long, value_name = "RESOURCE", value_parser = resource())]
     pub on: Option<OsString>,
     /// Only leases of this holder
@@ -126,6 +167,9 @@ pub struct LeaseLs {
     /// Only leases in this state. `expired` and `revoked` imply --ended
     #[arg(long, value_name = "STATE", value_parser = state(), conflicts_with = "ended")]
     pub state: Option<State>,
+    /// Only leases that wait for a resource, and hold none
+    #[arg(long, conflicts_with = "ended")]
+    pub waiting: bool,
     /// List leases that have ended. The last 100,000 are kept
     #[arg(long, conflicts_with = "watch")]
     pub ended: bool,
@@ -140,7 +184,7 @@ pub struct LeaseLs {
 Examples:
   tenure lease get 2d8257079fa1bc0c --keys")]
 pub struct LeaseGet {
-    /// 16 hex digits, or 0x and hex digits, or a decimal number
+    /// 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim
     #[arg(allow_negative_numbers = true)]
     pub id: LeaseId,
     /// Also list the attached keys
@@ -173,7 +217,7 @@ Examples:
   tenure lease explain 2d8257079fa1bc0c
   tenure lease ls --ended -o name | head -1 | xargs tenure lease explain")]
 pub struct LeaseExplain {
-    /// 16 hex digits, or 0x and hex digits, or a decimal number
+    /// 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim
     #[arg(allow_negative_numbers = true)]
     pub id: LeaseId,
 }
@@ -211,6 +255,9 @@ pub struct LeaseWatch {
 /// Each renewal is printed. A lease is lost if the server no longer knows it, or if no renewal is answered before the TTL is over. When
 /// all leases are lost, the exit code is 75. If the output is blocked, the renewals continue, but not all are printed.
 ///
+/// With --through-grace, a lease that is lost because no renewal was answered is reported as usual. But the command keeps trying until the
+/// cluster says that the lease has ended. If a renewal succeeds, it deletes the claims of the lease, and reports that the lease is back.
+///
 /// The command also ends when the script, shell or program that started it ends for any reason. So a script that was killed does not
 /// hold its locks: the leases expire after their TTL. To keep renewing, start the command with setsid, as a systemd service, or with
 /// nohup (unless the script itself runs under nohup). On systems other than Linux, it always keeps running.
@@ -220,15 +267,28 @@ Examples:
   tenure lease keepalive 2d8257079fa1bc0c
   tenure lease keepalive $id > /dev/null &             # in a script: until the script ends
   setsid tenure lease keepalive $id > /dev/null &      # until the lease is lost
+  tenure lease keepalive $id --once --ttl 1m           # changes the TTL
+  tenure lease keepalive $id --adapt 1s..30s           # a short TTL while renewals are fast
   a=$(tenure lease grant 1m -o name) b=$(tenure lease grant 1m -o name)
   tenure lease keepalive $a $b --once                  # renews both once")]
 pub struct KeepAlive {
-    /// 16 hex digits, or 0x and hex digits, or a decimal number
+    /// 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim
     #[arg(required = true, allow_negative_numbers = true, value_name = "ID")]
     pub ids: Vec<LeaseId>,
     /// Renew once, then exit
     #[arg(long)]
     pub once: bool,
+    /// Change the TTL. At least 100ms. The remaining time is never shortened
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
+    pub ttl: Option<Duration>,
+    /// Adapt the TTL to the time that renewals take, within these limits
+    #[arg(long, value_name = "MIN..MAX", value_parser = |text: &str| duration::parse_limits(text, TTL_MIN), conflicts_with = "once")]
+    pub adapt: Option<RangeInclusive<Duration>>,
+    /// Keep trying during the grace period. The locks of the lease stay lost
+    #[arg(long, conflicts_with = "once")]
+    pub through_grace: bool,
+    #[command(flatten)]
+    pub secret: Secret,
 }
 
 /// Revoke leases and their children, and delete their keys
@@ -239,7 +299,7 @@ Examples:
   tenure lease revoke --holder orders-api@node-3 --reason 'node-3 is replaced'
   tenure lease ls -o name | xargs -r tenure lease revoke")]
 pub struct Revoke {
-    /// 16 hex digits, or 0x and hex digits, or a decimal number
+    /// 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim
     #[arg(required_unless_present = "holder", allow_negative_numbers = true, value_name = "ID")]
     pub ids: Vec<LeaseId>,
     /// Revoke all leases of this holder
@@ -248,4 +308,9 @@ pub struct Revoke {
     /// Reason, which `lease explain` shows. At most 256 bytes
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
+    /// You are the holder: record the end as a release. A holder-only lease needs its secret for that
+    #[arg(long)]
+    pub release: bool,
+    #[command(flatten)]
+    pub secret: Secret,
 }

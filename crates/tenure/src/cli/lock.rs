@@ -1,11 +1,11 @@
 //! The command line of `lock` and `elect`.
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, ops::RangeInclusive, time::Duration};
 
 use clap::{Args, Subcommand};
 use tenure_agent::reports::locks::Reason;
 
-use super::lease::{holder, resource};
+use super::lease::{Protection, holder, resource};
 use crate::duration;
 
 /// Run a command while holding a lock, or show who holds locks
@@ -33,7 +33,8 @@ pub enum Lock {
 /// Processes that outlive the command get SIGTERM. The lock is released when they have ended.
 ///
 /// The command gets the environment variables TENURE_LOCK, TENURE_TOKEN (the fencing token), TENURE_LEASE, and TENURE_KEY: a key whose
-/// create revision is the token as long as the lock is held.
+/// create revision is the token as long as the lock is held. With --holder-only, it also gets TENURE_LEASE_SECRET, which a nested
+/// `lock run` needs.
 ///
 /// If the command runs `lock run` with the same name, that runs at once under the same lock, after checking that it is still held. Under
 /// --shared or --permits, it must have the same option, or it exits with 4. TENURE_OUTER_LOCKS lists the locks further out.
@@ -83,12 +84,19 @@ pub struct Hold {
     /// Name of the holder, as shown to others [default: USER@HOST]
     #[arg(long, value_name = "TEXT", value_parser = holder())]
     pub holder: Option<String>,
+    /// Adapt the TTL to the time that renewals take, within these limits. At least 1s
+    #[arg(long, value_name = "MIN..MAX", value_parser = |text: &str| duration::parse_limits(text, TTL_MIN))]
+    pub adapt: Option<RangeInclusive<Duration>>,
+    #[command(flatten)]
+    pub protection: Protection,
 }
 
 /// A shorter TTL would leave no time to stop the command.
+const TTL_MIN: Duration = Duration::from_secs(1);
+
 fn ttl(text: &str) -> Result<Duration, String> {
     match duration::parse(text)? {
-        ttl if ttl < Duration::from_secs(1) => Err("must be at least 1s".into()),
+        ttl if ttl < TTL_MIN => Err("must be at least 1s".into()),
         ttl => Ok(ttl),
     }
 }
@@ -122,8 +130,8 @@ pub struct LockWho {
 ///
 /// The exit code is 3 if the lock is free, and 4 if the holder has changed meanwhile. A new holder keeps the lock.
 ///
-/// Waiters keep their places. The reason is kept for one minute, and storing it needs write permission for NAME --prefix. Without this
-/// permission, the command warns and breaks the lock without a reason.
+/// Waiters keep their places. `lease explain` shows the reason, and `lease ls --ended --on NAME` finds the lease. Telling the holder
+/// needs write permission for NAME --prefix. Without this permission, the command warns and breaks the lock anyway.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -134,7 +142,7 @@ pub struct LockBreak {
     /// Name of the lock
     #[arg(value_parser = resource())]
     pub name: OsString,
-    /// Tell the holder why. At most 256 bytes. If the store is full, the lock is taken without the reason
+    /// Tell the holder why. At most 256 bytes. If the store is full, the holder is not told
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<Reason>,
     /// Take the lock only from the holder with this fencing token
@@ -163,7 +171,7 @@ pub struct Elect {
     #[arg(required_unless_present = "observe", conflicts_with = "observe")]
     pub value: Option<OsString>,
     /// Print the leader, and again after each change
-    #[arg(long, conflicts_with_all = ["wait", "ttl", "holder"])]
+    #[arg(long, conflicts_with_all = ["wait", "ttl", "holder", "adapt", "reserved", "holder_only"])]
     pub observe: bool,
     #[command(flatten)]
     pub hold: Hold,

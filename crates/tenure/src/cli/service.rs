@@ -97,6 +97,8 @@ pub struct ServiceRegister {
     /// How long it is listed as late after that
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "30s")]
     pub grace: Duration,
+    #[command(flatten)]
+    pub protection: super::Protection,
     /// How long the service counts as stopping after SIGTERM, SIGINT or SIGQUIT. If it still runs then, its checks decide again
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "90s")]
     pub stopping_for: Duration,

@@ -80,6 +80,7 @@ fn settings(
 
     settings.session_cookie = limits.session_cookie;
     settings.session_max_stale = limits.session_max_stale;
+    settings.strict_sessions = limits.strict_sessions;
     settings.session_cache_bytes_max = limits.session_cache_bytes;
     settings.connection_count_max = limits.max_connections as usize;
     settings.instance_count_max = limits.max_instances;

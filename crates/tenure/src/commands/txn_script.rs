@@ -13,7 +13,7 @@ use tenure_client::{
 };
 
 use super::kv;
-use crate::cli;
+use crate::{cli, duration};
 
 /// A transaction, and whether it has operations for the case that a comparison does not hold.
 #[derive(Debug, Clone, PartialEq)]
@@ -115,8 +115,12 @@ fn compare(target: &str, key: Vec<u8>, op: &str, value: &[u8]) -> Result<Compare
         "version" | "ver" => Compare::version(key).is(op, number()?),
         "value" | "val" => Compare::value(key).is(op, value.to_vec()),
         "lease" => Compare::lease(key).is(op, text()?.parse::<LeaseId>()?.0),
+        "left" if op == CompareResult::Greater => {
+            Compare::lease_has_left(String::from_utf8_lossy(&key).parse()?, duration::parse(text()?)?)
+        }
+        "left" => return Err("the time that a lease has left can only be compared with >".into()),
         _ => {
-            return Err(format!("cannot compare {target:?}; use create, mod, version, value or lease"));
+            return Err(format!("cannot compare {target:?}; use create, mod, version, value, lease or left"));
         }
     })
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, Endpoints, Server, wait_for};
+use crate::harness::{Cluster, Endpoints, Server, is_secured, wait_for};
 
 /// Runs a workload, and returns the figures of each server.
 #[track_caller]
@@ -57,4 +57,31 @@ fn clients_count_a_lease_that_is_gone_as_lost() {
     server.admin().done(&["lease", "revoke", &lease]);
     bench.stdout.wait_for("MISSED");
     assert_eq!(bench.wait().code(), Some(1));
+}
+
+#[test]
+fn clients_can_renew_with_http_requests() {
+    let server = Server::start_open(&[]);
+    let address = server.endpoint.trim_start_matches("http://");
+    for more in ["", " --connection-per-renewal"] {
+        let line = format!("bench clients --clients=3 --ttl=3s --duration=2s --http{more}");
+        let arguments: Vec<_> = line.split(' ').collect();
+        if is_secured() {
+            assert!(Server::start().admin().fails(&arguments).1.contains("--http needs"));
+            continue;
+        }
+        let figures = &address.json(&arguments)["servers"][0]["figures"];
+        assert!(figures["ops"].as_f64() > Some(0.0) && figures["errors"] == 0.0, "{figures}");
+        assert_eq!(leases(&server), [""; 0]);
+    }
+}
+
+#[test]
+fn writes_below_strict_caches_leave_no_stale_reads_and_no_prefix() {
+    let server = Server::start();
+    let figures = &bench(&server, "cache --caches=3 --duration=300ms")[0];
+    assert!(figures["stale"] == 0.0 && figures["read_ns"].as_f64() > Some(0.0), "{figures}");
+    assert_eq!(leases(&server), [""; 0]);
+    assert_eq!(server.admin().done(&["cache", "ls", "-o", "name"]), "");
+    assert_eq!(server.admin().json(&["get", "--prefix", "", "--count-only"])["count"], 0);
 }

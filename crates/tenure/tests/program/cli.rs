@@ -254,14 +254,15 @@ fn commands_do_not_consume_the_input_of_a_shell_loop() {
 #[test]
 fn each_command_has_a_manual_page_with_its_flags_and_examples() {
     let dir = tempfile::tempdir().expect("a directory");
-    done(tenure(&["manual", "man/man1"]).current_dir(dir.path()).env("TENURE_ENDPOINTS", "secret:1"));
+    let private = [("TENURE_ENDPOINTS", "hush:1"), ("TENURE_LEASE_SECRET", "hush")];
+    done(tenure(&["manual", "man/man1"]).current_dir(dir.path()).envs(private));
     let page = |name: &str| {
         std::fs::read_to_string(dir.path().join(format!("man/man1/{name}.1")))
             .map(|page| page.replace('\\', ""))
     };
     let grant = page("tenure-lease-grant").expect("a page");
     assert!(
-        grant.contains("--holder") && grant.contains("\n  tenure lease grant ") && !grant.contains("secret"),
+        grant.contains("--holder") && grant.contains("\n  tenure lease grant ") && !grant.contains("hush"),
         "{grant}"
     );
     let serve = page("tenure-serve").expect("a page");

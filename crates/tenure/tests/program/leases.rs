@@ -2,6 +2,8 @@
 
 mod ends;
 mod follower;
+mod grace;
+mod holder_only;
 mod live;
 mod old_servers;
 mod renewals;

@@ -8,6 +8,7 @@ mod elections;
 mod queues;
 mod recipes;
 mod run;
+mod strict_caches;
 mod tenure_only;
 
 use tenure_client::{Client, Get, Session};

@@ -36,7 +36,7 @@ class ResponseHeader(_message.Message):
     def __init__(self, cluster_id: _Optional[int] = ..., member_id: _Optional[int] = ..., revision: _Optional[int] = ..., raft_term: _Optional[int] = ...) -> None: ...
 
 class Lease(_message.Message):
-    __slots__ = ("id", "state", "ttl_ms", "remaining_ms", "holder", "parent", "claims", "grace_ms", "key_count", "keys", "granted_at_unix_ms", "end", "lifetime_ms", "renewed_from", "late_ms", "reserved_for", "hidden", "claims_omitted")
+    __slots__ = ("id", "state", "ttl_ms", "remaining_ms", "holder", "parent", "claims", "grace_ms", "key_count", "keys", "granted_at_unix_ms", "end", "lifetime_ms", "renewed_from", "late_ms", "reserved_for", "hidden", "claims_omitted", "holder_only", "secret", "waiting", "broken", "cache_prefix", "cache_revision")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,12 @@ class Lease(_message.Message):
     RESERVED_FOR_FIELD_NUMBER: _ClassVar[int]
     HIDDEN_FIELD_NUMBER: _ClassVar[int]
     CLAIMS_OMITTED_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_ONLY_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    BROKEN_FIELD_NUMBER: _ClassVar[int]
+    CACHE_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    CACHE_REVISION_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: State
     ttl_ms: int
@@ -73,7 +79,27 @@ class Lease(_message.Message):
     reserved_for: str
     hidden: bool
     claims_omitted: bool
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[State, str]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., grace_ms: _Optional[int] = ..., key_count: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., granted_at_unix_ms: _Optional[int] = ..., end: _Optional[_Union[End, _Mapping]] = ..., lifetime_ms: _Optional[int] = ..., renewed_from: _Optional[str] = ..., late_ms: _Optional[int] = ..., reserved_for: _Optional[str] = ..., hidden: _Optional[bool] = ..., claims_omitted: _Optional[bool] = ...) -> None: ...
+    holder_only: bool
+    secret: str
+    waiting: bool
+    broken: Broken
+    cache_prefix: bytes
+    cache_revision: int
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[State, str]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., grace_ms: _Optional[int] = ..., key_count: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., granted_at_unix_ms: _Optional[int] = ..., end: _Optional[_Union[End, _Mapping]] = ..., lifetime_ms: _Optional[int] = ..., renewed_from: _Optional[str] = ..., late_ms: _Optional[int] = ..., reserved_for: _Optional[str] = ..., hidden: _Optional[bool] = ..., claims_omitted: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., waiting: _Optional[bool] = ..., broken: _Optional[_Union[Broken, _Mapping]] = ..., cache_prefix: _Optional[bytes] = ..., cache_revision: _Optional[int] = ...) -> None: ...
+
+class Broken(_message.Message):
+    __slots__ = ("resource", "token", "reason", "by", "at_unix_ms")
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    resource: bytes
+    token: int
+    reason: str
+    by: str
+    at_unix_ms: int
+    def __init__(self, resource: _Optional[bytes] = ..., token: _Optional[int] = ..., reason: _Optional[str] = ..., by: _Optional[str] = ..., at_unix_ms: _Optional[int] = ...) -> None: ...
 
 class Claim(_message.Message):
     __slots__ = ("resource", "token", "ahead")
@@ -86,7 +112,7 @@ class Claim(_message.Message):
     def __init__(self, resource: _Optional[bytes] = ..., token: _Optional[int] = ..., ahead: _Optional[int] = ...) -> None: ...
 
 class End(_message.Message):
-    __slots__ = ("cause", "reason", "revision", "at_unix_ms", "renewed_ms_before", "new_leader_ms_before", "connection", "refused", "revoked_by")
+    __slots__ = ("cause", "reason", "revision", "at_unix_ms", "renewed_ms_before", "new_leader_ms_before", "connection", "refused", "revoked_by", "released")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[End.Cause]
@@ -108,6 +134,7 @@ class End(_message.Message):
     CONNECTION_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     REVOKED_BY_FIELD_NUMBER: _ClassVar[int]
+    RELEASED_FIELD_NUMBER: _ClassVar[int]
     cause: End.Cause
     reason: str
     revision: int
@@ -117,7 +144,8 @@ class End(_message.Message):
     connection: Connection
     refused: str
     revoked_by: str
-    def __init__(self, cause: _Optional[_Union[End.Cause, str]] = ..., reason: _Optional[str] = ..., revision: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., renewed_ms_before: _Optional[int] = ..., new_leader_ms_before: _Optional[int] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., refused: _Optional[str] = ..., revoked_by: _Optional[str] = ...) -> None: ...
+    released: bool
+    def __init__(self, cause: _Optional[_Union[End.Cause, str]] = ..., reason: _Optional[str] = ..., revision: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., renewed_ms_before: _Optional[int] = ..., new_leader_ms_before: _Optional[int] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., refused: _Optional[str] = ..., revoked_by: _Optional[str] = ..., released: _Optional[bool] = ...) -> None: ...
 
 class Connection(_message.Message):
     __slots__ = ("address", "closed_ms_before")
@@ -128,7 +156,7 @@ class Connection(_message.Message):
     def __init__(self, address: _Optional[str] = ..., closed_ms_before: _Optional[int] = ...) -> None: ...
 
 class NewLease(_message.Message):
-    __slots__ = ("id", "ttl_ms", "holder", "parent", "grace_ms", "resource", "value", "only_if_free", "keys", "lifetime_ms", "forget", "reserved")
+    __slots__ = ("id", "ttl_ms", "holder", "parent", "grace_ms", "resource", "value", "only_if_free", "keys", "lifetime_ms", "forget", "reserved", "holder_only", "secret", "cache_prefix")
     ID_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -141,6 +169,9 @@ class NewLease(_message.Message):
     LIFETIME_MS_FIELD_NUMBER: _ClassVar[int]
     FORGET_FIELD_NUMBER: _ClassVar[int]
     RESERVED_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_ONLY_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    CACHE_PREFIX_FIELD_NUMBER: _ClassVar[int]
     id: int
     ttl_ms: int
     holder: str
@@ -153,7 +184,10 @@ class NewLease(_message.Message):
     lifetime_ms: int
     forget: bool
     reserved: bool
-    def __init__(self, id: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., grace_ms: _Optional[int] = ..., resource: _Optional[bytes] = ..., value: _Optional[bytes] = ..., only_if_free: _Optional[bool] = ..., keys: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., lifetime_ms: _Optional[int] = ..., forget: _Optional[bool] = ..., reserved: _Optional[bool] = ...) -> None: ...
+    holder_only: bool
+    secret: str
+    cache_prefix: bytes
+    def __init__(self, id: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., grace_ms: _Optional[int] = ..., resource: _Optional[bytes] = ..., value: _Optional[bytes] = ..., only_if_free: _Optional[bool] = ..., keys: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., lifetime_ms: _Optional[int] = ..., forget: _Optional[bool] = ..., reserved: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., cache_prefix: _Optional[bytes] = ...) -> None: ...
 
 class KeyValue(_message.Message):
     __slots__ = ("key", "value")
@@ -198,12 +232,16 @@ class Refusal(_message.Message):
     def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., held_by: _Optional[_Union[Lease, _Mapping]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class KeepAliveRequest(_message.Message):
-    __slots__ = ("ids", "ttl_ms")
+    __slots__ = ("ids", "ttl_ms", "secret", "expected_ttl_ms")
     IDS_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_TTL_MS_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     ttl_ms: int
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    secret: str
+    expected_ttl_ms: int
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., ttl_ms: _Optional[int] = ..., secret: _Optional[str] = ..., expected_ttl_ms: _Optional[int] = ...) -> None: ...
 
 class KeepAliveResponse(_message.Message):
     __slots__ = ("header", "exceptions", "refused")
@@ -216,12 +254,16 @@ class KeepAliveResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., exceptions: _Optional[_Iterable[_Union[Lease, _Mapping]]] = ..., refused: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RevokeRequest(_message.Message):
-    __slots__ = ("ids", "reason")
+    __slots__ = ("ids", "reason", "release", "secret")
     IDS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     reason: str
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., reason: _Optional[str] = ...) -> None: ...
+    release: bool
+    secret: str
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., reason: _Optional[str] = ..., release: _Optional[bool] = ..., secret: _Optional[str] = ...) -> None: ...
 
 class RevokeResponse(_message.Message):
     __slots__ = ("header", "not_found")
@@ -231,8 +273,28 @@ class RevokeResponse(_message.Message):
     not_found: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., not_found: _Optional[_Iterable[int]] = ...) -> None: ...
 
+class BreakRequest(_message.Message):
+    __slots__ = ("resource", "lease", "token", "reason")
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    LEASE_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    resource: bytes
+    lease: int
+    token: int
+    reason: str
+    def __init__(self, resource: _Optional[bytes] = ..., lease: _Optional[int] = ..., token: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class BreakResponse(_message.Message):
+    __slots__ = ("header", "broken")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    BROKEN_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    broken: bool
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., broken: _Optional[bool] = ...) -> None: ...
+
 class ListRequest(_message.Message):
-    __slots__ = ("ids", "resource", "holder", "key_prefix", "ended", "keys", "limit", "page", "parent", "with_claims", "state", "holder_prefix", "counts")
+    __slots__ = ("ids", "resource", "holder", "key_prefix", "ended", "keys", "limit", "page", "parent", "with_claims", "state", "holder_prefix", "counts", "waiting")
     IDS_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -246,6 +308,7 @@ class ListRequest(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_PREFIX_FIELD_NUMBER: _ClassVar[int]
     COUNTS_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     resource: bytes
     holder: str
@@ -259,7 +322,8 @@ class ListRequest(_message.Message):
     state: State
     holder_prefix: str
     counts: bool
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., resource: _Optional[bytes] = ..., holder: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., ended: _Optional[bool] = ..., keys: _Optional[bool] = ..., limit: _Optional[int] = ..., page: _Optional[bytes] = ..., parent: _Optional[int] = ..., with_claims: _Optional[bool] = ..., state: _Optional[_Union[State, str]] = ..., holder_prefix: _Optional[str] = ..., counts: _Optional[bool] = ...) -> None: ...
+    waiting: bool
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., resource: _Optional[bytes] = ..., holder: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., ended: _Optional[bool] = ..., keys: _Optional[bool] = ..., limit: _Optional[int] = ..., page: _Optional[bytes] = ..., parent: _Optional[int] = ..., with_claims: _Optional[bool] = ..., state: _Optional[_Union[State, str]] = ..., holder_prefix: _Optional[str] = ..., counts: _Optional[bool] = ..., waiting: _Optional[bool] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("header", "leases", "next_page", "live_counts", "totals")
@@ -276,14 +340,16 @@ class ListResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., leases: _Optional[_Iterable[_Union[Lease, _Mapping]]] = ..., next_page: _Optional[bytes] = ..., live_counts: _Optional[_Union[LiveCounts, _Mapping]] = ..., totals: _Optional[_Union[Totals, _Mapping]] = ...) -> None: ...
 
 class LiveCounts(_message.Message):
-    __slots__ = ("active", "pending", "late")
+    __slots__ = ("active", "pending", "late", "waiting")
     ACTIVE_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     LATE_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
     active: int
     pending: int
     late: int
-    def __init__(self, active: _Optional[int] = ..., pending: _Optional[int] = ..., late: _Optional[int] = ...) -> None: ...
+    waiting: int
+    def __init__(self, active: _Optional[int] = ..., pending: _Optional[int] = ..., late: _Optional[int] = ..., waiting: _Optional[int] = ...) -> None: ...
 
 class Totals(_message.Message):
     __slots__ = ("granted", "expired", "revoked")
@@ -354,3 +420,53 @@ class WatchResponse(_message.Message):
     position: int
     history_lost: bool
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., leases: _Optional[_Iterable[_Union[Lease, _Mapping]]] = ..., position: _Optional[int] = ..., history_lost: _Optional[bool] = ...) -> None: ...
+
+class AllowRequest(_message.Message):
+    __slots__ = ("prefix",)
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    prefix: bytes
+    def __init__(self, prefix: _Optional[bytes] = ...) -> None: ...
+
+class AllowResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class ListPrefixesRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListPrefixesResponse(_message.Message):
+    __slots__ = ("header", "prefixes")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    PREFIXES_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    prefixes: _containers.RepeatedCompositeFieldContainer[CachePrefix]
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., prefixes: _Optional[_Iterable[_Union[CachePrefix, _Mapping]]] = ...) -> None: ...
+
+class CachePrefix(_message.Message):
+    __slots__ = ("prefix", "cache_count", "revision")
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    CACHE_COUNT_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    prefix: bytes
+    cache_count: int
+    revision: int
+    def __init__(self, prefix: _Optional[bytes] = ..., cache_count: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class ConfirmRequest(_message.Message):
+    __slots__ = ("id", "secret", "revision")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    secret: str
+    revision: int
+    def __init__(self, id: _Optional[int] = ..., secret: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class ConfirmResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ...) -> None: ...

@@ -87,6 +87,30 @@ impl Cause {
         }
     }
 
+    /// Like its text, but tells a release from a revocation. `first` is the lease that ended first: this one, or the one above it.
+    pub fn words(&self, first: &Lease) -> String {
+        let is_released = first.end.as_ref().is_some_and(|end| end.released);
+        match self {
+            Cause::Revoked { by, reason } if is_released => {
+                let user = by.iter().map(|user| format!(", user {}", shown(user.as_bytes())));
+                let comma = if by.is_some() { "," } else { "" };
+                let reason = reason
+                    .iter()
+                    .map(|reason| format!("{comma} with the reason \"{}\"", shown(reason.as_bytes())));
+                format!("was released by its holder{}", user.chain(reason).collect::<String>())
+            }
+            // The holder gives up its lease after such a loss, and the break has the reason.
+            Cause::Revoked { by, reason: None } if first.broken.is_some() => match by {
+                Some(user) => format!("was revoked by user {}", shown(user.as_bytes())),
+                None => "was revoked by a client".to_owned(),
+            },
+            Cause::EndedAbove { above, is_parent, cause } => {
+                format!("{} {}", ended_with(above, *is_parent), cause.words(first))
+            }
+            _ => self.to_string(),
+        }
+    }
+
     pub(super) fn from_above(lease: &Lease, above: &Lease, connection: Option<&Connection>) -> Cause {
         match &lease.end {
             // The parent does not name the user, but its child does.
@@ -100,6 +124,11 @@ impl Cause {
             },
         }
     }
+}
+
+fn ended_with(above: &Name, is_parent: bool) -> String {
+    let relation = if is_parent { "its parent" } else { "the leases above it" };
+    format!("ended with {relation}: {above}")
 }
 
 impl fmt::Display for Cause {
@@ -123,8 +152,7 @@ impl fmt::Display for Cause {
             Cause::ParentEnded { parent: None } => f.write_str("ended with its parent"),
             Cause::ParentEnded { parent: Some(parent) } => write!(f, "ended with its parent, lease {parent}"),
             Cause::EndedAbove { above, is_parent, cause } => {
-                let relation = if *is_parent { "its parent" } else { "the leases above it" };
-                write!(f, "ended with {relation}: {above} {cause}")
+                write!(f, "{} {cause}", ended_with(above, *is_parent))
             }
             Cause::RevokedAbove { by } => {
                 write!(f, "ended with a lease above it, which was revoked by user {}", shown(by.as_bytes()))

@@ -5,9 +5,9 @@ use std::fmt;
 use serde::Serialize;
 use tenure_client::{
     LeaseId,
-    leases::{Connection, Lease},
+    leases::{Broken, Connection, Lease},
 };
-use tenure_text::show::date;
+use tenure_text::{escape::shown, show::date};
 
 use super::{Name, renewals::was_never_renewed, time};
 use crate::view::{Text, lease_state};
@@ -59,6 +59,23 @@ pub enum Event {
         resource: Text,
         by: Holder,
     },
+    /// A lock was taken from the lease. `by` is a user.
+    Broken {
+        resource: Text,
+        by: Option<String>,
+        reason: Option<String>,
+    },
+}
+
+impl Event {
+    pub(super) fn of_broken(broken: &Broken) -> Event {
+        let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        Event::Broken {
+            resource: Text(broken.resource.clone()),
+            by: given(&broken.by),
+            reason: given(&broken.reason),
+        }
+    }
 }
 
 /// The first in the queue for a resource.
@@ -77,6 +94,7 @@ pub fn of(lease: &Lease, connection: Option<&Connection>, then: Vec<Event>) -> V
     let parent = (lease.parent != 0).then(|| LeaseId(lease.parent).to_string());
     let mut events =
         vec![(lease.granted_at_unix_ms, Event::Granted { ttl_ms, grace_ms, lifetime_ms, parent })];
+    events.extend(lease.broken.iter().map(|broken| (broken.at_unix_ms, Event::of_broken(broken))));
     if let Some(end) = &lease.end {
         let mut add = |ms_before: u64, event: Event| {
             events.push((end.at_unix_ms.saturating_sub_unsigned(ms_before), event));
@@ -99,10 +117,14 @@ pub fn of(lease: &Lease, connection: Option<&Connection>, then: Vec<Event>) -> V
     }
     // Events at the same time stay in their order.
     events.sort_by_key(|(at, _)| *at);
-    events
-        .into_iter()
-        .map(|(at, details)| Moment { at: date(at), event: details.to_string(), details })
-        .collect()
+    let is_released = lease.end.as_ref().is_some_and(|end| end.released);
+    let words = |event: &Event| match *event {
+        Event::Ended { key_count, .. } if is_released => {
+            Event::Ended { state: "released", key_count }.to_string()
+        }
+        _ => event.to_string(),
+    };
+    events.into_iter().map(|(at, details)| Moment { at: date(at), event: words(&details), details }).collect()
 }
 
 impl fmt::Display for Event {
@@ -134,6 +156,14 @@ impl fmt::Display for Event {
             Event::BecameFree { resource } => write!(f, "{resource} became free"),
             Event::Passed { resource, to } => write!(f, "{resource} passed to {to}"),
             Event::StillHeld { resource, by } => write!(f, "{resource} was still held by {by}"),
+            Event::Broken { resource, by, reason } => {
+                write!(f, "{resource} was broken")?;
+                by.iter().try_for_each(|user| write!(f, " by user {}", shown(user.as_bytes())))?;
+                match reason {
+                    Some(reason) => write!(f, " with the reason \"{}\"", shown(reason.as_bytes())),
+                    None => f.write_str(" without a reason"),
+                }
+            }
         }
     }
 }

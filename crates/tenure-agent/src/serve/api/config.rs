@@ -111,6 +111,24 @@ pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
     .await
 }
 
+pub(in crate::serve) async fn expired(call: Call) -> Result<Response> {
+    let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    live::respond(&call, move |_| {
+        let (set, paging) = (set.clone(), paging.clone());
+        async move {
+            let mut expired: Vec<_> = set.expired().await?.into_iter().map(view::Expired::from).collect();
+            if expired.is_empty() && set.history().await?.is_empty() {
+                set.own().await?;
+            }
+            // Unlike the times, which are derived from the lease clock, these do not change between pages.
+            let place = |one: &view::Expired| format!("{}\0{}", one.item, one.lease).into_bytes();
+            expired.sort_by_cached_key(place);
+            Ok(paging.cut(expired, place))
+        }
+    })
+    .await
+}
+
 pub(in crate::serve) async fn roll_back(mut call: Call) -> Result<Response> {
     let mut fields = call.fields().await?;
     let version = fields.required("version")?;

@@ -32,10 +32,14 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
         key_prefix: query.bytes("key_prefix"),
         parent: query.parsed::<LeaseId>("parent")?.map_or(0, |parent| parent.0),
         ended,
+        waiting: query.switch("waiting")?,
         limit: paging.limit as u32,
         page: paging.start.into(),
         ..ListRequest::default()
     };
+    if request.waiting && ended {
+        return Err(invalid_parameter("waiting", "ended leases do not wait"));
+    }
     secrets.check(&request.key_prefix)?;
     secrets.check_lock(&request.resource)?;
     live::respond(&call, move |agent| {

@@ -7,6 +7,7 @@ use hyper::{
     header::{COOKIE, HeaderValue, WWW_AUTHENTICATE},
 };
 use serde_json::{Map, Value};
+use tenure_client::Reason;
 use tokio::time::timeout;
 
 use crate::{
@@ -129,6 +130,11 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
     };
     let Ok(ids) = given(&call) else { return Ok(refusal()) };
     let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, ids)).await;
+    if let Ok(Err(WebSessionError::Client(error))) = &checked
+        && matches!(error.reason(), Some(Reason::CachesNotAllowed | Reason::NeedsUpgrade))
+    {
+        return Err(Problem::unavailable(format!("--strict-sessions: {error}")));
+    }
     match checked.map(|checked| checked.map_err(Problem::from)) {
         Ok(Ok(Some(session))) => Ok(empty()
             .with("tenure-user", header_text(&session.content.user))
@@ -147,11 +153,7 @@ async fn first_with_user(
     agent: &Context,
     ids: Vec<SessionId>,
 ) -> Result<Option<WebSession>, WebSessionError> {
-    let (max_stale, bytes_max) = (agent.settings.session_max_stale, agent.settings.session_cache_bytes_max);
-    let cache = agent
-        .cached_sessions
-        .get_or_try_init(|| Box::pin(agent.sessions.cached(max_stale, bytes_max)))
-        .await?;
+    let cache = agent.session_cache().await?;
     for id in ids {
         if let Some(session) = cache.check(id).await?.filter(|session| !session.content.user.is_empty()) {
             return Ok(Some(session));

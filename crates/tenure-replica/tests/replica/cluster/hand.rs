@@ -227,6 +227,7 @@ impl Cluster {
                 Effect::Checkpoint(_)
                 | Effect::FlushCheckpoint
                 | Effect::LeasesEnded(_)
+                | Effect::CachesAwaited(_)
                 | Effect::Auth(_)
                 | Effect::CutLog { .. } => {}
             }

@@ -8,8 +8,8 @@ use tenure_replica::effect::{Answer, LiveCounts, QueueInfo};
 use tenure_replica::input::{Consistency, Input, LeaseQuery, LeaseState, QueueQuery, Read};
 use tenure_state::State;
 use tenure_state::claim::{claim_key, queue_of, resource_of};
-use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease, Write};
-use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::command::{Break, LeaseDetails, LeaseTerms, NewLease, Put, PutLease, Write};
+use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::lease::Group;
 use tenure_state::record::Record;
 
@@ -116,6 +116,21 @@ fn state_of(state: &State, id: LeaseId, clock: Nanos) -> Option<LeaseState> {
     })
 }
 
+/// The leases that have claims, but none that is the oldest key of its lock.
+fn waiters(state: &State) -> Vec<i64> {
+    let holds = |id: LeaseId, resource: Bytes| {
+        let first =
+            queue(state, &resource).into_iter().find(|key| !key.key[resource.len() + 1..].contains(&b'/'));
+        first.is_some_and(|first| first.key == claim_key(&resource, id))
+    };
+    let waits = |id: &LeaseId| {
+        let mut resources =
+            state.lease_keys(*id).into_iter().filter_map(|key| resource_of(&key, *id)).peekable();
+        resources.peek().is_some() && !resources.any(|resource| holds(*id, resource))
+    };
+    state.lease_group(Group::All, None).filter(waits).map(|id| id.0).collect()
+}
+
 fn check_leases(member: &mut Member) {
     for (wanted, prefix) in
         LIVE.into_iter().flat_map(|state| ["", "web", "web-", "x"].map(|prefix| (state, prefix)))
@@ -134,7 +149,12 @@ fn check_leases(member: &mut Member) {
         assert_eq!(live(&page), expected.map(|(id, _)| id.0).collect::<Vec<_>>(), "{wanted:?} {prefix}");
         let [active, pending, late] =
             LIVE.map(|live| states.iter().filter(|(_, state)| *state == live).count());
-        assert_eq!(page.counts, Some(LiveCounts { active, pending, late }));
+        assert_eq!(page.counts, Some(LiveCounts { active, pending, late, waiting: waiters(state).len() }));
+    }
+    let (page, _) = read_while(member, LeaseQuery { waiting: true, ..all() }, |_| {});
+    let state = member.replica.state();
+    if state.leases().into_iter().all(|id| state_of(state, id, page.clock).is_some()) {
+        assert_eq!(live(&page), waiters(state));
     }
     for (wanted, prefix) in
         [(LeaseState::Expired, ""), (LeaseState::Revoked, ""), (LeaseState::Expired, "web")]
@@ -218,7 +238,10 @@ fn only_the_first_count_reads_all_leases_that_can_be_late_or_pending() {
     }
     let counted = LeaseQuery { counts: true, limit: 1, ..all() };
     let (page, turns) = read_while(&mut member, counted.clone(), |_| {});
-    assert_eq!((page.counts, turns > 10), (Some(LiveCounts { active: 20_000, pending: 0, late: 0 }), true));
+    assert_eq!(
+        (page.counts, turns > 10),
+        (Some(LiveCounts { active: 20_000, pending: 0, late: 0, waiting: 0 }), true)
+    );
 
     member.grant_all(vec![held(30_000, 19_000)]);
     let cases = [
@@ -230,7 +253,7 @@ fn only_the_first_count_reads_all_leases_that_can_be_late_or_pending() {
     ];
     for (query, expected) in cases {
         let (page, turns) = read_while(&mut member, query.clone(), |_| {});
-        let counts = Some(LiveCounts { active: 20_000, pending: 1, late: 0 });
+        let counts = Some(LiveCounts { active: 20_000, pending: 1, late: 0, waiting: 1 });
         assert_eq!((live(&page), page.counts, turns), (expected, counts, 1), "{query:?}");
     }
     for (prefix, contended, count) in [("", false, 100), ("locks/19", false, 100), ("", true, 1)] {
@@ -251,5 +274,83 @@ fn a_count_finishes_although_a_long_queue_changes_in_each_turn() {
     });
     member.run(Nanos::from_millis(50));
     let pending = member.replica.state().lease_count() - 1;
-    assert_eq!(member.leases(counted).counts, Some(LiveCounts { active: 1, pending, late: 0 }));
+    assert_eq!(
+        member.leases(counted).counts,
+        Some(LiveCounts { active: 1, pending, late: 0, waiting: pending })
+    );
+}
+
+fn set(member: &mut Member, key: &str, value: &'static str, lease: i64) {
+    let (key, lease) = (Bytes::copy_from_slice(key.as_bytes()), PutLease::Set(LeaseId(lease)));
+    member
+        .write(Write::put(Put { key, value: Some(value.into()), lease, prev: false }))
+        .expect("the lease exists");
+}
+
+/// The leases 1, 2, … queue for the lock `x` with these values.
+fn queued(values: &[&'static str]) -> Member {
+    let mut member = Member::start();
+    for (id, value) in (1..).zip(values) {
+        member.grant(id, Nanos::from_secs(60));
+        set(&mut member, &format!("x/{id}"), value, id);
+    }
+    member
+}
+
+/// The list, the filter and the count must agree.
+#[track_caller]
+fn assert_waiting(member: &mut Member, expected: &[i64]) {
+    let page = member.leases(LeaseQuery { counts: true, ..all() });
+    let marked = page.live.iter().filter(|lease| lease.is_waiting).map(|lease| lease.row.terms.id.0);
+    assert_eq!(marked.collect::<Vec<_>>(), expected);
+    assert_eq!(page.counts.map(|counts| counts.waiting), Some(expected.len()));
+    assert_eq!(live(&member.leases(LeaseQuery { waiting: true, ..all() })), expected);
+}
+
+#[test]
+fn shared_claims_wait_only_behind_an_exclusive_one() {
+    let mut member = queued(&["\0shared", "\0shared", "", "\0shared"]);
+    assert_waiting(&mut member, &[3, 4]);
+    member.revoke(&[1, 2]);
+    assert_waiting(&mut member, &[4]);
+    set(&mut member, "y/4", "", 4);
+    assert_waiting(&mut member, &[]);
+}
+
+#[test]
+fn a_semaphore_has_as_many_holders_as_permits() {
+    let mut member = queued(&["\0permitted"; 3]);
+    assert_waiting(&mut member, &[2, 3]);
+    for (permits, expected) in [("2", &[3][..]), ("9", &[]), ("0", &[2, 3]), ("many", &[2, 3])] {
+        set(&mut member, "x", permits, 0);
+        assert_waiting(&mut member, expected);
+    }
+}
+
+#[test]
+fn a_claim_waits_for_the_rw_mutex_of_etcd_but_not_for_locks_with_longer_names() {
+    let mut member = Member::start();
+    let reader = "x/read/1700000000000000000";
+    for (key, value) in [(reader, ""), ("x/read/17", ""), ("x/y/9", ""), ("x/y\0next", ""), ("x/y", "3")] {
+        set(&mut member, key, value, 0);
+    }
+    member.grant_all(vec![waiting(1, "x")]);
+    assert_waiting(&mut member, &[1]);
+    member.write(delete(reader)).expect("it is deleted");
+    assert_waiting(&mut member, &[]);
+}
+
+#[test]
+fn an_ended_lease_is_found_by_the_lock_that_was_taken_from_it() {
+    let mut member = queued(&["", ""]);
+    let claim = Break { resource: "x".into(), lease: LeaseId(1), token: Revision(2), reason: "stuck".into() };
+    member.write(Write::Break(claim)).expect("it is allowed");
+    assert_waiting(&mut member, &[]);
+    member.revoke(&[1]);
+    for (resource, expected) in [("x", vec![1]), ("y", vec![])] {
+        assert_eq!(
+            ended(&member.leases(LeaseQuery { ended: true, resource: resource.into(), ..all() })),
+            expected
+        );
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tenure_replica::effect::{Answer, Append, Effect, Failure, LeasePage, WatchOutput};
+use tenure_replica::effect::{Answer, Append, CacheWait, Effect, Failure, LeasePage, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{Consistency, Input, LeaseQuery, Pace, Read};
 use tenure_replica::{Config, Replica, Start};
@@ -46,6 +46,7 @@ pub struct Member {
     /// The applied index at the last request to commit the checkpoint at once.
     pub flushed: Option<u64>,
     pub ended: Vec<Arc<EndedLease>>,
+    pub cache_waits: Vec<CacheWait>,
 }
 
 impl Member {
@@ -78,6 +79,7 @@ impl Member {
             disk_works: true,
             handed: 0,
             ended: Vec::new(),
+            cache_waits: Vec::new(),
             flushed: None,
         }
     }
@@ -111,6 +113,7 @@ impl Member {
                 Effect::Checkpoint(checkpoint) => self.handed = checkpoint.meta.applied,
                 Effect::FlushCheckpoint => self.flushed = Some(self.handed),
                 Effect::LeasesEnded(leases) => self.ended.extend(leases),
+                Effect::CachesAwaited(wait) => self.cache_waits.push(wait),
                 Effect::CutLog { .. } | Effect::Members(_) | Effect::Auth(_) | Effect::Denied(_) => {}
                 Effect::Send { .. }
                 | Effect::SendSnapshot { .. }

@@ -53,7 +53,7 @@ pub(super) async fn renew_during<T>(handle: &Handle, id: LeaseId, wait: impl Fut
     }
 }
 
-/// Revokes the lease of a claim that this member has just deleted, if the server granted it and it has no other claim.
+/// Releases the lease of a claim that this member has just deleted, if the server granted it and it has no other claim.
 ///
 /// Failures are ignored: the lock is released already, and the lease expires.
 pub(super) async fn end(handle: &Handle, claim: &[u8]) {
@@ -64,7 +64,7 @@ pub(super) async fn end(handle: &Handle, claim: &[u8]) {
     if let Ok((_, page)) = handle.lease_table(query, Consistency::Serializable).await
         && page.live.first().is_some_and(|lease| lease.claims.is_empty() && !lease.claims_omitted)
     {
-        let _ = handle.revoke(id).await;
+        let _ = handle.release_one(id).await;
     }
 }
 

@@ -10,6 +10,7 @@ use tenure_state::command::{
 };
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
+use tenure_state::txn::lease_of_key;
 
 use crate::edge::errors::Invalid;
 
@@ -141,7 +142,18 @@ pub(crate) enum TxnPath {
 
 /// etcd's rules: a transaction with a nested transaction is always a write, and a read is serializable if all of its ranges are. A
 /// transaction without operations is therefore serializable.
+///
+/// The comparison of a lease needs the clock of the leader, so it goes through the log.
 pub(crate) fn txn_path(request: &pb::TxnRequest) -> TxnPath {
+    let is_of_lease = |compare: &pb::Compare| {
+        lease_of_key(&compare.key).is_some()
+            && compare.range_end.is_empty()
+            && (compare.target(), compare.result())
+                == (pb::compare::CompareTarget::Version, pb::compare::CompareResult::Greater)
+    };
+    if request.compare.iter().any(is_of_lease) {
+        return TxnPath::Write;
+    }
     let mut serializable = true;
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {

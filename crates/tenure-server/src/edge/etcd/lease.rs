@@ -5,7 +5,7 @@ mod keep_alive;
 use std::pin::pin;
 
 use tenure_proto::etcdserverpb::{self as pb, lease_server};
-use tenure_replica::effect::{Failure, Listed, TimeToLive};
+use tenure_replica::effect::{Failure, Header, Listed, TimeToLive};
 use tenure_state::command::LeaseTerms;
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::refusal::Refusal;
@@ -51,6 +51,15 @@ impl Lease {
             }
         }
     }
+
+    /// This API cannot say that the holder releases its lease. It is taken to do so if the same connection has renewed the lease.
+    async fn revoke(&self, id: LeaseId, client: Option<ClientAddress>) -> Result<Header, Failure> {
+        let Context { handle, renewers, .. } = &self.ctx;
+        let is_holder =
+            client.zip(renewers.of(id)).is_some_and(|(client, renewer)| renewer.address == client.0);
+        let (header, ()) = if is_holder { handle.release_one(id).await? } else { handle.revoke(id).await? };
+        Ok(header)
+    }
 }
 
 #[tonic::async_trait]
@@ -68,9 +77,9 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let id = LeaseId(request.into_inner().id);
+        let (id, client) = (LeaseId(request.get_ref().id), request.extensions().get().copied());
         let work = pin!(async {
-            let (header, ()) = self.ctx.handle.revoke(id).await.map_err(errors::failure)?;
+            let header = self.revoke(id, client).await.map_err(errors::failure)?;
             Ok(pb::LeaseRevokeResponse { header: Some(self.ctx.header(header)) })
         });
         self.ctx.timed("LeaseRevoke", 0, work).await
@@ -80,8 +89,8 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<BoxStream<pb::LeaseKeepAliveResponse>>, Status> {
-        let renewing = self.ctx.renewers.stream(request.extensions().get::<ClientAddress>());
-        let responses = KeepAlive::new(self.ctx.clone(), request.into_inner(), renewing);
+        let observers = self.ctx.observe_renewals(&request);
+        let responses = KeepAlive::new(self.ctx.clone(), request.into_inner(), observers);
         Ok(encoded_body::respond(Body::new(responses)))
     }
 

@@ -194,7 +194,7 @@ impl Undo {
     async fn run(self, handle: Handle) {
         loop {
             let done = match &self {
-                Undo::Lease(id) => handle.revoke(*id).await.map(drop),
+                Undo::Lease(id) => handle.release_one(*id).await.map(drop),
                 Undo::Key(delete) => handle.txn(delete.clone()).await.map(drop),
             };
             match done {

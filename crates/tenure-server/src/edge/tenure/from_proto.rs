@@ -6,10 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_proto::leases as pb;
 use tenure_replica::input::{LeaseQuery, LeaseState, PageEnd, QueuePlace, QueueQuery};
-use tenure_state::command::{Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
-use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::caches::{self, PREFIX_BYTES_MAX, is_valid_prefix};
+use tenure_state::command::{Break, Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
+use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tonic::{Code, Status};
 
+use super::secret::Secret;
 use crate::edge::draw_lease_id;
 
 /// The largest number of leases, IDs or keys in one message.
@@ -19,6 +21,32 @@ const TTL_MIN_MS: u64 = 100;
 const TIME_MAX_MS: u64 = 9_000_000_000_000;
 /// The longest holder and reason.
 const TEXT_BYTES_MAX: usize = 256;
+/// The default for the lease of a cache.
+const CACHE_TTL_MS: u64 = 2_000;
+
+/// A lease to grant.
+#[derive(Debug)]
+pub(super) struct Asked {
+    pub(super) lease: Valid<NewLease>,
+    /// Empty unless it is holder-only.
+    pub(super) secret: String,
+}
+
+pub(super) struct Renewals {
+    pub(super) ids: Vec<LeaseId>,
+    /// The new TTL.
+    pub(super) ttl: Option<Nanos>,
+    pub(super) secret: Option<Secret>,
+    /// Zero if the client does not say.
+    pub(super) expected_ttl: Nanos,
+}
+
+pub(super) struct Revocation {
+    pub(super) ids: Vec<LeaseId>,
+    pub(super) reason: String,
+    /// If the client is the holder: the renewal IDs that it knows.
+    pub(super) release: Option<Vec<LeaseId>>,
+}
 
 fn invalid(message: String) -> Status {
     Status::new(Code::InvalidArgument, format!("tenure: {message}"))
@@ -36,14 +64,14 @@ pub(super) fn grants(
     request: pb::GrantRequest,
     request_bytes: usize,
     request_bytes_max: usize,
-) -> Result<Vec<Result<Valid<NewLease>, String>>, Status> {
+) -> Result<Vec<Result<Asked, String>>, Status> {
     check_count(request_bytes, "bytes", request_bytes_max)?;
     check_count(request.leases.len(), "leases", BATCH_MAX)?;
     check_count(request.leases.iter().map(|lease| lease.keys.len()).sum(), "keys", BATCH_MAX)?;
     Ok(request.leases.into_iter().map(new_lease).collect())
 }
 
-fn new_lease(lease: pb::NewLease) -> Result<Valid<NewLease>, String> {
+fn new_lease(lease: pb::NewLease) -> Result<Asked, String> {
     let pb::NewLease {
         id,
         ttl_ms,
@@ -57,7 +85,12 @@ fn new_lease(lease: pb::NewLease) -> Result<Valid<NewLease>, String> {
         lifetime_ms,
         forget,
         reserved,
+        holder_only,
+        secret,
+        cache_prefix,
     } = lease;
+    let is_cache = !cache_prefix.is_empty();
+    let ttl_ms = if is_cache { cache_ttl_ms(&cache_prefix, ttl_ms)? } else { ttl_ms };
     let ttl = time("ttl_ms", ttl_ms, TTL_MIN_MS)?;
     let grace = time("grace_ms", grace_ms, 0)?;
     let lifetime = time("lifetime_ms", lifetime_ms, TTL_MIN_MS)?;
@@ -73,18 +106,57 @@ fn new_lease(lease: pb::NewLease) -> Result<Valid<NewLease>, String> {
         return Err("value and only_if_free need a resource".to_owned());
     }
     let id = if id == 0 { draw_lease_id() } else { LeaseId(id) };
-    let details = LeaseDetails { holder, user: String::new(), resource, grace, lifetime, forget, reserved };
+    let secret = match (holder_only || is_cache, Secret::of(secret)?) {
+        (true, _) if ttl.is_zero() => {
+            return Err("holder_only needs ttl_ms; without it, the lease is not renewed".into());
+        }
+        (true, secret) => Some(secret.unwrap_or_else(Secret::random)),
+        (false, Some(_)) => return Err("secret needs holder_only".into()),
+        (false, None) => None,
+    };
+    let details = LeaseDetails {
+        holder,
+        user: String::new(),
+        resource,
+        grace,
+        lifetime,
+        forget,
+        reserved,
+        renewal_id: secret.as_ref().map_or(LeaseId::NONE, |secret| secret.renewal_id(id)),
+        cache_prefix: is_cache.then(|| cache_prefix[..].into()),
+        broken: None,
+    };
     let lease = NewLease {
         terms: LeaseTerms { parent: LeaseId(parent), ..LeaseTerms::new(id, ttl).with(details) },
         claim: value,
         only_if_free,
         keys: keys.iter().map(|pair| (pair.key.clone(), pair.value.clone())).collect(),
     };
-    lease.validate().map_err(|flaw| match flaw {
+    let lease = lease.validate().map_err(|flaw| match flaw {
         Flaw::EmptyKey => "keys must not be empty".to_owned(),
         Flaw::RepeatedKey(at) => format!("key {} occurs twice", String::from_utf8_lossy(&keys[at].key)),
         other => other.to_string(),
-    })
+    })?;
+    Ok(Asked { lease, secret: secret.map(Secret::into_text).unwrap_or_default() })
+}
+
+fn cache_ttl_ms(prefix: &[u8], asked: u64) -> Result<u64, String> {
+    check_prefix(prefix)?;
+    match (asked, caches::TTL_MAX.as_millis()) {
+        (0, _) => Ok(CACHE_TTL_MS),
+        (ms, max) if ms > max => Err(format!("ttl_ms is {ms}; the maximum for a cache is {max}")),
+        (ms, _) => Ok(ms),
+    }
+}
+
+fn check_prefix(prefix: &[u8]) -> Result<(), String> {
+    if is_valid_prefix(prefix) {
+        return Ok(());
+    }
+    Err(format!(
+        "the prefix has {} bytes; that of a strict cache must have 1 to {PREFIX_BYTES_MAX}",
+        prefix.len()
+    ))
 }
 
 /// 0 means that the field is not set.
@@ -120,18 +192,46 @@ fn lease_ids(ids: Vec<i64>) -> Result<Vec<LeaseId>, Status> {
     Ok(ids.into_iter().map(LeaseId).collect())
 }
 
-/// The leases to renew, and their new TTL.
-pub(super) fn keep_alive(request: pb::KeepAliveRequest) -> Result<(Vec<LeaseId>, Option<Nanos>), Status> {
-    let pb::KeepAliveRequest { ids, ttl_ms } = request;
-    let ttl = time("ttl_ms", ttl_ms, TTL_MIN_MS).map_err(invalid)?;
-    Ok((lease_ids(ids)?, Some(ttl).filter(|ttl| !ttl.is_zero())))
+pub(super) fn keep_alive(request: pb::KeepAliveRequest) -> Result<Renewals, Status> {
+    let pb::KeepAliveRequest { ids, ttl_ms, secret, expected_ttl_ms } = request;
+    Ok(Renewals {
+        ttl: Some(time("ttl_ms", ttl_ms, TTL_MIN_MS).map_err(invalid)?).filter(|ttl| !ttl.is_zero()),
+        ids: lease_ids(ids)?,
+        secret: Secret::of(secret).map_err(invalid)?,
+        expected_ttl: time("expected_ttl_ms", expected_ttl_ms, 0).map_err(invalid)?,
+    })
 }
 
-/// The leases to revoke, and the reason.
-pub(super) fn revoke(request: pb::RevokeRequest) -> Result<(Vec<LeaseId>, String), Status> {
-    let pb::RevokeRequest { ids, reason } = request;
+pub(super) fn revoke(request: pb::RevokeRequest) -> Result<Revocation, Status> {
+    let pb::RevokeRequest { ids, reason, release, secret } = request;
     check_text("reason", &reason).map_err(invalid)?;
-    Ok((lease_ids(ids)?, reason))
+    let (ids, secret) = (lease_ids(ids)?, Secret::of(secret).map_err(invalid)?);
+    let renewal_ids =
+        || secret.iter().flat_map(|secret| ids.iter().map(|id| secret.renewal_id(*id))).collect();
+    Ok(Revocation { release: release.then(renewal_ids), ids, reason })
+}
+
+pub(super) fn break_claim(request: pb::BreakRequest, request_bytes_max: usize) -> Result<Break, Status> {
+    let pb::BreakRequest { resource, lease, token, reason } = request;
+    check_count(resource.len(), "bytes", request_bytes_max)?;
+    check_text("reason", &reason).map_err(invalid)?;
+    if resource.is_empty() || token <= 0 {
+        return Err(invalid("resource and token are required".to_owned()));
+    }
+    Ok(Break { resource, lease: LeaseId(lease), token: Revision(token), reason })
+}
+
+pub(super) fn allow(request: pb::AllowRequest) -> Result<Bytes, Status> {
+    check_prefix(&request.prefix).map_err(invalid)?;
+    Ok(request.prefix)
+}
+
+/// The renewal ID of the cache, and its revision.
+pub(super) fn confirm(request: pb::ConfirmRequest) -> Result<(LeaseId, Revision), Status> {
+    let pb::ConfirmRequest { id, secret, revision } = request;
+    let secret =
+        Secret::of(secret).map_err(invalid)?.ok_or_else(|| invalid("secret is required".to_owned()))?;
+    Ok((secret.renewal_id(LeaseId(id)), Revision(revision)))
 }
 
 pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
@@ -149,7 +249,11 @@ pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
         state,
         holder_prefix,
         counts,
+        waiting,
     } = request;
+    if waiting && ended {
+        return Err(invalid("waiting cannot be combined with ended".to_owned()));
+    }
     if counts && ended {
         return Err(invalid("counts cannot be combined with ended".to_owned()));
     }
@@ -162,6 +266,7 @@ pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
         key_prefix,
         parent: LeaseId(parent),
         with_claims,
+        waiting,
         ended,
         keys,
         counts,

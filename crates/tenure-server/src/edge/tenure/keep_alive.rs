@@ -1,10 +1,12 @@
 //! A stream of renewals. Several messages are processed at the same time, and answered in their order.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
 use futures_util::{Stream, StreamExt, stream};
 use tenure_proto::leases as pb;
+use tenure_replica::effect::Header;
 use tenure_replica::input::Pace;
 use tenure_state::applied::Renewed;
 use tenure_state::command::Renewal;
@@ -14,11 +16,12 @@ use tonic::Status;
 
 use super::claim_budget::ClaimBudget;
 use super::old_client::OldClient;
+use super::secret::Secret;
 use super::{current, from_proto, to_proto};
 use crate::edge::Context;
 use crate::edge::errors::Invalid;
 use crate::edge::pacer::Pacer;
-use crate::edge::renewers::Renewing;
+use crate::edge::renewers::{RenewedBy, Renewing};
 use crate::handle::Renewals;
 
 /// How many messages are processed at the same time. They share log entries, so this makes renewals cheaper.
@@ -28,11 +31,11 @@ const MESSAGES_MAX: usize = 16;
 pub(super) fn responses(
     ctx: Context,
     requests: impl Stream<Item = Result<pb::KeepAliveRequest, Status>>,
-    mut renewing: Renewing,
+    (mut renewing, pacer): (Renewing, Pacer),
     mut old_client: Option<OldClient>,
 ) -> impl Stream<Item = Result<pb::KeepAliveResponse, Status>> {
     let ctx = Arc::new(ctx);
-    let pacer = Arc::new(Mutex::new(Pacer::new()));
+    let pacer = Arc::new(Mutex::new(pacer));
     let closed = Arc::new(Notify::new());
     let end = stream::poll_fn({
         let closed = Arc::clone(&closed);
@@ -43,14 +46,14 @@ pub(super) fn responses(
     });
     let renew = move |request: Result<pb::KeepAliveRequest, Status>| {
         let checked = request.and_then(from_proto::keep_alive);
-        let paced = checked.map(|(ids, ttl)| (lock(&pacer).batch(1, renewing.renews(&ids)), ids, ttl));
+        let paced = checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked)), asked));
         let (ctx, pacer) = (Arc::clone(&ctx), Arc::clone(&pacer));
         // Only the first request can be one of those calls.
         let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {
-            let (pace, ids, ttl) = paced?;
-            let id_count = ids.len();
-            let response = renew(&ctx, ids, ttl, pace).await;
+            let (pace, asked) = paced?;
+            let id_count = asked.ids.len();
+            let response = renew(&ctx, asked, pace).await;
             lock(&pacer).answered(false);
             if let (Some((client, closed)), Ok(response)) = (old_client, &response) {
                 client.check(&ctx, id_count, &response.refused, &closed).await?;
@@ -62,26 +65,29 @@ pub(super) fn responses(
 }
 
 /// Locks the pacer. Only the task of the stream does so.
+/// The connection of a holder-only lease is found by its renewal ID, so a client without the secret does not replace it.
+fn note(renewing: &mut Renewing, asked: &from_proto::Renewals) -> RenewedBy {
+    let by = renewing.renews(&asked.ids);
+    if let Some(secret) = &asked.secret {
+        renewing.renews(&asked.ids.iter().map(|id| secret.renewal_id(*id)).collect::<Vec<_>>());
+    }
+    by
+}
+
 fn lock(pacer: &Mutex<Pacer>) -> MutexGuard<'_, Pacer> {
     pacer.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn renew(
     ctx: &Context,
-    ids: Vec<LeaseId>,
-    ttl: Option<Nanos>,
+    mut asked: from_proto::Renewals,
     pace: Pace,
 ) -> Result<pb::KeepAliveResponse, Status> {
-    let answered = match ttl {
-        None => ctx.handle.renew_batch(ids, pace).await,
-        Some(_) => {
-            let renewal = Renewal { ids, ttl, at_least: Nanos::ZERO }.validate().map_err(Invalid::from)?;
-            ctx.handle.renew_as(renewal).await
-        }
+    let ids = std::mem::take(&mut asked.ids);
+    let (header, Renewals { renewed: exceptions, refused }) = match &asked.secret {
+        None => exceptions(ctx, ids, &asked, pace).await?,
+        Some(secret) => exceptions_with(secret, ctx, &ids, &asked, pace).await?,
     };
-    let (header, Renewals { renewed: mut exceptions, refused }) =
-        answered.map_err(|failure| super::failure(ctx, failure))?;
-    exceptions.retain(|renewed| !renewed.is_whole);
     let living = exceptions.iter().filter(|renewed| renewed.remaining.is_some());
     let living = current(ctx, living.map(|renewed| renewed.id).collect()).await?;
     ClaimBudget::default().spend(exceptions.iter().filter_map(|renewed| living.get(&renewed.id)))?;
@@ -93,6 +99,54 @@ async fn renew(
     let exceptions = exceptions.into_iter().map(describe).collect();
     let refused = refused.into_iter().map(|id| id.0).collect();
     Ok(pb::KeepAliveResponse { header: Some(ctx.header(header)), exceptions, refused })
+}
+
+/// Renews leases, and returns those that the response must list.
+async fn exceptions(
+    ctx: &Context,
+    ids: Vec<LeaseId>,
+    asked: &from_proto::Renewals,
+    pace: Pace,
+) -> Result<(Header, Renewals), Status> {
+    let answered = match asked.ttl {
+        None if asked.expected_ttl.is_zero() => ctx.handle.renew_batch(ids, pace).await,
+        None => ctx.handle.renew(ids, pace).await,
+        ttl => {
+            let renewal = Renewal { ids, ttl, at_least: Nanos::ZERO }.validate().map_err(Invalid::from)?;
+            ctx.handle.renew_as(renewal).await
+        }
+    };
+    let (header, mut renewals) = answered.map_err(|failure| super::failure(ctx, failure))?;
+    renewals.renewed.retain(|renewed| !renewed.is_whole || renewed.remaining < Some(asked.expected_ttl));
+    Ok((header, renewals))
+}
+
+/// The same by the renewal IDs. A lease that is not found so has another secret or none, or has ended. Its own ID shows which of these it
+/// is.
+async fn exceptions_with(
+    secret: &Secret,
+    ctx: &Context,
+    ids: &[LeaseId],
+    asked: &from_proto::Renewals,
+    pace: Pace,
+) -> Result<(Header, Renewals), Status> {
+    let own_ids: BTreeMap<LeaseId, LeaseId> = ids.iter().map(|id| (secret.renewal_id(*id), *id)).collect();
+    let (mut header, first) = exceptions(ctx, own_ids.keys().copied().collect(), asked, pace).await?;
+    let mut refused: BTreeSet<LeaseId> = first.refused.iter().map(|id| own_ids[id]).collect();
+    let results = first.renewed.into_iter().map(|renewed| Renewed { id: own_ids[&renewed.id], ..renewed });
+    let (missing, mut renewed): (Vec<_>, Vec<_>) =
+        results.partition(|renewed| renewed.remaining.is_none() && !refused.contains(&renewed.id));
+    if !missing.is_empty() {
+        let second;
+        (header, second) =
+            exceptions(ctx, missing.iter().map(|renewed| renewed.id).collect(), asked, Pace::Unknown).await?;
+        renewed.extend(second.renewed);
+        refused.extend(second.refused);
+    }
+    let by_id: BTreeMap<LeaseId, Renewed> =
+        renewed.into_iter().map(|renewed| (renewed.id, renewed)).collect();
+    let renewed = ids.iter().filter_map(|id| by_id.get(id).copied()).collect();
+    Ok((header, Renewals { renewed, refused }))
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Builds the responses of `tenure.v1`.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::encoding::message;
@@ -9,20 +8,24 @@ use tenure_proto::leases as pb;
 use tenure_replica::effect::{Claim, Counters, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
 use tenure_replica::input::{LeaseState, PAGE_BYTES_MAX, PageEnd, QueuePlace};
 use tenure_state::applied::{EndCause, EndedKey, EndedLease};
+use tenure_state::caches::{CACHES_MAX, CACHES_PER_PREFIX_MAX};
 use tenure_state::claim::{claim_key, resource_of};
-use tenure_state::command::{LeaseTerms, NewLease};
+use tenure_state::command::{Broken, LeaseTerms, NewLease};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::lease::DEPTH_MAX;
 use tenure_state::refusal::Refusal;
+use tenure_text::escape::shown;
 use tonic::Code;
 
 use crate::clock::unix_ms;
-use crate::denied_renewals::DeniedRenewals;
+use crate::denied_renewals::{Denied, DeniedRenewals};
 use crate::edge::Context;
 use crate::edge::renewers::Renewers;
 
 /// An upper bound for the size of a response without its leases.
 const ENVELOPE_BYTES: usize = 160;
+/// A renewal can be applied this long after its connection was closed. A later one came from another connection.
+const RENEWAL_LAG_MAX: Nanos = Nanos::from_secs(1);
 
 /// How many of these leases fit into one response. At least one, because a lease cannot be split.
 pub(super) fn fitting_count(leases: &[pb::Lease]) -> usize {
@@ -133,6 +136,20 @@ pub(super) fn refusal(why: Refusal, lease: &NewLease, holder: Option<&pb::Lease>
             "a lease can be reserved only while authentication is enabled; see `tenure auth enable`"
                 .to_owned(),
         ),
+        Refusal::CachesNotAllowed => {
+            let prefix = shown(lease.terms.details().cache_prefix.as_deref().unwrap_or_default());
+            let text = format!(
+                "the prefix {prefix} does not allow strict caches; allow them with `tenure cache allow {prefix}`"
+            );
+            ("CACHES_NOT_ALLOWED", Code::FailedPrecondition, text)
+        }
+        Refusal::TooManyCaches => (
+            "TOO_MANY_CACHES",
+            Code::ResourceExhausted,
+            format!(
+                "a prefix can have {CACHES_PER_PREFIX_MAX} strict caches, and the cluster {CACHES_MAX}; `tenure cache ls` counts them"
+            ),
+        ),
         other => ("OTHER", Code::FailedPrecondition, other.to_string()),
     };
     pb::Refusal { code: code as u32, message, held_by: holder.cloned(), reason: reason.to_owned() }
@@ -162,10 +179,11 @@ impl Describer {
             let ended = whole.ended.iter().map(|lease| lease.number.cast_signed().into());
             next = ended.chain(whole.live.iter().map(|lease| lease.place)).nth(count - 1);
         }
-        let live_counts = whole.counts.map(|LiveCounts { active, pending, late }| pb::LiveCounts {
+        let live_counts = whole.counts.map(|LiveCounts { active, pending, late, waiting }| pb::LiveCounts {
             active: active as u64,
             pending: pending as u64,
             late: late as u64,
+            waiting: waiting as u64,
         });
         let next_page = next.map_or_else(Bytes::new, page);
         pb::ListResponse { header: None, leases, next_page, live_counts, totals: None }
@@ -181,10 +199,21 @@ impl Describer {
     }
 
     fn live(&self, lease: &LeaseInfo) -> pb::Lease {
-        let LeaseInfo { place: _, row, usable_until, claims, claims_omitted, key_count, keys } = lease;
+        let LeaseInfo {
+            place: _,
+            row,
+            usable_until,
+            claims,
+            claims_omitted,
+            is_waiting,
+            cache_revision,
+            key_count,
+            keys,
+        } = lease;
         let state = state(lease.state(self.clock));
         let is_late = state == pb::State::Late;
-        let renewer = self.renewers.of(row.terms.id).filter(|renewer| renewer.closed_for().is_none());
+        let renewer =
+            self.renewers.of(renewed_as(&row.terms)).filter(|renewer| renewer.closed_at().is_none());
         let claim = |Claim { resource, token, ahead }: &Claim| pb::Claim {
             resource: resource.clone(),
             token: token.0,
@@ -200,6 +229,9 @@ impl Describer {
             keys: keys.clone(),
             granted_at_unix_ms: self.date(row.granted_at),
             renewed_from: renewer.map(|renewer| renewer.address.to_string()).unwrap_or_default(),
+            waiting: *is_waiting,
+            cache_revision: cache_revision.0,
+            broken: broken(&row.terms, |at| self.date(at)),
             ..granted(&row.terms)
         }
     }
@@ -208,10 +240,13 @@ impl Describer {
         let EndedLease { terms, granted_at, ended_at, revision, cause, led_since, key_count, keys, .. } =
             lease;
         let state = state(LeaseState::of_ended(lease));
+        let released = matches!(cause, EndCause::Released { .. });
         let (cause, reason) = match cause {
             EndCause::NotRenewed => (pb::end::Cause::NotRenewed, ""),
             EndCause::LifetimeOver => (pb::end::Cause::LifetimeOver, ""),
-            EndCause::Revoked { reason } => (pb::end::Cause::RevokedByClient, &**reason),
+            EndCause::Revoked { reason } | EndCause::Released { reason } => {
+                (pb::end::Cause::RevokedByClient, &**reason)
+            }
             EndCause::ParentExpired | EndCause::ParentRevoked => (pb::end::Cause::ParentEnded, ""),
         };
         let before = |at: Nanos| ended_at.saturating_sub(at).as_millis();
@@ -219,6 +254,7 @@ impl Describer {
         // The lease clock stands still while there is no leader. So both times are equal if nothing was logged between them.
         let new_leader = Some(*led_since).filter(|at| renewed_at.is_some_and(|renewed| *at >= renewed));
         let at_unix_ms = if lease.unix_ms > 0 { lease.unix_ms.cast_signed() } else { self.date(*ended_at) };
+        let date = |at| at_unix_ms - before(at).cast_signed();
         let claim = |EndedKey { key, token }: &EndedKey| {
             let resource = resource_of(key, terms.id).filter(|_| *token > Revision::ZERO)?;
             Some(pb::Claim { resource, token: token.0, ahead: 0 })
@@ -228,7 +264,8 @@ impl Describer {
             claims: keys.iter().filter_map(claim).collect(),
             key_count: u32::try_from(*key_count).unwrap_or(u32::MAX),
             keys: keys.iter().map(|key| key.key.clone()).collect(),
-            granted_at_unix_ms: at_unix_ms - before(*granted_at).cast_signed(),
+            granted_at_unix_ms: date(*granted_at),
+            broken: broken(terms, date),
             end: Some(pb::End {
                 cause: cause.into(),
                 reason: reason.to_owned(),
@@ -238,8 +275,9 @@ impl Describer {
                 renewed_ms_before: renewed_at.map_or(0, before),
                 // At least 1, because 0 says that there was none.
                 new_leader_ms_before: new_leader.map_or(0, |at| before(at).max(1)),
-                connection: self.connection(terms.id, *ended_at),
-                refused: self.refused(terms, renewed_at, *ended_at),
+                connection: self.connection(renewed_as(terms), renewed_at.unwrap_or(*granted_at), *ended_at),
+                refused: self.refused(lease),
+                released,
             }),
             ..granted(terms)
         }
@@ -251,33 +289,58 @@ impl Describer {
     }
 
     /// Why attempts to renew a lease were refused between its last renewal and its end.
-    fn refused(&self, terms: &LeaseTerms, renewed_at: Option<Nanos>, ended_at: Nanos) -> String {
-        let Some(denied) = self.denied.of(terms.id) else { return String::new() };
-        let details = terms.details();
-        // Such a user was not its holder.
-        if details.reserved && denied.user.as_deref().is_some_and(|user| user != details.user) {
-            return String::new();
+    fn refused(&self, lease: &EndedLease) -> String {
+        let (details, renewed_at) = (lease.terms.details(), lease.renewed_at());
+        let denied = |id| {
+            let is_cause = |denied: &Denied| {
+                denied.first < lease.ended_at && renewed_at.is_none_or(|renewed| denied.last >= renewed)
+            };
+            self.denied.of(id).filter(is_cause)
+        };
+        let of_holder = denied(renewed_as(&lease.terms));
+        match of_holder {
+            // Such a user was not its holder.
+            Some(Denied { user: Some(user), .. }) if details.reserved && *user != details.user => {
+                String::new()
+            }
+            Some(denied) => denied.why(),
+            // If the holder has ever renewed it, the others were not the cause.
+            None if renewed_at == Some(lease.granted_at) && denied(lease.terms.id).is_some() => {
+                "they did not have the secret of the lease".to_owned()
+            }
+            None => String::new(),
         }
-        let date = |at: Instant| self.clock.saturating_sub(Nanos(at.elapsed().as_nanos() as u64));
-        let is_cause =
-            date(denied.first) <= ended_at && renewed_at.is_none_or(|renewed| date(denied.last) >= renewed);
-        if is_cause { denied.why() } else { String::new() }
     }
 
     /// What this member remembers of the connection that renewed a lease.
-    fn connection(&self, id: LeaseId, ended_at: Nanos) -> Option<pb::Connection> {
+    fn connection(&self, id: LeaseId, renewed_at: Nanos, ended_at: Nanos) -> Option<pb::Connection> {
         let renewer = self.renewers.of(id)?;
-        let since_end = Duration::from_nanos(self.clock.saturating_sub(ended_at).0);
-        let closed_before = renewer.closed_for().and_then(|closed| closed.checked_sub(since_end));
+        let closed_at = renewer.closed_at().filter(|at| *at < ended_at);
+        if closed_at.is_some_and(|at| at + RENEWAL_LAG_MAX < renewed_at) {
+            return None;
+        }
         // At least 1, because 0 says that it was open.
-        let closed_ms_before = closed_before.map_or(0, |before| (before.as_millis() as u64).max(1));
+        let closed_ms_before =
+            closed_at.map_or(0, |at| ended_at.saturating_sub(at.max(renewed_at)).as_millis().max(1));
         Some(pb::Connection { address: renewer.address.to_string(), closed_ms_before })
     }
 }
 
+/// The ID in the renewals of the holder.
+fn renewed_as(terms: &LeaseTerms) -> LeaseId {
+    if terms.details().is_holder_only() { terms.details().renewal_id } else { terms.id }
+}
+
+/// `date` converts a reading of the lease clock.
+fn broken(terms: &LeaseTerms, date: impl Fn(Nanos) -> i64) -> Option<pb::Broken> {
+    let Broken { resource, token, reason, by, at } = terms.details().broken.as_deref()?.clone();
+    Some(pb::Broken { resource, token: token.0, reason, by, at_unix_ms: date(at) })
+}
+
 /// What a user learns about a lease that they may not see. New fields are secret until they are listed here.
 fn hidden(lease: pb::Lease) -> pb::Lease {
-    let end = |pb::End { cause, revision, at_unix_ms, .. }| pb::End {
+    let end = |pb::End { cause, revision, at_unix_ms, released, .. }| pb::End {
+        released,
         cause,
         revision,
         at_unix_ms,
@@ -298,6 +361,10 @@ fn hidden(lease: pb::Lease) -> pb::Lease {
         key_count: lease.key_count,
         keys: lease.keys,
         end: lease.end.map(end),
+        holder_only: lease.holder_only,
+        waiting: lease.waiting,
+        // It is missing unless the user may see the claim.
+        broken: lease.broken.map(|broken| pb::Broken { by: String::new(), ..broken }),
         ..pb::Lease::default()
     }
 }
@@ -313,6 +380,8 @@ fn granted(terms: &LeaseTerms) -> pb::Lease {
         parent: terms.parent.0,
         grace_ms: details.grace.as_millis(),
         lifetime_ms: details.lifetime.as_millis(),
+        holder_only: details.is_holder_only(),
+        cache_prefix: details.cache_prefix.as_deref().map(Bytes::copy_from_slice).unwrap_or_default(),
         ..pb::Lease::default()
     }
 }

@@ -65,14 +65,20 @@ const ETCD: [(&str, &str); 52] = [
 ];
 
 /// Paths below `/tenure/v1/`.
-const TENURE: [(&str, &str); 7] = [
+const TENURE: [(&str, &str); 13] = [
     ("leases/grant", "/tenure.v1.Leases/Grant"),
     ("leases/grantreserved", "/tenure.v1.Leases/GrantReserved"),
+    ("leases/grantholderonly", "/tenure.v1.Leases/GrantHolderOnly"),
     ("leases/keepalive", "/tenure.v1.Leases/KeepAlive"),
     ("leases/revoke", "/tenure.v1.Leases/Revoke"),
+    ("leases/break", "/tenure.v1.Leases/Break"),
     ("leases/list", "/tenure.v1.Leases/List"),
     ("leases/listqueues", "/tenure.v1.Leases/ListQueues"),
     ("leases/watch", "/tenure.v1.Leases/Watch"),
+    ("caches/allow", "/tenure.v1.Caches/Allow"),
+    ("caches/disallow", "/tenure.v1.Caches/Disallow"),
+    ("caches/listprefixes", "/tenure.v1.Caches/ListPrefixes"),
+    ("caches/confirm", "/tenure.v1.Caches/Confirm"),
 ];
 
 /// All routes, by their paths.

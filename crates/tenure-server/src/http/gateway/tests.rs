@@ -138,7 +138,11 @@ fn errors_name_the_field_and_the_place_but_no_value() {
         ("/v3/kv/txn", r#"{"success":[[]]}"#, r#"expected an object for "success""#),
         ("/v3/kv/txn", r#"{"success":[null]}"#, r#""success" must not contain null"#),
         ("/v3/kv/txn", r#"{"compare":[{"version":0,"lease":0}]}"#, r#""lease" cannot be combined"#),
-        ("/tenure/v1/leases/revoke", r#"{"id":8}"#, r#"unknown field "id" (known: ids, reason)"#),
+        (
+            "/tenure/v1/leases/revoke",
+            r#"{"id":8}"#,
+            r#"unknown field "id" (known: ids, reason, release, secret)"#,
+        ),
         ("/v3/auth/authenticate", r#"{"password":12345}"#, r#""password" must be a string"#),
         ("/v3/lease/keepalive", r#"{"ID":1} and more"#, "expected value at line 1 column 10"),
     ] {

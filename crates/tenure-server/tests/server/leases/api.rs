@@ -17,6 +17,8 @@ pub(super) fn leases(served: &Served) -> LeasesClient<Channel> {
     LeasesClient::new(served.channel()).max_decoding_message_size(usize::MAX)
 }
 
+pub(super) const SECRET: &str = "only-the-holder-knows-this";
+
 /// A lease for a minute.
 pub(super) fn minute(id: i64) -> pb::NewLease {
     pb::NewLease { id, ttl_ms: 60_000, ..Default::default() }
@@ -47,16 +49,22 @@ pub(super) async fn grant_one(served: &Served, lease: pb::NewLease) -> pb::Lease
 
 /// Sends one renewal and returns the exceptions.
 pub(super) async fn renew(served: &Served, ids: &[i64], ttl_ms: u64) -> Vec<pb::Lease> {
-    let requests = tokio_stream::once(pb::KeepAliveRequest { ids: ids.to_vec(), ttl_ms });
+    renew_with(served, pb::KeepAliveRequest { ids: ids.to_vec(), ttl_ms, ..Default::default() })
+        .await
+        .exceptions
+}
+
+pub(super) async fn renew_with(served: &Served, request: pb::KeepAliveRequest) -> pb::KeepAliveResponse {
+    let requests = tokio_stream::once(request);
     let responses = leases(served).keep_alive(requests).await.expect("a stream").into_inner();
     let mut responses: Vec<_> = within(responses.collect::<Result<_, _>>()).await.expect("it ends well");
     assert_eq!(responses.len(), 1);
-    responses.remove(0).exceptions
+    responses.remove(0)
 }
 
 /// Returns the leases that were not found.
 pub(super) async fn revoke(served: &Served, ids: Vec<i64>, reason: &str) -> Vec<i64> {
-    let request = pb::RevokeRequest { ids, reason: reason.to_owned() };
+    let request = pb::RevokeRequest { ids, reason: reason.to_owned(), ..Default::default() };
     leases(served).revoke(request).await.expect("an answer").into_inner().not_found
 }
 

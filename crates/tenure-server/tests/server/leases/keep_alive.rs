@@ -3,7 +3,7 @@
 use tenure_proto::leases::{self as pb, State};
 use tonic::Code;
 
-use super::api::{Watch, get, grant, grant_one, key_value, leases, minute, queuing, renew};
+use super::api::{Watch, get, grant, grant_one, key_value, leases, minute, queuing, renew, renew_with};
 use crate::served::{Served, check, delete_of, within};
 
 #[tokio::test]
@@ -59,11 +59,24 @@ async fn a_lifetime_ends_even_a_renewed_lease() {
 #[tokio::test]
 async fn an_invalid_renewal_ends_the_stream_after_the_responses_before_it() {
     let served = Served::start().await;
-    let requests = [(3, 0), (10_001, 0), (3, 0)]
-        .map(|(count, ttl_ms)| pb::KeepAliveRequest { ids: vec![7; count], ttl_ms });
+    let requests = [(3, 0), (10_001, 0), (3, 0)].map(|(count, ttl_ms)| pb::KeepAliveRequest {
+        ids: vec![7; count],
+        ttl_ms,
+        ..Default::default()
+    });
     let mut responses =
         leases(&served).keep_alive(tokio_stream::iter(requests)).await.expect("a stream").into_inner();
     assert_eq!(within(responses.message()).await.expect("no error").expect("a response").exceptions.len(), 3);
     let text = "tenure: 10001 IDs in one request; the maximum is 10000";
     check(within(responses.message()).await, Code::InvalidArgument, text);
+}
+
+#[tokio::test]
+async fn a_holder_learns_that_its_ttl_was_shortened() {
+    let served = Served::start().await;
+    grant(&served, vec![minute(1), minute(2)]).await;
+    assert_eq!(renew(&served, &[2], 30_000).await, []);
+    let request = pb::KeepAliveRequest { ids: vec![1, 2], expected_ttl_ms: 60_000, ..Default::default() };
+    let exceptions = renew_with(&served, request).await.exceptions;
+    assert_eq!(exceptions.iter().map(|lease| (lease.id, lease.ttl_ms)).collect::<Vec<_>>(), [(2, 30_000)]);
 }

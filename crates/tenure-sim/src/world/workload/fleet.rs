@@ -97,7 +97,7 @@ impl Fleet {
 
     /// A new lease. Its parent is one of `above`, if it has one.
     fn draw(&self, cx: &mut Cx<'_>, above: &[LeaseTerms]) -> NewLease {
-        let id = LeaseId((cx.rng().next() >> 1).max(1) as i64);
+        let id = cx.lease_id();
         let parent = (!above.is_empty() && cx.rng().chance(400)).then(|| cx.rng().pick(above).id);
         let is_untimed = parent.is_some() && cx.rng().chance(500);
         let ttl = if is_untimed { 0 } else { cx.world.rng.between(self.ttl.0, self.ttl.1) };

@@ -16,13 +16,10 @@ use tenure_state::command::{
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
 
-use super::{Cx, RETRY};
+use super::{Cx, RETRY, deadline};
 use crate::clock::MS;
 use crate::history::{Ask, COUNTER, LOCK, LockHold, Watch, count_of};
 
-/// A holder counts on this much less than the server's TTL: one percent, because its clock may be slower, and a fixed margin.
-const DRIFT_DIVISOR: u64 = 100;
-const MARGIN: u64 = 5 * MS;
 /// A lease is renewed after this fraction of its remaining TTL.
 const RENEWALS_PER_TTL: u64 = 3;
 const RENEWAL_RETRY: u64 = 50 * MS;
@@ -144,7 +141,7 @@ impl LockHolder {
         let (now, sent) = (cx.now(), cx.clock().at(cx.op(op).send));
         // The server may have started the TTL at any moment since the request was sent.
         let since = if self.bugs.has(Bug::DeadlineFromResponse) { now } else { sent };
-        let deadline = since + Nanos((remaining - remaining / DRIFT_DIVISOR).saturating_sub(MARGIN));
+        let deadline = deadline(since, remaining);
         let before = self.session.as_ref().map_or(Nanos::ZERO, |session| session.deadline);
         let deadline = deadline.max(before);
         self.session = Some(Session { id, deadline, remaining, renewal: None, alarm: 0 });
@@ -204,7 +201,7 @@ impl LockHolder {
             |revision, op| Txn { compare: vec![created_at(revision)], success: vec![op], failure: vec![] };
         match self.step {
             Step::Open => {
-                let id = LeaseId((cx.rng().next() >> 1).max(1) as i64);
+                let id = cx.lease_id();
                 self.claim.key = claim_key(LOCK, id);
                 Ask::Write(Write::grant(id, Nanos(self.ttl)))
             }

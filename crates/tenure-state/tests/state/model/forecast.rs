@@ -1,8 +1,11 @@
 //! Each result of a forecast must be the one that its entry has later.
 
 use tenure_state::applied::{Progress, Renewed, Reply};
-use tenure_state::command::Entry;
+use tenure_state::command::{Command, Entry, LeaseStep, LeaseTerms, NewLease, Stamp};
+use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::{Forecast, State};
+
+use crate::store::{Store, below, claiming, ids, plain};
 
 /// An entry, and the results of its renewals if it is a lease step.
 pub struct Logged(Entry, Vec<Renewed>);
@@ -42,4 +45,17 @@ pub fn check(mut state: State, log: &[Logged]) {
             progress = state.resume();
         }
     }
+}
+
+#[test]
+fn a_claim_that_the_unfinished_step_has_deleted_was_not_missing_at_its_renewal() {
+    let mut store = Store::new();
+    let untimed = LeaseTerms { ttl: Nanos::ZERO, ..claiming(2, "r").terms };
+    store.grant(plain(1));
+    store.grant(below(1, NewLease::new(untimed)));
+    let step = LeaseStep { renew: ids(&[2]), limit: 0, may_expire: true };
+    let stamp = Some(Stamp { term: 1, clock: Nanos::from_secs(2) });
+    let entry = Entry { stamp, ..Entry::new(store.state.applied() + 1, 1, Command::LeaseStep(step)) };
+    let renewed = Renewed { id: LeaseId(2), remaining: Some(Nanos::ZERO), is_whole: true };
+    check(store.state, &[Logged(entry, vec![renewed])]);
 }

@@ -1,5 +1,6 @@
 //! A model of the state that ignores speed and memory: it has a whole map for every revision.
 
+mod caches;
 pub mod leases;
 pub mod permission;
 
@@ -9,8 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use crc::{CRC_32_ISCSI, Crc};
 use tenure_state::applied::{
-    DeleteReply, EndedLease, LeaseRow, OpReply, PutReply, RangeReply, Reply, Shown, TxnReply,
+    DeleteReply, EndCause, EndedLease, LeaseRow, OpReply, PutReply, RangeReply, Reply, Shown, TxnReply,
 };
+use tenure_state::caches::CachePrefix;
 use tenure_state::command::{
     Alarm, AlarmAction, Command, Compare, CompareResult, CompareTarget, Entry, LEASES_FORMAT, MemberChange,
     NewLease, Op, Put, PutLease, Range, SortOrder, SortTarget, Txn, Write,
@@ -37,6 +39,7 @@ pub struct Model {
     pub ended: Vec<EndedLease>,
     /// All ended leases that are kept, oldest first.
     pub kept: Vec<EndedLease>,
+    pub prefixes: BTreeMap<Bytes, CachePrefix>,
     pub format: u32,
     pub led_since: Nanos,
     /// `None`: nobody must log in.
@@ -80,6 +83,7 @@ impl Model {
             leases: BTreeMap::new(),
             ended: Vec::new(),
             kept: Vec::new(),
+            prefixes: BTreeMap::new(),
             format: 0,
             led_since: Nanos::ZERO,
             permissions: None,
@@ -107,6 +111,7 @@ impl Model {
     }
 
     fn commit(&mut self, work: Work) {
+        self.note_changes(&work.events);
         if !work.events.is_empty() {
             self.past.push(work.keys);
             self.events.push(work.events);
@@ -122,6 +127,7 @@ impl Model {
         self.ended.clear();
         self.unix_ms = entry.unix_ms;
         let reply = self.reply(entry, bytes);
+        self.note_revoked_caches();
         self.keep_ended();
         reply
     }
@@ -142,7 +148,10 @@ impl Model {
             Command::Write(write) => self.write(write, entry, at),
             Command::Invalid(_) => unreachable!("the model knows only valid commands"),
             Command::Scrub { .. } => Ok(Reply::Scrub { more: false }),
-            Command::LeaseStep(step) => Ok(Reply::LeaseStep(self.step(step, at))),
+            Command::LeaseStep(step) => {
+                self.forget_prefixes();
+                Ok(Reply::LeaseStep(self.step(step, at)))
+            }
             Command::TakeOver { grace } => {
                 self.take_over(*grace);
                 Ok(Reply::TakeOver)
@@ -163,7 +172,7 @@ impl Model {
         let reply = match write {
             Write::Put(put) => {
                 if let PutLease::Set(id) = put.lease {
-                    self.check_lease(id)?;
+                    self.check_attach(id)?;
                 }
                 Reply::Put(self.put(put, &mut work)?)
             }
@@ -195,17 +204,32 @@ impl Model {
                 return Ok(Reply::GrantAll { results, revision: Revision(self.revision()) });
             }
             Write::Renew(renewal) => {
+                if renewal.ids.iter().any(|id| self.is_holder_only(*id)) {
+                    return Err(Refusal::PermissionDenied);
+                }
                 let renewed = self.renew(renewal, at);
                 Reply::Renewed { renewed, revision: Revision(self.revision()) }
             }
             Write::Revoke { id } => {
-                self.check_lease(*id)?;
-                self.revoke(&[*id], "");
+                self.leases.get(id).ok_or(Refusal::LeaseNotFound)?;
+                self.revoke(&[*id], &EndCause::Revoked { reason: "".into() });
                 return Ok(Reply::Revoke { revision: Revision(self.revision()) });
             }
             Write::RevokeAll { ids, reason } => {
-                let not_found = self.revoke(ids, reason);
+                let not_found = self.revoke(ids, &EndCause::Revoked { reason: reason.as_str().into() });
                 return Ok(Reply::RevokeAll { not_found, revision: Revision(self.revision()) });
+            }
+            Write::Release { ids, reason, renewal_ids } => {
+                let not_found = self.release(ids, reason, renewal_ids);
+                return Ok(Reply::RevokeAll { not_found, revision: Revision(self.revision()) });
+            }
+            Write::Break(claim) => {
+                let is_broken = self.break_claim(claim, entry.user.as_deref());
+                return Ok(Reply::Break { is_broken, revision: Revision(self.revision()) });
+            }
+            Write::AllowCaches { prefix, is_allowed } => {
+                self.allow_caches(prefix, *is_allowed)?;
+                Reply::AllowCaches { revision: Revision(self.revision()) }
             }
             Write::Alarm { action, member, alarm } => {
                 match action {
@@ -323,6 +347,9 @@ impl Model {
                     | Write::GrantAll(_)
                     | Write::Revoke { .. }
                     | Write::RevokeAll { .. }
+                    | Write::Release { .. }
+                    | Write::Break(_)
+                    | Write::AllowCaches { .. }
             ),
         };
         if changes_data && active(Alarm::Corrupt) {
@@ -344,10 +371,6 @@ impl Model {
         } else {
             Ok(())
         }
-    }
-
-    fn check_lease(&self, id: LeaseId) -> Result<(), Refusal> {
-        if id.is_none() || self.leases.contains_key(&id) { Ok(()) } else { Err(Refusal::LeaseNotFound) }
     }
 
     fn put(&self, put: &Put, work: &mut Work) -> Result<PutReply, Refusal> {
@@ -467,7 +490,7 @@ impl Model {
                 }
                 Op::Put(put) => {
                     if let PutLease::Set(id) = put.lease {
-                        self.check_lease(id)?;
+                        self.check_attach(id)?;
                     }
                     let keeps = put.value.is_none() || put.lease == PutLease::Keep;
                     let is_gone = gone.iter().any(|range| range.contains(&put.key));

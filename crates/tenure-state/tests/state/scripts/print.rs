@@ -41,6 +41,8 @@ pub fn change(change: &Change) -> Option<String> {
         Change::Lease(row) => Some(format!("row {}", lease(row))),
         Change::LeaseGone(id) => Some(format!("row lease {} gone", id.0)),
         Change::LeaseEnded(lease) => Some(format!("row {}", ended(lease))),
+        Change::Archived(lease) => Some(format!("row archived {}", ended(lease))),
+        Change::ArchivedGone(number) => Some(format!("row archived #{number} gone")),
         Change::Member(changed) => Some(format!("row {}", member(changed))),
         Change::MemberGone(id) => Some(format!("row member {id} removed")),
         Change::Auth(row) => Some(format!("row {row:?}")),
@@ -70,8 +72,7 @@ pub fn lease(row: &LeaseRow) -> String {
     if !row.terms.parent.is_none() {
         line += &format!(" parent={} depth={}", row.terms.parent.0, row.depth);
     }
-    let LeaseDetails { holder, user: _, resource, grace, lifetime, forget, reserved: _ } =
-        row.terms.details();
+    let LeaseDetails { holder, resource, grace, lifetime, forget, .. } = row.terms.details();
     for (name, value) in [("holder", holder.as_bytes()), ("on", resource)] {
         if !value.is_empty() {
             line += &format!(" {name}={}", text(value));
@@ -99,6 +100,7 @@ pub fn ended(lease: &EndedLease) -> String {
         EndCause::LifetimeOver => "its lifetime was over".to_string(),
         EndCause::Revoked { reason } if reason.is_empty() => "revoked".to_string(),
         EndCause::Revoked { reason } => format!("revoked ({reason})"),
+        EndCause::Released { reason } => format!("released ({reason})"),
         EndCause::ParentExpired => "its parent expired".to_string(),
         EndCause::ParentRevoked => "its parent was revoked".to_string(),
     };
@@ -136,9 +138,13 @@ pub fn reply(reply: &Reply) -> Vec<String> {
             lines
         }
         Reply::Txn(reply) => txn(reply),
-        Reply::Compact { revision } | Reply::Revoke { revision } | Reply::Auth { revision } => {
+        Reply::Compact { revision }
+        | Reply::Revoke { revision }
+        | Reply::Auth { revision }
+        | Reply::AllowCaches { revision } => {
             vec![format!("ok rev={revision}")]
         }
+        Reply::Break { is_broken, revision } => vec![format!("ok rev={revision} broken={is_broken}")],
         Reply::Scrub { more } => vec![if *more { "ok, more is left" } else { "ok" }.to_string()],
         Reply::Grant { id, ttl, revision } => {
             vec![format!("ok rev={revision} lease {} ttl={}", id.0, time(*ttl))]

@@ -52,7 +52,14 @@ pub(super) fn rows(state: &State) -> Vec<(Vec<u8>, Vec<u8>)> {
         let ttl_secs = ttl_in_etcd(&timing(state, id)).as_secs().cast_signed();
         (id.0.to_be_bytes().into(), Stored { id: id.0, ttl_secs, remaining_secs: 0 }.encode_to_vec())
     };
-    state.leases().into_iter().map(row).collect()
+    kept_leases(state).into_iter().map(row).collect()
+}
+
+/// etcd has no strict caches.
+fn kept_leases(state: &State) -> Vec<LeaseId> {
+    let mut ids = state.leases();
+    ids.retain(|id| !state.lease_terms(*id).is_some_and(LeaseTerms::is_cache));
+    ids
 }
 
 /// The lease itself, or the nearest lease above it that has a TTL.
@@ -79,7 +86,7 @@ pub struct Loss {
 
 /// The losses that the leases of this state have.
 pub(super) fn losses(state: &State) -> Vec<Loss> {
-    let ids = state.leases();
+    let ids = kept_leases(state);
     let count = |has: &dyn Fn(&LeaseTerms) -> bool| {
         ids.iter().filter(|id| state.lease_terms(**id).is_some_and(has)).count()
     };
@@ -129,6 +136,18 @@ pub(super) fn losses(state: &State) -> Vec<Loss> {
             count(&|terms| terms.details().reserved),
             "reserved leases",
             "other users can renew and revoke them",
+        ),
+        (
+            "holder_only",
+            count(&|terms| terms.details().is_holder_only()),
+            "holder-only leases",
+            "anybody can renew them",
+        ),
+        (
+            "strict_caches",
+            state.cache_prefixes().iter().filter(|prefix| prefix.is_allowed).count(),
+            "prefixes that allow strict caches",
+            "writes no longer wait for caches, and their leases are left out",
         ),
         (
             "holder",

@@ -63,7 +63,8 @@ impl Calls {
 
     /// Renews leases, with a new TTL if it is not 0. Returns how many of them do not exist.
     pub async fn renew(&mut self, ids: Vec<i64>, ttl: Duration) -> Result<usize> {
-        self.send(KeepAliveRequest { ids, ttl_ms: ttl.as_millis() as u64 }).await?;
+        self.send(KeepAliveRequest { ids, ttl_ms: ttl.as_millis() as u64, ..KeepAliveRequest::default() })
+            .await?;
         self.answer().await
     }
 

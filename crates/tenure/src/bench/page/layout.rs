@@ -62,6 +62,8 @@ const EVERYDAY: &[Load] = &[
     load("tls-clients", "1,000 clients, TLS"),
     charted("clients-once", "1,000 clients, a stream per renewal"),
     charted("three-clients-once", "1,000 clients, a stream per renewal, three members"),
+    load("three-clients-http", "1,000 clients, HTTP, three members"),
+    load("three-clients-connect", "1,000 clients, HTTP, a connection per renewal, three members"),
     charted("put-rate", "50 puts a second"),
     charted("three-put-rate", "50 puts a second, three members"),
     charted("get-rate", "200 gets a second"),
@@ -109,6 +111,14 @@ const LEASES: &[Figure] = &[
     figure("expire-10000", "put_p99_ms", "latency of puts while they expire, p99", "ms"),
     figure("expire-10000", "cpu_us_per_end", "CPU time per expiry", "µs"),
     figure("lock-waiters", "latency_p99_ms", "time until the next of 1,000 waiters has a lock, p99", "ms"),
+    figure("three-cache", "read_ns", "read from a strict cache", "ns"),
+    figure("three-cache", "latency_p50_ms", "put below 100 strict caches, three members, median", "ms"),
+    figure(
+        "three-cache",
+        "last_watcher_p50_ms",
+        "time until the last of 100 watchers has such a put, median",
+        "ms",
+    ),
 ];
 
 const MEMORY: &[Figure] = &[

@@ -58,6 +58,8 @@ fn fields(lease: &Lease) -> Vec<(&'static str, String)> {
     let mut add = |name, is_set: bool, value: String| fields.extend(is_set.then_some((name, value)));
     add("holder", !lease.holder.is_empty(), shown(lease.holder.as_bytes()));
     add("reserved", !lease.reserved_for.is_empty(), format!("for {}", shown(lease.reserved_for.as_bytes())));
+    add("renewals", lease.holder_only, "only with its secret".to_owned());
+    add("cache", !lease.cache_prefix.is_empty(), format!("of {}", shown(&lease.cache_prefix)));
     add("hidden", lease.hidden, Unknown::Hidden.to_string());
     add("parent", lease.parent != 0, LeaseId(lease.parent).to_string());
     add("grace", lease.grace_ms > 0, rough(lease.grace_ms));

@@ -10,6 +10,7 @@ use crate::{
     cli,
     commands::{bytes, user_and_host},
     duration::{rounded_up, show},
+    exit::Failure,
     print::{self, Format, Out, shown},
     view,
 };
@@ -18,13 +19,24 @@ use crate::{
 const TTL_MIN_MS: u64 = 100;
 
 pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<()> {
-    let cli::Grant { ttl, id, on, if_free, holder, parent, grace, lifetime, reserved } = args;
+    let cli::Grant { ttl, id, on, if_free, holder, parent, grace, lifetime, protection, secret } = args;
+    let cli::Protection { reserved, holder_only } = protection;
+    let prints_secret = holder_only && !secret.is_given();
+    if prints_secret && out.format() == Format::Name {
+        let text = format!(
+            "-o name would not print the secret; set {} to random text, or use -o json",
+            cli::LEASE_SECRET
+        );
+        return Err(Failure::Usage(text).into());
+    }
+    let client = &secret.holder(client);
     let needs_tenure = on.is_some()
         || holder.is_some()
         || parent.is_some()
         || grace.is_some()
         || lifetime.is_some()
-        || reserved;
+        || reserved
+        || holder_only;
     // With an ID, the command fails if the lease exists, even if it is the same. Only etcd's API does that.
     if let (Some(id), Some(ttl), false) = (id, ttl, needs_tenure) {
         return print_seconds(&client.grant_as(id, rounded_up(ttl)).await?.into(), out);
@@ -40,6 +52,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         only_if_free: if_free,
         lifetime_ms: lifetime.map_or(0, in_ms),
         reserved,
+        holder_only,
         ..NewLease::default()
     };
     let grant =
@@ -50,6 +63,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         return print_seconds(&grant, out);
     };
     let (id, lease) = (granted.id(), granted.lease.clone());
+    let secret = prints_secret.then(|| lease.secret.clone());
     match out.format() {
         Format::Table => {
             let end = match lease.ttl_ms {
@@ -61,7 +75,9 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
             } else {
                 String::new()
             };
-            out.line(&format!("lease {id} granted, {end}{reservation}"))?;
+            let restriction = if holder_only { ", holder only" } else { "" };
+            out.line(&format!("lease {id} granted, {end}{reservation}{restriction}"))?;
+            secret.iter().try_for_each(|secret| out.line(&format!("{}={secret}", cli::LEASE_SECRET)))?;
             for claim in &lease.claims {
                 out.line(&rows::place(claim))?;
             }
@@ -72,6 +88,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
             id: id.to_string(),
             ttl: lease.ttl_ms.div_ceil(1000),
             details: Some(lease.into()),
+            secret,
         })?,
     }
     Ok(())
@@ -94,6 +111,7 @@ fn print_seconds(grant: &AnyGrant, out: &mut Out) -> Result<()> {
             id: grant.id().to_string(),
             ttl: grant.ttl().as_secs(),
             details: None,
+            secret: None,
         })?,
     }
     Ok(())

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, thread, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use tenure_agent::reports::explain::Cause;
 use tenure_client::{
     AnyGrant, Client, ClientError, Hold, KeepAlive, LeaseId, Loss,
-    leases::{Lease, ListRequest},
+    leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -33,6 +33,7 @@ const OUTPUT_PATIENCE: Duration = Duration::from_secs(2);
 enum Report {
     Renewed { id: LeaseId, ttl: Duration },
     Lost { id: LeaseId, why: String },
+    Recovered { id: LeaseId, ttl: Duration },
 }
 
 /// How long to ask why a lease was lost.
@@ -40,19 +41,35 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -> Result<()> {
-    let ids = distinct(&args.ids);
+    let (client, ids) = (&args.secret.holder(client), distinct(&args.ids));
+    if let Some(ttl) = args.ttl
+        && let Err(error) = change_ttl(client, &ids, ttl).await
+    {
+        return Err(with_cause(client, &ids, error).await);
+    }
     if args.once {
         let (renewed, missing) = renew(client, &ids).await?;
         return show_all(&renewed, &missing, out);
     }
     print::notes::detach()?;
     tokio::select! {
-        done = while_read(keep(client, &ids, out)) => done,
+        done = while_read(keep(client, &ids, args, out)) => done,
         () = abandoned::starter_ended() => {
             print::note("stopped renewing, because the script or shell that started this command has ended (see --help)");
             Ok(())
         }
     }
+}
+
+/// Leases that are missing or refused show in the next renewal.
+async fn change_ttl(client: &Client, ids: &[LeaseId], ttl: Duration) -> Result<(), ClientError> {
+    // Unlike the stream, this read moves on to a member that answers.
+    client.list_leases(ListRequest { ids: vec![0], ..ListRequest::default() }).await?;
+    let mut renewals = client.renewals();
+    for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
+        renewals.renew(ids, Some(ttl)).await?;
+    }
+    Ok(())
 }
 
 /// Prints the first renewal. A lease that is missing then is reported as not found, not as lost.
@@ -74,10 +91,29 @@ fn show_all(renewed: &[AnyGrant], missing: &[LeaseId], out: &mut Out) -> Result<
 
 /// Renews leases once. Also returns those that do not exist.
 async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<AnyGrant>, Vec<LeaseId>)> {
-    let renewed = client.renew_any(ids).await?;
+    let renewed = match client.renew_any(ids).await {
+        Ok(renewed) => renewed,
+        Err(error) => return Err(with_cause(client, ids, error).await),
+    };
     let found: BTreeSet<_> = renewed.iter().map(AnyGrant::id).collect();
     let missing = ids.iter().copied().filter(|id| !found.contains(id)).collect();
     Ok((renewed, missing))
+}
+
+/// The server refuses a missing secret like a missing permission.
+async fn with_cause(client: &Client, ids: &[LeaseId], error: ClientError) -> anyhow::Error {
+    let ids = ids.iter().take(LEASES_PER_REQUEST_MAX).map(|id| id.0).collect();
+    if error.is_permission_denied()
+        && let Ok(page) = client.list_leases(ListRequest { ids, ..ListRequest::default() }).await
+        && let Some(lease) = page.leases.iter().find(|lease| lease.holder_only)
+    {
+        let id = LeaseId(lease.id);
+        return anyhow!(
+            "permission denied: lease {id} is holder-only; set {} or --secret to its secret",
+            cli::LEASE_SECRET
+        );
+    }
+    error.into()
 }
 
 /// JSON and YAML have an event for each lease, including missing ones. For tables, the error at the end lists them.
@@ -85,8 +121,7 @@ fn show_missing(out: &mut Out, id: LeaseId) -> Result<()> {
     if matches!(out.format(), Format::Table | Format::Name) {
         return Ok(());
     }
-    let lost = Some(ClientError::LeaseNotFound { id }.to_string());
-    out.event(&view::Renewal { id: id.to_string(), ttl: 0, ttl_ms: 0, lost })
+    out.event(&view::Renewal::of_loss(id, ClientError::LeaseNotFound { id }.to_string()))
 }
 
 fn show_renewal(out: &mut Out, id: LeaseId, ttl: Duration) -> Result<()> {
@@ -94,16 +129,13 @@ fn show_renewal(out: &mut Out, id: LeaseId, ttl: Duration) -> Result<()> {
     match out.format() {
         Format::Table => out.line(&format!("lease {id} kept alive, {} left", show(ttl)))?,
         Format::Name => out.line(&id.to_string())?,
-        Format::Json | Format::Yaml => {
-            let ttl = view::seconds_left(ttl_ms);
-            return out.event(&view::Renewal { id: id.to_string(), ttl, ttl_ms, lost: None });
-        }
+        Format::Json | Format::Yaml => return out.event(&view::Renewal::new(id, ttl_ms)),
     }
     Ok(out.flush()?)
 }
 
 /// Renews until every lease is lost.
-async fn keep(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
+async fn keep(client: &Client, ids: &[LeaseId], args: &cli::KeepAlive, out: &mut Out) -> Result<()> {
     let (leases, missing) = renew(client, ids).await?;
     if !missing.is_empty() {
         return show_all(&leases, &missing, out);
@@ -120,12 +152,23 @@ async fn keep(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
         }
     }
     let count = leases.len();
-    let (reports, queue) = mpsc::channel(BACKLOG_MAX + 2 * count);
+    let (reports, queue) = mpsc::channel(BACKLOG_MAX + 4 * count);
+    let reporter = Reporter { client: client.clone(), reports, reserved: 3 * count, format: out.format() };
     let mut renewing = JoinSet::new();
     for lease in &leases {
-        renewing.spawn(report(client.clone(), client.hold_any(lease), reports.clone(), count, out.format()));
+        let alive = match lease.details() {
+            Some(granted) => client.hold(granted, args.adapt.clone()),
+            None if args.adapt.is_some() => {
+                return Err(
+                    Failure::Usage("--adapt needs Tenure, because etcd cannot change a TTL".into()).into()
+                );
+            }
+            None => client.hold_any(lease),
+        };
+        // On etcd, a lease has no grace period.
+        renewing.spawn(reporter.clone().follow(alive, args.through_grace && lease.details().is_some()));
     }
-    drop(reports);
+    drop(reporter);
     let (done, printed) = oneshot::channel();
     let mut out = out.for_thread()?;
     thread::spawn(move || {
@@ -146,35 +189,69 @@ async fn keep(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<()> {
     })
 }
 
-/// Reports renewals until the lease is lost. It leaves `reserved` places in the queue, so that each loss has one.
-async fn report(
+#[derive(Clone)]
+struct Reporter {
     client: Client,
-    alive: KeepAlive,
     reports: mpsc::Sender<Report>,
+    /// Renewals leave so many places in the queue for losses and recoveries.
     reserved: usize,
     format: Format,
-) {
-    let (id, mut hold) = (alive.id(), alive.subscribe());
-    while hold.changed().await.is_ok() {
-        let Hold::Held { ttl, .. } = *hold.borrow_and_update() else { break };
-        if reports.capacity() > reserved {
-            let _ = reports.try_send(Report::Renewed { id, ttl });
+}
+
+impl Reporter {
+    /// Reports what happens to a lease, until it is lost for good.
+    async fn follow(self, mut alive: KeepAlive, through_grace: bool) {
+        let id = alive.id();
+        loop {
+            let loss = self.renewals(&alive).await;
+            if !(through_grace && matches!(loss, Loss::Unanswered { .. })) {
+                return self.lost(id, explained(&self.client, loss).await);
+            }
+            self.lost(id, loss.to_string());
+            alive = match alive.recover().await {
+                Ok(alive) => alive,
+                Err(ClientError::LeaseNotFound { .. }) => {
+                    return self.lost(id, explained(&self.client, Loss::Gone { id }).await);
+                }
+                Err(error) => return self.lost(id, format!("lease {id} stays lost: {error}")),
+            };
+            if let Hold::Held { ttl, .. } = alive.hold() {
+                let _ = self.reports.try_send(Report::Recovered { id, ttl });
+            }
         }
     }
-    let why = explained(&client, alive.lost().await).await;
-    match format {
-        Format::Table | Format::Name => print::warn(&why),
-        Format::Json | Format::Yaml => drop(reports.try_send(Report::Lost { id, why })),
+
+    async fn renewals(&self, alive: &KeepAlive) -> Loss {
+        let mut hold = alive.subscribe();
+        while hold.changed().await.is_ok() {
+            let Hold::Held { ttl, .. } = *hold.borrow_and_update() else { break };
+            if self.reports.capacity() > self.reserved {
+                let _ = self.reports.try_send(Report::Renewed { id: alive.id(), ttl });
+            }
+        }
+        alive.lost().await
+    }
+
+    fn lost(&self, id: LeaseId, why: String) {
+        match self.format {
+            Format::Table | Format::Name => print::warn(&why),
+            Format::Json | Format::Yaml => drop(self.reports.try_send(Report::Lost { id, why })),
+        }
     }
 }
 
 fn show_reports(mut queue: mpsc::Receiver<Report>, out: &mut Out) -> Result<()> {
     while let Some(report) = queue.blocking_recv() {
-        match report {
-            Report::Renewed { id, ttl } => show_renewal(out, id, ttl)?,
-            Report::Lost { id, why } => {
-                out.event(&view::Renewal { id: id.to_string(), ttl: 0, ttl_ms: 0, lost: Some(why) })?;
+        match (report, out.format()) {
+            (Report::Lost { id, why }, _) => out.event(&view::Renewal::of_loss(id, why))?,
+            (Report::Recovered { id, ttl }, Format::Json | Format::Yaml) => {
+                out.event(&view::Renewal { recovered: true, ..view::Renewal::new(id, super::in_ms(ttl)) })?;
             }
+            (Report::Recovered { id, ttl }, _) => {
+                print::note(&format!("lease {id} is back with its keys, but without its locks"));
+                show_renewal(out, id, ttl)?;
+            }
+            (Report::Renewed { id, ttl }, _) => show_renewal(out, id, ttl)?,
         }
     }
     Ok(())
@@ -184,7 +261,7 @@ fn show_reports(mut queue: mpsc::Receiver<Report>, out: &mut Out) -> Result<()> 
 async fn explained(client: &Client, loss: Loss) -> String {
     let (Loss::Gone { id } | Loss::Unanswered { id, .. }) = loss else { return loss.to_string() };
     match timeout(PATIENCE, ended(client, id)).await {
-        Ok(Some(lease)) => format!("lease {id} lost: it {}", Cause::of(&lease, None)),
+        Ok(Some(lease)) => format!("lease {id} lost: it {}", Cause::of(&lease, None).words(&lease)),
         _ => loss.to_string(),
     }
 }

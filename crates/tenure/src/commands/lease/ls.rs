@@ -63,11 +63,12 @@ pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()
 
 /// The first page.
 pub fn request(args: cli::LeaseLs) -> ListRequest {
-    let cli::LeaseLs { on, holder, state, ended, watch: _ } = args;
+    let cli::LeaseLs { on, holder, state, waiting, ended, watch: _ } = args;
     ListRequest {
         resource: on.map(bytes).unwrap_or_default().into(),
         holder: holder.unwrap_or_default(),
         state: state.unwrap_or_default().into(),
+        waiting,
         ended: ended || matches!(state, Some(State::Expired | State::Revoked)),
         ..ListRequest::default()
     }

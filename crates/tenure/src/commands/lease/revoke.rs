@@ -17,7 +17,8 @@ use crate::{
 };
 
 pub async fn revoke(client: &Client, args: cli::Revoke, out: &mut Out) -> Result<()> {
-    let cli::Revoke { ids, holder, reason } = args;
+    let cli::Revoke { ids, holder, reason, release, secret } = args;
+    let client = &secret.holder(client);
     let ids = match &holder {
         Some(holder) => held_by(client, holder).await?,
         None => distinct(&ids),
@@ -28,6 +29,10 @@ pub async fn revoke(client: &Client, args: cli::Revoke, out: &mut Out) -> Result
         let mut answers = Vec::new();
         let mut answered = |ids, answer| answers.push((ids, answer));
         let result = match &reason {
+            _ if release => client
+                .release_all(batch, reason.as_deref().unwrap_or_default())
+                .await
+                .map(|answer| answered(batch, answer)),
             // etcd would drop it.
             Some(reason) => client.revoke_all(batch, reason).await.map(|answer| answered(batch, answer)),
             None => client.revoke_any(batch, "", answered).await,
@@ -36,7 +41,7 @@ pub async fn revoke(client: &Client, args: cli::Revoke, out: &mut Out) -> Result
             let gone: BTreeSet<i64> = answer.not_found.into_iter().collect();
             let (gone, done): (Vec<LeaseId>, Vec<_>) = ids.iter().partition(|id| gone.contains(&id.0));
             for id in done {
-                report(id, answer.header, &mut revoked, out)?;
+                report(id, if release { "released" } else { "revoked" }, answer.header, &mut revoked, out)?;
             }
             missing.extend(gone);
         }
@@ -63,12 +68,13 @@ async fn held_by(client: &Client, holder: &str) -> Result<Vec<LeaseId>> {
 
 fn report(
     id: LeaseId,
+    verb: &str,
     header: Option<tenure_client::etcdserverpb::ResponseHeader>,
     revoked: &mut Vec<view::Revoked>,
     out: &mut Out,
 ) -> Result<()> {
     match out.format() {
-        Format::Table => out.line(&format!("lease {id} revoked"))?,
+        Format::Table => out.line(&format!("lease {id} {verb}"))?,
         Format::Name => out.line(&id.to_string())?,
         Format::Json | Format::Yaml => {
             revoked.push(view::Revoked::new(header, id));

@@ -14,7 +14,7 @@ use crate::{
     view,
 };
 
-pub const HEADING: [&str; 7] = ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESOURCE", "KEYS"];
+pub const HEADING: [&str; 8] = ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESOURCE", "KEYS", "WAITING"];
 
 pub const ENDED_HEADING: [&str; 8] =
     ["LEASE", "STATE", "ENDED", "TTL", "HOLDER", "RESOURCE", "KEYS", "REASON"];
@@ -32,6 +32,7 @@ pub fn row(lease: &Lease) -> Vec<String> {
         holder(lease),
         resources(lease),
         lease.key_count.to_string(),
+        if lease.waiting { "yes" } else { "-" }.to_owned(),
     ]
 }
 
@@ -40,6 +41,7 @@ pub fn ended_row(lease: &Lease) -> Vec<String> {
     let reason = match end.cause() {
         Cause::Unspecified => "-".to_owned(),
         Cause::NotRenewed => "not renewed".to_owned(),
+        Cause::RevokedByClient if end.reason.is_empty() && end.released => "released".to_owned(),
         Cause::RevokedByClient if end.reason.is_empty() => "-".to_owned(),
         Cause::RevokedByClient => shown(end.reason.as_bytes()),
         Cause::ParentEnded if lease.hidden => "its parent ended".to_owned(),
@@ -72,13 +74,22 @@ fn holder(lease: &Lease) -> String {
     if holder.is_empty() { "-".to_owned() } else { shown(holder.as_bytes()) }
 }
 
-/// The resources that the lease holds or waits for, with its place if it is not the first.
+/// The resources that the lease holds or waits for, with its place if it is not the first. Also the prefix of its cache, and the lock that
+/// was taken from a lease that has ended.
 fn resources(lease: &Lease) -> String {
     let resource = |claim: &Claim| match claim.ahead {
         0 => shown(&claim.resource),
         ahead => format!("{} {}", shown(&claim.resource), ordinal(ahead.saturating_add(1))),
     };
-    let all: Vec<_> = lease.claims.iter().map(resource).collect();
+    let mut all: Vec<_> = lease.claims.iter().map(resource).collect();
+    all.extend(
+        lease
+            .broken
+            .iter()
+            .filter(|_| lease.end.is_some())
+            .map(|broken| format!("{} (broken)", shown(&broken.resource))),
+    );
+    all.extend((!lease.cache_prefix.is_empty()).then(|| format!("{} (cache)", shown(&lease.cache_prefix))));
     if all.is_empty() { "-".to_owned() } else { all.join(", ") }
 }
 

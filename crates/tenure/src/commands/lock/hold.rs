@@ -87,15 +87,16 @@ async fn start(name: &Bytes, lock: &Lock, command: &[OsString]) -> Result<Child>
     while !matches!(session.state(), SessionState::Held { .. }) {
         sleep(LOOK_FOR_RENEWAL_EVERY).await;
     }
-    let ttl = session.ttl();
     let mut options = Child::options(command, Leftovers::Await);
     for (variable, value) in nested::environment(name, lock) {
         options = options.env(variable, value);
     }
-    options
-        .deadline(move || session.remaining().saturating_sub(ttl / KILL_PARTS).min(ttl / PAUSE_PARTS))
-        .start()
-        .await
+    let time_left = move || {
+        // It changes if it adapts.
+        let ttl = session.ttl();
+        session.remaining().saturating_sub(ttl / KILL_PARTS).min(ttl / PAUSE_PARTS)
+    };
+    options.deadline(time_left).start().await
 }
 
 /// After a pause of this process, the reports of the supervisor are read first. They tell whether the command still runs.

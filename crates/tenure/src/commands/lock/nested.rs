@@ -11,23 +11,32 @@ use std::{
 use bytes::Bytes;
 use tenure_client::{Client, ClientError, LeaseId, Lock, claim_key};
 
+use crate::cli::LEASE_SECRET;
+
 const TOKEN: &str = "TENURE_TOKEN";
 const LEASE: &str = "TENURE_LEASE";
 /// `LEASE:TOKEN` for each lock further out, separated by commas.
 const OUTER_LOCKS: &str = "TENURE_OUTER_LOCKS";
 
 /// The variables for the command that runs under a lock.
-pub fn environment(name: &[u8], lock: &Lock) -> [(&'static str, OsString); 5] {
+pub fn environment(name: &[u8], lock: &Lock) -> Vec<(&'static str, OsString)> {
     let (lease, token) = (lock.session().id(), lock.token());
     let mut outer = inherited();
     outer.retain(|claim| *claim != entry(lease, token));
-    [
+    let mut variables = vec![
         ("TENURE_LOCK", OsStr::from_bytes(name).into()),
         ("TENURE_KEY", OsStr::from_bytes(&claim_key(name, lease)).into()),
         (TOKEN, token.to_string().into()),
         (LEASE, lease.to_string().into()),
         (OUTER_LOCKS, outer.join(",").into()),
-    ]
+    ];
+    variables.extend(lock.session().secret().map(|secret| (LEASE_SECRET, secret.into())));
+    variables
+}
+
+/// The client with the secret of the locks further out. New locks get the same, so that one variable is enough for all.
+pub fn with_secret(client: &Client) -> Client {
+    client.with_lease_secret(&env::var(LEASE_SECRET).unwrap_or_default())
 }
 
 /// The lease and token with which an outer `lock run` holds this lock.

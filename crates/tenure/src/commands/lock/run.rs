@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tenure_client::Client;
 
 use super::{
-    hold,
+    hold, nested,
     wait::{Kind, Waiter},
 };
 use crate::{child::Signals, cli, exit};
@@ -21,7 +21,8 @@ pub async fn run(
     command: Vec<OsString>,
 ) -> Result<()> {
     let mut signals = Signals::catch()?;
-    let mut waiter = Waiter::new(client, &name, kind, hold);
+    let client = nested::with_secret(client);
+    let mut waiter = Waiter::new(&client, &name, kind, hold);
     let acquired = tokio::select! {
         acquired = waiter.acquire() => acquired,
         signal = signals.next() => Err(exit::by_signal(signal.as_raw())),

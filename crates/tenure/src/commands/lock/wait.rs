@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Error, Result};
 use bytes::Bytes;
-use tenure_client::{Client, ClientError, LeaseId, Lock, LockError, LockRequest, Session, SessionState};
+use tenure_client::{
+    Client, ClientError, LeaseId, Lock, LockError, LockRequest, Session, SessionOptions, SessionState,
+};
 use tokio::time::{sleep, timeout};
 
 use super::{nested, progress};
@@ -36,7 +38,8 @@ pub struct Waiter<'a> {
     name: &'a Bytes,
     kind: Kind,
     holder: String,
-    ttl: Duration,
+    /// The options of its own sessions.
+    options: SessionOptions,
     wait: Option<Duration>,
     /// The last session that this process has opened. Never that of an outer `lock run`.
     session: Option<Session>,
@@ -48,14 +51,24 @@ pub struct Waiter<'a> {
 
 impl<'a> Waiter<'a> {
     pub fn new(client: &'a Client, name: &'a Bytes, kind: Kind, hold: cli::Hold) -> Waiter<'a> {
-        let cli::Hold { wait, ttl, holder } = hold;
+        let cli::Hold { wait, ttl, holder, adapt, protection } = hold;
         let holder = holder.unwrap_or_else(user_and_host);
+        let mut options = client.session(holder.clone()).ttl(ttl);
+        if let Some(limits) = adapt {
+            options = options.ttl(ttl.clamp(*limits.start(), *limits.end())).adapt(limits);
+        }
+        if protection.reserved {
+            options = options.reserved();
+        }
+        if protection.holder_only {
+            options = options.holder_only();
+        }
         Waiter {
             client,
             name,
             kind,
             holder,
-            ttl,
+            options,
             wait,
             session: None,
             trouble: None,
@@ -137,7 +150,7 @@ impl<'a> Waiter<'a> {
                 reentered => return reentered,
             }
         }
-        let session = self.client.session(self.holder.clone()).ttl(self.ttl).open().await?;
+        let session = self.options.clone().open().await?;
         (self.session, self.trouble, self.is_patient) = (Some(session.clone()), None, true);
         if self.is_try() {
             return self.request(&session).try_acquire().await;

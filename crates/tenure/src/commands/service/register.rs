@@ -37,10 +37,16 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         meta,
         ttl,
         grace,
+        protection,
         stopping_for,
         command,
     } = args;
     let tls = check_tls.settings().map_err(|error| Failure::Usage(format!("--check-cacert: {error}")))?;
+    // If the cluster does not answer, the service starts anyway, and later refusals are warnings.
+    if protection.reserved && client.is_auth_enabled().await.is_ok_and(|is_enabled| !is_enabled) {
+        let text = "a lease can be reserved only while authentication is enabled; see `tenure auth enable`";
+        return Err(Failure::Conflict(text.to_owned()).into());
+    }
     let mut signals = Signals::catch()?;
     let address = match address {
         Some(address) => address,
@@ -55,7 +61,14 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         grace,
         ..services::Service::new(name, address.clone())
     };
-    let registration = services.clone().check_tls(tls).register_with(service, check).map_err(failure)?;
+    let mut services = services.clone().check_tls(tls);
+    if protection.holder_only {
+        services = services.holder_only();
+    }
+    if protection.reserved {
+        services = services.reserved();
+    }
+    let registration = services.register_with(service, check).map_err(failure)?;
     let mut teller = Teller {
         name: shown(format!("{}/{}", registration.service(), registration.id()).as_bytes()),
         endpoint: port.map_or(address.clone(), |port| services::endpoint(&address, port)),

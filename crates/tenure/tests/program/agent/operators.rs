@@ -58,7 +58,10 @@ fn leases_are_counted_and_found_by_state_and_holder() {
         Some(agent.get("/api/v1/summary").json()).filter(|summary| summary["totals"]["expired"] == 1)
     });
     assert_eq!(summary["totals"], json!({"granted": 5, "expired": 1, "revoked": 1}));
-    assert_eq!(agent.get("/api/v1/summary").json()["leases"], json!({"active": 1, "pending": 1, "late": 1}));
+    assert_eq!(
+        agent.get("/api/v1/summary").json()["leases"],
+        json!({"active": 1, "pending": 1, "late": 1, "waiting": 1})
+    );
     assert_eq!((&summary["is_tenure"], &summary["alarms"]), (&json!(true), &json!([])));
     assert_eq!(summary["leader"], summary["member_id"]);
     for (state, id) in ids {

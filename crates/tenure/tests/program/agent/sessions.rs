@@ -4,7 +4,7 @@ use std::{thread, time::Duration};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Agent, Endpoints, Reply, Request, Server, run_with_input, wait_for};
+use crate::harness::{Agent, Endpoints, Proxy, Reply, Request, Server, Signal, run_with_input, wait_for};
 
 /// Returns its token.
 fn create(agent: &Agent, session: Value) -> String {
@@ -127,4 +127,50 @@ fn the_cache_has_a_limit() {
         wait_for("the session passes", || check(&agent, token).status == 200);
     }
     assert!((1.0..=6.0).contains(&agent.metric("cached_sessions")));
+}
+
+#[test]
+fn with_strict_sessions_every_agent_refuses_a_session_once_its_logout_returns() {
+    let server = Server::start();
+    let far = Proxy::to(&server.endpoint);
+    let a = Agent::start(&server, &["--strict-sessions"]);
+    let token = create(&a, json!({"user": "alice"}));
+    check(&a, &token).fails(503, "tenure cache allow /sessions/");
+    a.process.stderr.wait_for("the strict cache of sessions has not started");
+
+    server.done(&["cache", "allow", "/sessions/"]);
+    let mut b = Agent::start(&far, &["--strict-sessions", "--node=b"]);
+    far.delay_answers(Duration::from_millis(50));
+    let cached = |token: &str| {
+        for agent in [&a, &b] {
+            wait_for("the session passes", || check(agent, token).status == 200);
+        }
+    };
+    cached(&token);
+    own(&a, "DELETE", "", &token).send().ok();
+    assert_eq!(check(&b, &token).status, 401);
+
+    // The first logout has deleted the session, but still waits for the agent that is cut off.
+    let token = create(&a, json!({"user": "alice"}));
+    cached(&token);
+    far.set_paused(true);
+    let first = own(&a, "DELETE", "", &token).start();
+    wait_for("the session is deleted", || own(&a, "GET", "", &token).send().status == 401);
+    own(&a, "DELETE", "", &token).send().fails(401, "has ended");
+    assert_eq!(check(&b, &token).status, 503);
+    first.reply().ok();
+    far.set_paused(false);
+    wait_for("checks work again", || check(&b, &token).status == 401);
+
+    far.delay_answers(Duration::ZERO);
+    let leases = || server.admin().json(&["lease", "ls", "--holder=agent b"]);
+    // Its old lease may still be listed.
+    let id = wait_for("it has a fresh lease", || {
+        let lease = leases()[0].clone();
+        let is_fresh = lease["left_ms"].as_u64() > Some(1500);
+        lease["id"].as_str().filter(|_| is_fresh).map(str::to_owned)
+    });
+    b.process.signal(Signal::TERM);
+    b.process.wait();
+    assert_eq!(server.admin().json(&["lease", "explain", &id])["released"], true);
 }

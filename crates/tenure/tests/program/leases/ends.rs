@@ -142,3 +142,45 @@ fn a_lease_that_ends_after_its_leader_was_killed_says_so() {
     assert!(explained.lines().last().is_some_and(|line| line.starts_with(&unknown)), "{explained}");
     assert_eq!(other.run(&["lease", "get", id]).0, Some(3));
 }
+
+#[test]
+fn a_release_differs_from_a_revocation() {
+    let server = Server::start();
+    let (released, revoked) = (grant(&server, &["1h"]), grant(&server, &["1h"]));
+    let child = grant(&server, &["--parent", &released]);
+    server.done(&["lease", "revoke", &released, "--release"]);
+    server.done(&["lease", "revoke", &revoked]);
+    let explained = server.done(&["lease", "explain", &released]);
+    assert!(sentence(&explained).contains(" was released by its holder"), "{explained}");
+    assert!(events(&explained).last().is_some_and(|event| event.starts_with("released")), "{explained}");
+    for (id, is_released) in [(&released, true), (&revoked, false)] {
+        let explained = server.json(&["lease", "explain", id]);
+        assert!(
+            explained["released"] == is_released && explained["cause"]["kind"] == "revoked",
+            "{explained}"
+        );
+    }
+    let explained = server.json(&["lease", "explain", &child]);
+    assert!(explained["released"] == false && explained["released_above"] == true, "{explained}");
+    assert!(explained["explanation"].to_string().contains(" was released by its holder"), "{explained}");
+}
+
+#[test]
+fn a_broken_lock_is_explained_and_found_by_its_name() {
+    let server = Server::start();
+    let mut holder =
+        server.spawn(&["lock", "run", "a", "--", "sh", "-c", "echo $TENURE_KEY; exec sleep 1000"]);
+    let claim = holder.stdout.line();
+    server.done(&["lock", "break", "a", "--reason=it hangs"]);
+    assert_eq!(holder.wait().code(), Some(75));
+    ended(&server.endpoint, &claim);
+    let explained = server.done(&["lease", "explain", &claim]);
+    assert!(sentence(&explained).contains(" Before that, its lock a was broken "), "{explained}");
+    assert!(sentence(&explained).ends_with(" with the reason \"it hangs\"."), "{explained}");
+    assert!(
+        events(&explained)[1].starts_with("a was broken") && !explained.contains("no reason"),
+        "{explained}"
+    );
+    let listed = server.done(&["lease", "ls", "--ended", "--on=a"]);
+    assert!(listed.contains(&claim[2..]) && listed.contains("a (broken)"), "{listed}");
+}

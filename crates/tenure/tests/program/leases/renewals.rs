@@ -11,7 +11,7 @@ use tenure_client::{LeaseId, Session, leases::ListRequest};
 use tokio::task::JoinSet;
 
 use super::grant;
-use crate::harness::{Cluster, Endpoints, Process, Proxy, Server, block_on, eventually, wait_for};
+use crate::harness::{Cluster, Endpoints, Process, Proxy, Server, TENURE, block_on, eventually, wait_for};
 
 #[test]
 fn no_session_is_at_risk_while_a_follower_or_the_leader_hangs() {
@@ -88,4 +88,22 @@ fn a_watch_without_events_resumes_after_a_compaction() {
     watch.stderr.wait_for("reconnected");
     server.done(&["put", "quiet", "new"]);
     watch.stdout.wait_for("quiet = new");
+}
+
+#[test]
+fn keepalive_changes_or_adapts_the_ttl() {
+    let server = Server::start();
+    let id = grant(&server, &["1h"]);
+    let ttl_ms = || server.json(&["lease", "get", &id])["ttl_ms"].as_u64().expect("a number");
+    let renewed = server.done(&["lease", "keepalive", &id, "--once", "--ttl=2h"]);
+    assert_eq!((renewed, ttl_ms()), (format!("lease {id} kept alive, 2h left\n"), 7_200_000));
+    assert!(server.fails(&["lease", "keepalive", &id, "--once", "--ttl=99ms"]).1.contains("100"));
+    assert_eq!(server.fails(&["lease", "keepalive", "7", "--once", "--ttl=1m"]).0, 3);
+
+    let _holder = server.spawn(&["lease", "keepalive", &id, "--ttl=3s", "--adapt=1m..2m"]);
+    wait_for("the TTL is within its limits", || ttl_ms() == 60_000);
+
+    let show = format!("{TENURE} --endpoints {} lease get $TENURE_LEASE -o json", server.endpoint);
+    let shown = server.done(&["lock", "run", "a", "--adapt=1m..2m", "--", "sh", "-c", &show]);
+    assert_eq!(shown.parse::<serde_json::Value>().expect("JSON")["ttl_ms"], 60_000);
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use tenure_client::leases::NewLease;
 
 use super::{ended, grant};
-use crate::harness::{Endpoints, Server, block_on, output_of};
+use crate::harness::{Agent, Endpoints, Server, block_on, output_of, wait_for};
 
 /// The cells of a table without its heading.
 fn cells(table: &str) -> Vec<Vec<String>> {
@@ -30,12 +30,12 @@ fn a_queue_shows_who_holds_a_resource_and_who_is_next() {
 
     let table = server.done(&["lease", "ls", "--on", "locks/nightly"]);
     let heading: Vec<_> = table.lines().next().unwrap_or_default().split_whitespace().collect();
-    assert_eq!(heading, ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESOURCE", "KEYS"]);
+    assert_eq!(heading, ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESOURCE", "KEYS", "WAITING"]);
     let rows = cells(&table);
     let row = |at: usize| [&rows[at][..2], &rows[at][3..]].concat();
     assert_eq!(rows.len(), 2, "{table}");
-    assert_eq!(row(0), [&first, "active", "1h", "orders-api@node-3", "locks/nightly", "1"]);
-    assert_eq!(row(1), [&second, "pending", "1h", "orders-api@node-4", "locks/nightly 2nd", "1"]);
+    assert_eq!(row(0), [&first, "active", "1h", "orders-api@node-3", "locks/nightly", "1", "-"]);
+    assert_eq!(row(1), [&second, "pending", "1h", "orders-api@node-4", "locks/nightly 2nd", "1", "yes"]);
     assert!(rows[0][2].starts_with("59m") || rows[0][2] == "1h", "{table}");
 
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -220,4 +220,25 @@ fn a_lease_that_is_given_twice_is_found_once() {
     let renewed = server.done(&["lease", "keepalive", "--once", &id, &id]);
     assert_eq!(renewed, format!("lease {id} kept alive, 1h left\n"));
     assert_eq!(server.done(&["lease", "revoke", &id, &id]), format!("lease {id} revoked\n"));
+}
+
+#[test]
+fn leases_that_wait_for_a_lock_are_marked_and_can_be_listed_alone() {
+    let server = Server::start();
+    grant(&server, &["1h", "--on=a", "--id=1f"]);
+    let _waiter = server.spawn(&["lock", "run", "a", "--holder=second", "--ttl=1h", "--", "true"]);
+    let waiting = wait_for("it waits", || server.json(&["lease", "ls", "--waiting"]).get(0).cloned());
+    assert!(waiting["holder"] == "second" && waiting["state"] == "active" && waiting["waiting"] == true);
+    let table = server.done(&["lease", "ls", "--on=a"]);
+    let column: Vec<_> = table.lines().filter_map(|line| line.rsplit(' ').next()).collect();
+    assert_eq!(column, ["WAITING", "-", "yes"]);
+    for id in ["1f", "a/1f"] {
+        assert_eq!(server.json(&["lease", "get", id])["id"], "000000000000001f");
+    }
+
+    let agent = Agent::start(&server.admin(), &[]);
+    let listed = agent.get("/api/v1/leases?waiting").json();
+    assert!(listed[0]["id"] == waiting["id"] && listed[1].is_null(), "{listed}");
+    assert_eq!(agent.get("/api/v1/summary").json()["leases"]["waiting"], 1);
+    agent.get("/api/v1/leases?waiting&ended").fails(400, "ended leases do not wait");
 }

@@ -33,7 +33,7 @@ const FIRST_CHUNK_KEYS: usize = 10;
 /// Maximum size of a record's numbers and of the lengths of its fields.
 const RECORD_OVERHEAD_BYTES: usize = 60;
 
-type NextPage = Pin<Box<dyn Future<Output = (Pages<RangePage>, Answered<RangePage>)> + Send>>;
+type NextPage = Pin<Box<dyn Future<Output = (Box<Pages<RangePage>>, Answered<RangePage>)> + Send>>;
 
 pub(super) struct RangeStream {
     ctx: Context,
@@ -54,7 +54,7 @@ pub(super) struct RangeStream {
 }
 
 enum Source {
-    Idle(Pages<RangePage>),
+    Idle(Box<Pages<RangePage>>),
     Reading(NextPage),
     /// The last chunk or an error was sent.
     Over,
@@ -65,7 +65,7 @@ impl RangeStream {
         let limited = usize::try_from(range.limit).ok().filter(|limit| *limit > 0);
         RangeStream {
             shown: shown(&range),
-            pages: Source::Idle(ctx.handle.range(range.clone(), consistency)),
+            pages: Source::Idle(Box::new(ctx.handle.range(range.clone(), consistency))),
             stopped: ctx.stopped(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,

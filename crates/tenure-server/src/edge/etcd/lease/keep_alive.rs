@@ -84,7 +84,7 @@ impl<R> KeepAlive<R>
 where
     R: Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>> + Unpin,
 {
-    pub(super) fn new(ctx: Context, requests: R, renewing: Renewing) -> KeepAlive<R> {
+    pub(super) fn new(ctx: Context, requests: R, (renewing, pacer): (Renewing, Pacer)) -> KeepAlive<R> {
         let stopped = ctx.stopped();
         KeepAlive {
             ctx,
@@ -93,7 +93,7 @@ where
             ended: None,
             batches: FuturesOrdered::new(),
             waiting: VecDeque::new(),
-            pacer: Pacer::new(),
+            pacer,
             stopped,
             has_responded: false,
             is_over: false,

@@ -67,6 +67,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
         response_memory: fake::response_memory(),
         stream_failures: fake::stream_failures(),
         renewers: Arc::default(),
+        hosts_answered: Arc::default(),
         auth: fake::auth(),
         snapshots: Arc::new(tokio::sync::Semaphore::new(1)),
     };

@@ -16,12 +16,12 @@ fn granted(lease: pb::NewLease) -> Result<NewLease, String> {
     grants(pb::GrantRequest { leases: vec![lease] }, 1, BYTES_MAX)
         .expect("the request is valid")
         .remove(0)
-        .map(Valid::into_inner)
+        .map(|asked| asked.lease.into_inner())
 }
 
 #[track_caller]
-fn check<T: std::fmt::Debug>(checked: Result<T, Status>, text: &str) {
-    let status = checked.expect_err("it is invalid");
+fn check<T>(checked: Result<T, Status>, text: &str) {
+    let status = checked.err().expect("it is invalid");
     assert_eq!((status.code(), status.message()), (Code::InvalidArgument, text));
 }
 
@@ -40,6 +40,9 @@ fn a_grant_keeps_all_fields() {
         lifetime_ms: 9_000_000_000_000,
         forget: true,
         reserved: true,
+        holder_only: false,
+        secret: String::new(),
+        cache_prefix: Bytes::new(),
     };
     let details = LeaseDetails {
         holder: "billing@node-5".to_owned(),
@@ -49,6 +52,7 @@ fn a_grant_keeps_all_fields() {
         lifetime: Nanos::from_secs(9_000_000_000),
         forget: true,
         reserved: true,
+        ..LeaseDetails::default()
     };
     let terms = LeaseTerms::new(LeaseId(-9), Nanos::from_millis(100)).with(details);
     let expected = NewLease {
@@ -128,7 +132,8 @@ fn a_new_lease_has_no_resource_with_empty_segments() {
 fn bad_leases_of_a_batch_are_refused_alone() {
     let leases = vec![valid(), pb::NewLease { ttl_ms: 1, ..valid() }, pb::NewLease { id: 8, ..valid() }];
     let checked = grants(pb::GrantRequest { leases }, 1, BYTES_MAX).expect("the request is valid");
-    let ids: Vec<_> = checked.iter().map(|lease| lease.as_ref().ok().map(|lease| lease.terms.id.0)).collect();
+    let ids: Vec<_> =
+        checked.iter().map(|lease| lease.as_ref().ok().map(|asked| asked.lease.terms.id.0)).collect();
     assert_eq!(ids, [Some(7), None, Some(8)]);
 }
 
@@ -144,15 +149,18 @@ fn batches_that_are_too_large_are_refused_as_a_whole() {
     check(keys, "tenure: 10002 keys in one request; the maximum is 10000");
 
     let (ids, text) = (vec![7; 10_001], "tenure: 10001 IDs in one request; the maximum is 10000");
-    check(keep_alive(pb::KeepAliveRequest { ids: ids.clone(), ttl_ms: 0 }), text);
-    check(revoke(pb::RevokeRequest { ids: ids.clone(), reason: String::new() }), text);
+    check(keep_alive(pb::KeepAliveRequest { ids: ids.clone(), ..Default::default() }), text);
+    check(revoke(pb::RevokeRequest { ids: ids.clone(), ..Default::default() }), text);
     check(list(pb::ListRequest { ids: ids.clone(), ..pb::ListRequest::default() }), text);
     check(watch(pb::WatchRequest { ids, ..pb::WatchRequest::default() }), text);
 }
 
 #[test]
 fn a_renewal_can_have_a_new_ttl() {
-    let renew = |ttl_ms| keep_alive(pb::KeepAliveRequest { ids: vec![3, 1], ttl_ms });
+    let renew = |ttl_ms| {
+        keep_alive(pb::KeepAliveRequest { ids: vec![3, 1], ttl_ms, ..Default::default() })
+            .map(|asked| (asked.ids, asked.ttl))
+    };
     assert_eq!(renew(0).expect("it is valid"), (vec![LeaseId(3), LeaseId(1)], None));
     assert_eq!(renew(100).expect("it is valid").1, Some(Nanos::from_millis(100)));
     check(renew(99), "tenure: ttl_ms is 99; the minimum is 100");
@@ -160,7 +168,10 @@ fn a_renewal_can_have_a_new_ttl() {
 
 #[test]
 fn a_reason_has_at_most_256_bytes() {
-    let with = |reason: String| revoke(pb::RevokeRequest { ids: vec![3], reason });
+    let with = |reason: String| {
+        revoke(pb::RevokeRequest { ids: vec![3], reason, ..Default::default() })
+            .map(|asked| (asked.ids, asked.reason))
+    };
     assert_eq!(with("x".repeat(256)).expect("it just fits"), (vec![LeaseId(3)], "x".repeat(256)));
     check(with("é".repeat(129)), "tenure: reason has 258 bytes; the maximum is 256");
 }
@@ -191,6 +202,8 @@ fn conditions_that_contradict_each_other_are_refused() {
     check(with(77, false), "tenure: state 77 is unknown");
     let counted = pb::ListRequest { counts: true, ended: true, ..pb::ListRequest::default() };
     check(list(counted), "tenure: counts cannot be combined with ended");
+    let waiting = pb::ListRequest { waiting: true, ended: true, ..pb::ListRequest::default() };
+    check(list(waiting), "tenure: waiting cannot be combined with ended");
     let cut = pb::ListQueuesRequest { contended: true, page: "abc".into(), ..Default::default() };
     check(queues(cut), "tenure: page must be the next_page of an earlier response");
 }
@@ -211,6 +224,7 @@ fn all_conditions_of_a_list_are_kept() {
         state: pb::State::Revoked.into(),
         holder_prefix: "p".to_owned(),
         counts: false,
+        waiting: false,
     };
     let query = list(request).expect("it is valid");
     assert_eq!((query.state, &*query.holder_prefix), (Some(LeaseState::Revoked), "p"));
@@ -223,4 +237,58 @@ fn all_conditions_of_a_list_are_kept() {
         (query.key_prefix, query.parent, query.ended, query.keys),
         ("k".into(), LeaseId(2), true, true)
     );
+}
+
+#[test]
+fn secrets_and_caches_have_limits() {
+    let with_secret = |len| pb::NewLease { holder_only: true, secret: "s".repeat(len), ..valid() };
+    let cache = |len, ttl_ms| pb::NewLease { cache_prefix: vec![b'p'; len].into(), ttl_ms, ..valid() };
+    for lease in [with_secret(0), with_secret(16), with_secret(256), cache(1, 100), cache(256, 4_000)] {
+        assert!(granted(lease).expect("it just fits").terms.details().is_holder_only());
+    }
+    assert_eq!(granted(cache(1, 0)).expect("it has a default").terms.ttl, Nanos::from_secs(2));
+    let not_for_caches = &*Flaw::CacheTerms.to_string();
+    for (lease, why) in [
+        (with_secret(15), "secret has 15 bytes; it must have 16 to 256"),
+        (with_secret(257), "secret has 257 bytes; it must have 16 to 256"),
+        (pb::NewLease { holder_only: false, ..with_secret(16) }, "secret needs holder_only"),
+        (
+            pb::NewLease { parent: 3, ttl_ms: 0, ..with_secret(16) },
+            "holder_only needs ttl_ms; without it, the lease is not renewed",
+        ),
+        (cache(1, 4_001), "ttl_ms is 4001; the maximum for a cache is 4000"),
+        (cache(1, 99), "ttl_ms is 99; the minimum is 100"),
+        (cache(257, 0), "the prefix has 257 bytes; that of a strict cache must have 1 to 256"),
+        (pb::NewLease { parent: 3, ..cache(1, 0) }, not_for_caches),
+        (pb::NewLease { grace_ms: 1, ..cache(1, 0) }, not_for_caches),
+        (pb::NewLease { lifetime_ms: 100, ..cache(1, 0) }, not_for_caches),
+        (pb::NewLease { resource: "r".into(), ..cache(1, 0) }, not_for_caches),
+        (pb::NewLease { keys: vec![key("a")], ..cache(1, 0) }, not_for_caches),
+    ] {
+        assert_eq!(granted(lease), Err(why.to_owned()));
+    }
+    let short = "tenure: secret has 1 bytes; it must have 16 to 256";
+    check(keep_alive(pb::KeepAliveRequest { secret: "s".into(), ..Default::default() }), short);
+    check(revoke(pb::RevokeRequest { secret: "s".into(), ..Default::default() }), short);
+    check(confirm(pb::ConfirmRequest { secret: "s".into(), ..Default::default() }), short);
+    check(confirm(pb::ConfirmRequest::default()), "tenure: secret is required");
+    check(
+        allow(pb::AllowRequest::default()),
+        "tenure: the prefix has 0 bytes; that of a strict cache must have 1 to 256",
+    );
+}
+
+#[test]
+fn a_break_names_one_claim() {
+    let with = |resource: &'static str, token, reason_len| {
+        break_claim(
+            pb::BreakRequest { resource: resource.into(), lease: 7, token, reason: "r".repeat(reason_len) },
+            3,
+        )
+    };
+    assert_eq!(with("abc", 1, 256).expect("it just fits").token, Revision(1));
+    check(with("", 1, 0), "tenure: resource and token are required");
+    check(with("a", 0, 0), "tenure: resource and token are required");
+    check(with("abcd", 1, 0), "tenure: 4 bytes in one request; the maximum is 3");
+    check(with("a", 1, 257), "tenure: reason has 257 bytes; the maximum is 256");
 }

@@ -15,7 +15,7 @@ fn renewed(id: i64, left_ms: Option<u64>, is_whole: bool) -> Renewed {
 }
 
 fn ask(ids: &[i64]) -> Result<pb::KeepAliveRequest, Status> {
-    Ok(pb::KeepAliveRequest { ids: ids.to_vec(), ttl_ms: 0 })
+    Ok(pb::KeepAliveRequest { ids: ids.to_vec(), ..Default::default() })
 }
 
 /// The responses to `requests`, each as the IDs of its exceptions with their TTLs.
@@ -23,8 +23,8 @@ async fn exceptions(
     fake: &Fake,
     requests: Vec<Result<pb::KeepAliveRequest, Status>>,
 ) -> Vec<Vec<(i64, u64)>> {
-    let renewing = fake.ctx.renewers.stream(None);
-    let responses = responses(fake.ctx.clone(), tokio_stream::iter(requests), renewing, None);
+    let observers = (fake.ctx.renewers.stream(None), Pacer::new(None));
+    let responses = responses(fake.ctx.clone(), tokio_stream::iter(requests), observers, None);
     let of = |response: Result<pb::KeepAliveResponse, Status>| {
         response.expect("no error").exceptions.iter().map(|lease| (lease.id, lease.ttl_ms)).collect()
     };
@@ -57,6 +57,8 @@ async fn only_leases_that_got_less_than_they_should_are_listed_in_their_order() 
                     usable_until,
                     claims,
                     claims_omitted: false,
+                    is_waiting: false,
+                    cache_revision: Revision::ZERO,
                     key_count: 0,
                     keys,
                 }];
@@ -83,9 +85,9 @@ async fn messages_are_processed_together_and_answered_in_their_order() {
         waiting.push(ids.len());
         None
     });
-    let renewing = fake.ctx.renewers.stream(None);
+    let observers = (fake.ctx.renewers.stream(None), Pacer::new(None));
     let requests = (1..=MESSAGES_MAX + 5).map(|count| ask(&vec![7; count]));
-    let mut responses = Box::pin(responses(fake.ctx.clone(), tokio_stream::iter(requests), renewing, None));
+    let mut responses = Box::pin(responses(fake.ctx.clone(), tokio_stream::iter(requests), observers, None));
     tokio::select! {
         biased;
         response = responses.next() => panic!("nothing is answered, but there is {response:?}"),
@@ -113,6 +115,6 @@ async fn a_new_ttl_is_a_write() {
         let renewed = vec![renewed(3, Some(200), true)];
         Some(Ok((header(9), Answer::Applied(Reply::Renewed { renewed, revision: Revision(8) }))))
     });
-    let request = Ok(pb::KeepAliveRequest { ids: vec![3], ttl_ms: 200 });
+    let request = Ok(pb::KeepAliveRequest { ids: vec![3], ttl_ms: 200, ..Default::default() });
     assert_eq!(exceptions(&fake, vec![request]).await, [[]]);
 }

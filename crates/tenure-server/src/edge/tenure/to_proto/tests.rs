@@ -5,6 +5,7 @@ use tenure_state::command::LeaseDetails;
 
 use super::*;
 use crate::edge::renewers::ClientAddress;
+use crate::glimpse::Glimpse;
 
 fn secs(secs: u64) -> Nanos {
     Nanos::from_secs(secs)
@@ -35,6 +36,8 @@ fn live(usable_until: Nanos, ahead: usize) -> LeaseInfo {
         usable_until,
         claims: vec![Claim { resource: "locks/a".into(), token: Revision(8), ahead }],
         claims_omitted: false,
+        is_waiting: false,
+        cache_revision: Revision::ZERO,
         key_count: 2,
         keys: vec!["k".into()],
     }
@@ -147,20 +150,52 @@ fn an_ended_lease_says_why() {
 
 #[test]
 fn an_ended_lease_tells_whether_its_connection_was_closed_before() {
-    let describer = describer();
+    let glimpse = Arc::new(Glimpse::default());
+    let describer = Describer { renewers: Arc::new(Renewers::new(Arc::clone(&glimpse))), ..describer() };
     let address = ClientAddress(SocketAddr::from(([10, 0, 3, 9], 4711)));
     let mut renewing = describer.renewers.stream(Some(&address));
     renewing.renews(&[LeaseId(0x2a)]);
-    let closed_before = |ended_at| {
-        let connection = describer.connection(LeaseId(0x2a), ended_at).expect("it is remembered");
+    let closed_before = |renewed_at, ended_at| {
+        let connection = describer.connection(LeaseId(0x2a), secs(renewed_at), secs(ended_at))?;
         assert_eq!(connection.address, "10.0.3.9:4711");
-        connection.closed_ms_before
+        Some(connection.closed_ms_before)
     };
-    assert_eq!(closed_before(secs(1000)), 0, "it was open");
+    assert_eq!(closed_before(900, 1000), Some(0), "it was open");
+    glimpse.set_lease_clock(secs(950));
     drop(renewing);
-    assert_eq!(closed_before(secs(10)), 0, "it was closed later");
-    assert!(closed_before(secs(1000)) > 0);
-    assert_eq!(describer.connection(LeaseId(1), secs(1000)), None);
+    assert_eq!(closed_before(900, 940), Some(0), "it was closed later");
+    assert_eq!(closed_before(900, 1000), Some(50_000));
+    assert_eq!(closed_before(951, 1000), Some(49_000), "its last renewal comes first in the timeline");
+    assert_eq!(closed_before(960, 1000), None, "a connection to another member renewed it later");
+    assert_eq!(describer.connection(LeaseId(1), secs(900), secs(1000)), None);
+}
+
+#[test]
+fn only_refusals_between_the_last_renewal_and_the_end_explain_it() {
+    for (refused_at, is_cause) in [(949, false), (950, true), (989, true), (990, false)] {
+        let describer = describer();
+        describer.denied.note(&[LeaseId(0x2a)], None, secs(refused_at));
+        assert_eq!(!describer.refused(&ended(EndCause::NotRenewed)).is_empty(), is_cause, "{refused_at}");
+    }
+}
+
+#[test]
+fn a_break_is_dated_by_the_clock_of_the_other_times() {
+    let broken = Broken {
+        resource: "locks/a".into(),
+        token: Revision(8),
+        reason: String::new(),
+        by: String::new(),
+        at: secs(930),
+    };
+    let terms = terms().with(LeaseDetails { broken: Some(Arc::new(broken)), ..terms().details().clone() });
+    let mut lease = live(secs(1007), 0);
+    lease.row.terms = terms.clone();
+    let ended = vec![Arc::new(EndedLease { terms, ..ended(EndCause::NotRenewed) })];
+    let leases = describer().leases(&LeasePage { live: vec![lease], ended, ..LeasePage::default() });
+    let after_grant =
+        |lease: pb::Lease| lease.broken.expect("it was broken").at_unix_ms - lease.granted_at_unix_ms;
+    assert_eq!(leases.into_iter().map(after_grant).collect::<Vec<_>>(), [30_000; 2]);
 }
 
 #[test]
@@ -172,6 +207,8 @@ fn each_refusal_has_a_reason_for_programs() {
         (Refusal::LeaseDiffers, "LEASE_DIFFERS"),
         (Refusal::ClaimExists, "CLAIM_EXISTS"),
         (Refusal::AuthNotEnabled, "AUTH_NOT_ENABLED"),
+        (Refusal::CachesNotAllowed, "CACHES_NOT_ALLOWED"),
+        (Refusal::TooManyCaches, "TOO_MANY_CACHES"),
         (Refusal::LeaseExists, "OTHER"),
     ] {
         assert_eq!(refusal(why, &NewLease::new(terms()), None).reason, reason);

@@ -56,6 +56,8 @@ fn telling(changes: Vec<LeaseChanges>, after: u64) -> Fake {
                 LeaseInfo {
                     place: id.0.into(),
                     claims_omitted: false,
+                    is_waiting: false,
+                    cache_revision: Revision::ZERO,
                     row: row(*id),
                     usable_until: Nanos::from_secs(10),
                     claims,

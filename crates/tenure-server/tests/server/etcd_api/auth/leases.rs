@@ -1,5 +1,6 @@
 //! What users learn about the leases of others, and what happens to refused renewals, in both APIs.
 
+use tenure_proto::leases::caches_client::CachesClient;
 use tenure_proto::leases::leases_client::LeasesClient;
 use tenure_proto::leases::{self as v1, Lease, ListRequest, NewLease};
 
@@ -22,7 +23,7 @@ impl User {
 
     async fn revoke(&self, id: i64) {
         self.leases()
-            .revoke(v1::RevokeRequest { ids: vec![id], reason: "why".into() })
+            .revoke(v1::RevokeRequest { ids: vec![id], reason: "why".into(), ..Default::default() })
             .await
             .expect("it ends");
     }
@@ -64,7 +65,7 @@ async fn a_refused_renewal_does_not_end_its_stream() {
         for (ids, exceptions, refused) in
             [(vec![2], vec![2], vec![2]), (vec![3, 1, 9, 2], vec![3, 9, 2], vec![2, 3])]
         {
-            requests.send(v1::KeepAliveRequest { ids, ttl_ms }).expect("it is open");
+            requests.send(v1::KeepAliveRequest { ids, ttl_ms, ..Default::default() }).expect("it is open");
             let response = within(stream.next()).await.expect("it is open").expect("no error");
             assert_eq!(response.exceptions.iter().map(|lease| lease.id).collect::<Vec<_>>(), exceptions);
             assert_eq!(response.refused, refused);
@@ -94,7 +95,7 @@ async fn rust_clients_that_would_miss_a_refusal_get_an_error() {
         let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
         let channel = endpoint.user_agent(agent).expect("a name").connect_lazy();
         let (requests, queue) = mpsc::unbounded_channel();
-        requests.send(v1::KeepAliveRequest { ids: ids.clone(), ttl_ms: 0 }).expect("it is open");
+        requests.send(v1::KeepAliveRequest { ids: ids.clone(), ..Default::default() }).expect("it is open");
         let _open = (!closes).then_some(requests);
         let mut request = Request::new(UnboundedReceiverStream::new(queue));
         if has_leader {
@@ -159,7 +160,7 @@ async fn a_hidden_lease_is_found_by_its_id_and_by_readable_keys() {
         assert_eq!(found.iter().map(|lease| lease.id).collect::<Vec<_>>(), [2, 2, 2, 1]);
         for lease in found {
             assert_eq!((lease.hidden, lease.state(), lease.parent), (true, state, 0));
-            let text = format!("{lease:?}");
+            let text = format!("{lease:?}").replace(r#" secret: "","#, "");
             assert!(!["secret", "\"me\"", "why", "root"].iter().any(|word| text.contains(word)), "{text}");
         }
         root.revoke(1).await;
@@ -172,7 +173,7 @@ async fn counts_and_queues_reveal_no_hidden_leases() {
     let bob = User::log_in(&served, "bob").await;
     root.grant(NewLease { resource: "c".into(), ..lease(1) }, &["a"]).await;
     root.grant(NewLease { resource: "a".into(), ..lease(2) }, &[]).await;
-    let counts = Some(v1::LiveCounts { active: 2, pending: 0, late: 0 });
+    let counts = Some(v1::LiveCounts { active: 2, pending: 0, late: 0, waiting: 0 });
     for (user, counts, queues) in
         [(root, counts, vec![("a", "me"), ("c", "me")]), (bob, None, vec![("c", "")])]
     {
@@ -199,4 +200,45 @@ async fn a_watch_of_leases_ends_when_its_client_must_log_in() {
     within(watch.message()).await.expect("its position");
     root.auth().auth_enable(pb::AuthEnableRequest {}).await.expect("there is a root user");
     check(within(watch.message()).await, Code::InvalidArgument, EMPTY);
+}
+
+#[tokio::test]
+async fn allowing_caches_needs_write_permission_and_a_cache_needs_read_permission() {
+    let (served, root, ann) = root_and_ann().await;
+    let bob = User::log_in(&served, "bob").await;
+    let caches = |user: &User| CachesClient::with_interceptor(user.channel.clone(), user.token.clone());
+    let of = |prefix: &'static str| v1::AllowRequest { prefix: prefix.into() };
+    check(CachesClient::new(served.channel()).allow(of("a")).await, Code::InvalidArgument, EMPTY);
+    // `ann` may write only the key `a`, and `bob` may only read.
+    for (user, prefix) in [(&ann, "a"), (&bob, "b")] {
+        check(caches(user).allow(of(prefix)).await, Code::PermissionDenied, DENIED);
+        caches(&root).allow(of(prefix)).await.expect("root may");
+        check(caches(user).disallow(of(prefix)).await, Code::PermissionDenied, DENIED);
+    }
+    let cache = NewLease { cache_prefix: "b".into(), ttl_ms: 4_000, ..lease(1) };
+    let request = v1::GrantRequest { leases: vec![cache] };
+    check(ann.leases().grant_holder_only(request.clone()).await, Code::PermissionDenied, DENIED);
+    let result =
+        bob.leases().grant_holder_only(request).await.expect("he may").into_inner().results.remove(0);
+    assert!(matches!(result.result, Some(v1::result::Result::Lease(_))), "{result:?}");
+    for (user, seen) in [(&root, vec!["a", "b"]), (&ann, vec![]), (&bob, vec!["b"])] {
+        let listed =
+            caches(user).list_prefixes(v1::ListPrefixesRequest {}).await.expect("a list").into_inner();
+        assert_eq!(listed.prefixes.into_iter().map(|listed| listed.prefix).collect::<Vec<_>>(), seen);
+    }
+}
+
+#[tokio::test]
+async fn a_break_needs_write_permission_and_is_hidden_with_its_claim() {
+    let (served, root, ann) = root_and_ann().await;
+    let bob = User::log_in(&served, "bob").await;
+    root.grant(NewLease { resource: "c".into(), ..lease(1) }, &["a"]).await;
+    let token = root.list(ListRequest::default()).await[0].claims[0].token;
+    let request = v1::BreakRequest { resource: "c".into(), lease: 1, token, reason: "why".into() };
+    check(bob.leases().r#break(request.clone()).await, Code::PermissionDenied, DENIED);
+    assert!(root.leases().r#break(request).await.expect("root may").into_inner().broken);
+    for (user, by) in [(&root, Some("root")), (&bob, Some("")), (&ann, None)] {
+        let lease = user.list(ListRequest { ids: vec![1], ..ListRequest::default() }).await.remove(0);
+        assert_eq!(lease.broken.map(|broken| broken.by).as_deref(), by);
+    }
 }

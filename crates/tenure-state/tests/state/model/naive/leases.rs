@@ -3,12 +3,15 @@
 use bytes::Bytes;
 use tenure_state::FIRST_POSITION;
 use tenure_state::applied::{EndCause, EndedKey, EndedLease, Granted, LeaseRow, Renewed, StepReply};
-use tenure_state::command::{LEASES_FORMAT, LeaseStep, LeaseTerms, NewLease, Put, PutLease, Renewal};
+use tenure_state::command::{
+    Break, Broken, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Put, PutLease, Renewal,
+};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
 use super::Model;
+use super::caches::prefix_of;
 
 /// `locks/orders/2a`, as etcd's clients name it.
 pub fn claim_of(lease: LeaseId, resource: &[u8]) -> Bytes {
@@ -34,13 +37,28 @@ impl Model {
         above.fold(lifetime_end, Nanos::min)
     }
 
+    /// The lease with this renewal ID, or else the same ID.
+    pub(super) fn resolve(&self, id: LeaseId) -> LeaseId {
+        let mut all = self.leases.values().map(|row| &row.terms);
+        all.find(|terms| !id.is_none() && terms.details().renewal_id == id).map_or(id, |terms| terms.id)
+    }
+
+    pub(super) fn is_holder_only(&self, id: LeaseId) -> bool {
+        self.leases.get(&id).is_some_and(|row| !row.terms.details().renewal_id.is_none())
+    }
+
+    fn check_parent(&self, parent: LeaseId) -> Result<(), Refusal> {
+        self.check_attach(parent)
+            .map_err(|why| if why == Refusal::LeaseNotFound { Refusal::ParentNotFound } else { why })
+    }
+
     pub(super) fn grant(&mut self, terms: &LeaseTerms, at: Nanos) -> Result<(), Refusal> {
-        if self.leases.contains_key(&terms.id) {
+        let (id, renewal_id) = (terms.id, terms.details().renewal_id);
+        let is_used = |id| self.leases.contains_key(&self.resolve(id));
+        if is_used(id) || is_used(renewal_id) || id == renewal_id {
             return Err(Refusal::LeaseExists);
         }
-        if !terms.parent.is_none() && !self.leases.contains_key(&terms.parent) {
-            return Err(Refusal::ParentNotFound);
-        }
+        self.check_parent(terms.parent)?;
         let (cap, grace) = (self.cap(terms, at), terms.details().grace);
         let mut row = LeaseRow::root(terms.clone(), at);
         row.depth = self.above(terms.parent).len() as u32;
@@ -57,13 +75,14 @@ impl Model {
         let NewLease { terms, claim, only_if_free, keys } = lease;
         let LeaseTerms { id, ttl, .. } = *terms;
         match self.leases.get(&id) {
-            Some(row) if row.terms == *terms => return Ok(Granted { id, ttl, existed: true }),
+            Some(row) if with_broken(&row.terms, None) == *terms => {
+                return Ok(Granted { id, ttl, existed: true });
+            }
             Some(_) => return Err(Refusal::LeaseDiffers),
             None => {}
         }
-        if !terms.parent.is_none() && !self.leases.contains_key(&terms.parent) {
-            return Err(Refusal::ParentNotFound);
-        }
+        self.check_parent(terms.parent)?;
+        prefix_of(terms).map_or(Ok(()), |prefix| self.check_allowed(prefix))?;
         let resource = &terms.details().resource;
         let mut pairs = keys.clone();
         if !resource.is_empty() {
@@ -88,20 +107,30 @@ impl Model {
     }
 
     pub(super) fn renew(&mut self, renewal: &Renewal, at: Nanos) -> Vec<Renewed> {
-        let mut ids = renewal.ids.clone();
+        let meant = |id: &LeaseId| if self.is_holder_only(*id) { LeaseId::NONE } else { self.resolve(*id) };
+        let meant: Vec<LeaseId> = renewal.ids.iter().map(meant).collect();
+        let mut ids = meant.clone();
         ids.sort_by_key(|id| self.leases.get(id).map_or(0, |lease| lease.depth));
         for id in &ids {
             let Some(mut row) = self.leases.get(id).cloned().filter(|row| !row.terms.is_untimed()) else {
                 continue;
             };
-            row.terms.ttl = renewal.ttl.unwrap_or(row.terms.ttl);
-            let usable = at + row.terms.ttl.max(renewal.at_least);
+            let mut lasting = row.terms.ttl;
+            if !row.terms.is_cache() {
+                row.terms.ttl = renewal.ttl.unwrap_or(row.terms.ttl);
+                lasting = row.terms.ttl.max(renewal.at_least);
+            }
+            let usable = at + lasting;
             let (cap, grace) = (self.cap(&row.terms, row.granted_at), row.terms.details().grace);
             row.deadline = row.deadline.max(cap.min(usable + grace));
             row.base = row.base.max(cap.min(usable)).max(row.deadline.saturating_sub(grace));
             self.leases.insert(*id, row);
         }
-        renewal.ids.iter().map(|id| self.renewed(*id, renewal.at_least, self.clock.max(at))).collect()
+        let result = |(id, meant): (&LeaseId, LeaseId)| Renewed {
+            id: *id,
+            ..self.renewed(meant, renewal.at_least, self.clock.max(at))
+        };
+        renewal.ids.iter().zip(meant).map(result).collect()
     }
 
     fn renewed(&self, id: LeaseId, at_least: Nanos, now: Nanos) -> Renewed {
@@ -113,7 +142,11 @@ impl Model {
         };
         let resource = &row.terms.details().resource;
         let has_claim = resource.is_empty() || self.lease_keys(id).contains(&claim_of(id, resource));
-        Renewed { id, remaining: Some(remaining), is_whole: remaining >= ttl && has_claim }
+        Renewed {
+            id,
+            remaining: Some(remaining),
+            is_whole: remaining >= ttl && has_claim && !row.terms.is_cache(),
+        }
     }
 
     /// A lease, or the first one above it with a TTL.
@@ -162,8 +195,38 @@ impl Model {
         tree
     }
 
+    pub(super) fn release(&mut self, ids: &[LeaseId], reason: &str, renewal_ids: &[LeaseId]) -> Vec<LeaseId> {
+        let is_proven = |id: &LeaseId| {
+            !self.is_holder_only(*id) || renewal_ids.contains(&self.leases[id].terms.details().renewal_id)
+        };
+        let reason = reason.into();
+        let why = if ids.iter().all(is_proven) {
+            EndCause::Released { reason }
+        } else {
+            EndCause::Revoked { reason }
+        };
+        self.revoke(ids, &why)
+    }
+
+    /// Returns whether the claim existed.
+    pub(super) fn break_claim(&mut self, claim: &Break, user: Option<&str>) -> bool {
+        let Break { resource, lease, token, reason } = claim.clone();
+        let key = claim_of(lease, &resource);
+        let Some(record) = self.now().get(&key).filter(|record| record.create == token).cloned() else {
+            return false;
+        };
+        let mut work = self.begin();
+        self.delete(&KeyRange::One(key), false, &mut work);
+        self.commit(work);
+        let broken = Broken { resource, token, reason, by: user.unwrap_or_default().into(), at: self.clock };
+        if let Some(row) = self.leases.get_mut(&record.lease) {
+            row.terms = with_broken(&row.terms, Some(broken));
+        }
+        true
+    }
+
     /// Revokes leases. Returns those that do not exist.
-    pub(super) fn revoke(&mut self, ids: &[LeaseId], reason: &str) -> Vec<LeaseId> {
+    pub(super) fn revoke(&mut self, ids: &[LeaseId], why: &EndCause) -> Vec<LeaseId> {
         let (found, missing): (Vec<LeaseId>, _) = ids.iter().partition(|id| self.leases.contains_key(id));
         let is_top = |id: &&LeaseId| {
             let parent = self.leases[id].terms.parent;
@@ -172,7 +235,7 @@ impl Model {
         let mut tops: Vec<LeaseId> = found.iter().filter(is_top).copied().collect();
         tops.sort();
         tops.dedup();
-        self.end(&tops, &EndCause::Revoked { reason: reason.into() });
+        self.end(&tops, why);
         missing
     }
 
@@ -184,7 +247,7 @@ impl Model {
             for id in self.tree(*root) {
                 let cause = match why {
                     why if id == *root => why.clone(),
-                    EndCause::Revoked { .. } => EndCause::ParentRevoked,
+                    EndCause::Revoked { .. } | EndCause::Released { .. } => EndCause::ParentRevoked,
                     _ => EndCause::ParentExpired,
                 };
                 let lease = self.describe(id, cause);
@@ -247,7 +310,7 @@ impl Model {
         let mut early: Vec<_> =
             self.leases.values().filter(|lease| lease.deadline < self.clock + grace).cloned().collect();
         early.sort_by_key(|lease| (lease.depth, lease.terms.id));
-        for lease in early {
+        for lease in early.into_iter().filter(|lease| !lease.terms.is_cache()) {
             let span = lease.terms.ttl.min(grace);
             let latest = lease.base + lease.terms.details().grace + span + span + span;
             let extended = (self.clock + span).min(latest).min(self.cap(&lease.terms, lease.granted_at));
@@ -257,10 +320,19 @@ impl Model {
     }
 }
 
+fn with_broken(terms: &LeaseTerms, broken: Option<Broken>) -> LeaseTerms {
+    terms.clone().with(LeaseDetails { broken: broken.map(Into::into), ..terms.details().clone() })
+}
+
 /// What a lease counts towards the quota, without its keys.
 pub fn lease_cost(terms: &LeaseTerms) -> u64 {
     let details = terms.details();
     let text = details.holder.len() + details.user.len() + details.resource.len();
+    let broken = details
+        .broken
+        .as_ref()
+        .map_or(0, |broken| broken.resource.len() + broken.reason.len() + broken.by.len());
+    let text = text + broken + prefix_of(terms).map_or(0, <[u8]>::len);
     150 + if terms.details.is_some() { 100 + text as u64 } else { 0 }
 }
 

@@ -12,6 +12,8 @@ use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
 use super::Model;
+use super::caches::prefix_of;
+use super::leases::claim_of;
 
 /// What `ann` may do. `root` may do everything, and there are no other users.
 pub type Permissions = Vec<(KeyRange, Access)>;
@@ -37,7 +39,8 @@ impl Model {
 
     fn may(&self, permissions: &Permissions, write: &Write) -> bool {
         let may_write = |key: &Bytes| covers(permissions, Access::writes, &KeyRange::One(key.clone()));
-        let may_write_keys = |id: &LeaseId| self.lease_keys(*id).iter().all(may_write);
+        let may_write_keys =
+            |id: &LeaseId| self.may_use(permissions, *id) && self.lease_keys(*id).iter().all(may_write);
         let may_end = |id: &LeaseId| {
             let is_in_tree = |lease: &&LeaseId| self.above(**lease).iter().any(|above| above.terms.id == *id);
             self.leases.keys().filter(is_in_tree).all(may_write_keys)
@@ -48,6 +51,7 @@ impl Model {
             let below = |last: &str| Bytes::from([resource, last.as_bytes()].concat());
             let queue = KeyRange::Span { start: below("/"), end: below("0") };
             parent.is_none_or(|parent| parent.terms.details().user == "ann")
+                && may_cache(permissions, terms)
                 && (resource.is_empty() || covers(permissions, Access::writes, &queue))
         };
         match write {
@@ -58,11 +62,19 @@ impl Model {
             Write::GrantAll(leases) => leases
                 .iter()
                 .all(|lease| may_grant(&lease.terms) && lease.keys.iter().all(|(key, _)| may_write(key))),
-            Write::Renew(renewal) => renewal.ids.iter().all(may_write_keys),
+            Write::Renew(renewal) => renewal.ids.iter().all(|id| may_write_keys(&self.resolve(*id))),
             Write::Revoke { id } => may_end(id),
-            Write::RevokeAll { ids, .. } => ids.iter().all(may_end),
+            Write::RevokeAll { ids, .. } | Write::Release { ids, .. } => ids.iter().all(may_end),
+            Write::Break(claim) => may_write(&claim_of(claim.lease, &claim.resource)),
+            Write::AllowCaches { prefix, .. } => {
+                covers(permissions, Access::writes, &KeyRange::prefix(prefix.clone()))
+            }
             Write::Compact { .. } | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => false,
         }
+    }
+
+    fn may_use(&self, permissions: &Permissions, id: LeaseId) -> bool {
+        self.leases.get(&id).is_none_or(|row| may_cache(permissions, &row.terms))
     }
 
     fn may_put(&self, permissions: &Permissions, put: &Put) -> bool {
@@ -76,6 +88,7 @@ impl Model {
             written.extend(self.lease_keys(lease));
         }
         written.into_iter().all(|key| covers(permissions, Access::writes, &KeyRange::One(key)))
+            && self.may_use(permissions, lease)
             && (!put.prev || covers(permissions, Access::reads, &range))
     }
 
@@ -88,6 +101,12 @@ impl Model {
                 Op::Txn(nested) => self.may_txn(permissions, nested),
             })
     }
+}
+
+fn may_cache(permissions: &Permissions, terms: &LeaseTerms) -> bool {
+    prefix_of(terms).is_none_or(|prefix| {
+        covers(permissions, Access::reads, &KeyRange::prefix(Bytes::copy_from_slice(prefix)))
+    })
 }
 
 fn may_delete(permissions: &Permissions, delete: &DeleteRange) -> bool {

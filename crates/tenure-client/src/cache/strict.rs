@@ -1,0 +1,271 @@
+//! The lease of a strict cache. While the cache holds it, the response to a write waits until the cache has confirmed the write.
+//!
+//! The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the copy has all changes that
+//! came before it.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use tenure_proto::{
+    etcdserverpb::ResponseHeader,
+    leases::{ConfirmRequest, ConfirmResponse, caches_client::CachesClient},
+};
+use tokio::time;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{Cache, CacheOptions, Copy, Mirror};
+use crate::{
+    channel::{
+        ClientChannel,
+        cluster_check::ClusterCheck,
+        renewal_stream::{Renewal, RenewalStream},
+    },
+    clock::{Deadline, Moment},
+    error::ClientError,
+    leases::{Granted, NewLease, Renewals, State, ttl_ms},
+    renew::keep_alive::{RENEWALS_PER_TTL, renew_after},
+};
+
+const TTL: Duration = Duration::from_secs(2);
+
+/// The pause after a renewal or a confirmation has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The pause after a grant has failed.
+const GRANT_PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Clone)]
+pub(super) struct Strict {
+    holder: String,
+    ttl: Duration,
+}
+
+impl CacheOptions {
+    /// Makes the cache strict: once a write is acknowledged, the cache returns no older value, whoever wrote it. `holder` is a name that is
+    /// shown in lists of leases. The prefix must [allow](crate::Client::allow_caches) this.
+    ///
+    /// Reads come from memory while the cache holds its lease. Otherwise they ask the cluster, and fail if it does not answer.
+    /// [`CacheOptions::max_stale`] does not apply to them. If the process crashes or hangs, writes to the prefix wait for up to 2 s.
+    ///
+    /// ```no_run
+    /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::ClientError> {
+    /// client.allow_caches("flags/").await?;
+    /// let cache = client.cache("flags/").strict("web@node-7").open().await?;
+    /// let flag = cache.get("flags/dark-mode").await?;
+    /// cache.close().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn strict(self, holder: impl Into<String>) -> CacheOptions {
+        self.strict_with_ttl(holder, TTL)
+    }
+
+    /// Like [`CacheOptions::strict`], with another TTL than 2 s: from 100 ms to 4 s. That is how long writes wait for a cache that has
+    /// crashed. With a short one, more reads ask the cluster when it is slow.
+    pub fn strict_with_ttl(mut self, holder: impl Into<String>, ttl: Duration) -> CacheOptions {
+        self.strict = Some(Strict { holder: holder.into(), ttl });
+        self
+    }
+}
+
+impl Cache {
+    /// Releases the lease of a strict cache, so that writes no longer wait for it. Other clones then ask the cluster for each read.
+    ///
+    /// Dropping the last clone does the same in the background. Call this if the process is about to exit.
+    pub async fn close(self) -> Result<(), ClientError> {
+        match self.0.mirror.give_up_lease() {
+            Some(release) => release.await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// The right of a strict cache to answer from its copy.
+#[derive(Clone, Default)]
+pub(super) enum Right {
+    #[default]
+    NoLease,
+    Leased(Leased),
+    /// This is final.
+    Closed,
+}
+
+#[derive(Clone)]
+pub(super) struct Leased {
+    granted: Arc<Granted>,
+    /// When the grant was answered. An earlier copy may be of data that a restore has replaced.
+    since: Moment,
+    /// The last grant or renewal gives this deadline to a copy that has reached this revision.
+    offer: (Deadline, i64),
+    until: Deadline,
+}
+
+impl Right {
+    pub(super) fn until(&self) -> Deadline {
+        match self {
+            Right::Leased(leased) => leased.until,
+            Right::NoLease | Right::Closed => Deadline::PASSED,
+        }
+    }
+
+    pub(super) fn for_new_copy(&self) -> Right {
+        match self {
+            Right::Leased(leased) => Right::Leased(Leased { until: Deadline::PASSED, ..leased.clone() }),
+            other => other.clone(),
+        }
+    }
+}
+
+impl Copy {
+    /// Lets the last renewal count, if the copy has got far enough.
+    pub(super) fn settle(&mut self) {
+        if self.is_leased()
+            && let Right::Leased(Leased { offer: (deadline, revision), until, .. }) = &mut self.right
+            && self.revision >= *revision
+        {
+            *until = (*deadline).max(*until);
+        }
+    }
+
+    /// Whether the copy is of the same data as the lease.
+    fn is_leased(&self) -> bool {
+        let Right::Leased(Leased { granted, since, .. }) = &self.right else { return false };
+        self.loaded_at >= *since && self.cluster_id == granted.header.cluster_id
+    }
+}
+
+impl Mirror {
+    /// Grants a lease. It counts for copies that are loaded from now on.
+    pub(super) async fn grant(&self, strict: &Strict) -> Result<Arc<Granted>, ClientError> {
+        let (ttl_ms, holder, cache_prefix) = (ttl_ms(strict.ttl), strict.holder.clone(), self.prefix.clone());
+        if cache_prefix.is_empty() {
+            // The server would take this for an ordinary lease.
+            let message = "tenure: a strict cache needs a prefix that is not empty".to_owned();
+            return Err(ClientError::Server { code: tonic::Code::InvalidArgument, message });
+        }
+        let granted =
+            self.client.grant_lease(NewLease { ttl_ms, holder, cache_prefix, ..NewLease::default() });
+        let granted = Arc::new(granted.await?);
+        let offer = (granted.deadline, granted.lease.cache_revision);
+        let leased =
+            Leased { granted: Arc::clone(&granted), since: Moment::now(), offer, until: Deadline::PASSED };
+        self.replace_right(Right::Leased(leased));
+        Ok(granted)
+    }
+
+    /// Renews the lease and confirms changes. When the lease has ended, it gets a new one.
+    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut granted: Arc<Granted>) {
+        let replace_leases = async {
+            loop {
+                tokio::select! {
+                    () = self.renew(&granted) => {}
+                    () = self.confirm(&granted) => {}
+                }
+                self.replace_right(Right::NoLease);
+                granted = loop {
+                    match self.grant(&strict).await {
+                        Ok(granted) => break granted,
+                        Err(error) => {
+                            tracing::debug!(prefix = ?self.prefix, %error, "the cache has no lease")
+                        }
+                    }
+                    time::sleep(GRANT_PAUSE).await;
+                };
+                self.is_outdated.notify_one();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.is_closed.notified() => {}
+            () = replace_leases => {}
+        }
+    }
+
+    /// Returns when the lease has ended.
+    async fn renew(&self, granted: &Granted) {
+        let ttl = Duration::from_millis(granted.lease.ttl_ms);
+        let mut renewals = Renewals::new(&granted.holder(&self.client), ttl / RENEWALS_PER_TTL);
+        let mut deadline = granted.deadline;
+        loop {
+            time::sleep(
+                deadline.remaining().saturating_sub(ttl - renew_after(ttl)).max(RETRY_PAUSE.min(ttl / 10)),
+            )
+            .await;
+            let renewed = match renewals.renew(&[granted.id()], None).await {
+                Ok(renewed) => renewed,
+                Err(ClientError::OtherCluster { .. }) if renewals.is_nowhere() => return,
+                Err(_) => continue,
+            };
+            // The lease of a cache is always an exception.
+            let Some(lease) = renewed.exceptions.first().filter(|lease| lease.state() != State::Unspecified)
+            else {
+                return;
+            };
+            deadline = renewed.deadline(Duration::from_millis(lease.remaining_ms));
+            self.copy.send_if_modified(|copy| {
+                if let Right::Leased(leased) = &mut copy.right {
+                    leased.offer = (deadline, lease.cache_revision);
+                }
+                copy.settle();
+                false
+            });
+            // A member that has restarted knows no confirmations.
+            self.has_news.notify_one();
+        }
+    }
+
+    /// Tells the cluster how far the copy has got, whenever there is news. Never returns.
+    async fn confirm(&self, granted: &Granted) {
+        let patience = Duration::from_millis(granted.lease.ttl_ms) / RENEWALS_PER_TTL;
+        let mut stream = RenewalStream::new(&self.client, ClusterCheck::of(&granted.header));
+        loop {
+            self.has_news.notified().await;
+            let Some(revision) = self.confirmable() else { continue };
+            let request =
+                ConfirmRequest { id: granted.lease.id, secret: granted.lease.secret.clone(), revision };
+            if stream.ask(request, patience).await.is_err() {
+                time::sleep(RETRY_PAUSE).await;
+                self.has_news.notify_one();
+            }
+        }
+    }
+
+    /// The revision that readers see.
+    fn confirmable(&self) -> Option<i64> {
+        let copy = self.copy.borrow();
+        copy.is_leased().then_some(copy.revision)
+    }
+
+    /// Stops answering from the copy for good. Returns the request that releases the lease, if there is one.
+    pub(super) fn give_up_lease(&self) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
+        self.is_closed.notify_one();
+        let Right::Leased(Leased { granted, .. }) = self.replace_right(Right::Closed) else { return None };
+        let holder = granted.holder(&self.client);
+        Some(async move { holder.release_all(&[granted.id()], "").await.map(drop) })
+    }
+
+    /// Returns the old right.
+    fn replace_right(&self, mut right: Right) -> Right {
+        self.copy.send_if_modified(|copy| {
+            if !matches!(copy.right, Right::Closed) {
+                mem::swap(&mut copy.right, &mut right);
+            }
+            false
+        });
+        right
+    }
+}
+
+impl Renewal for ConfirmRequest {
+    type Answer = ConfirmResponse;
+
+    async fn stream(
+        channel: ClientChannel,
+        requests: Request<ReceiverStream<Self>>,
+    ) -> Result<Response<Streaming<ConfirmResponse>>, Status> {
+        CachesClient::new(channel).confirm(requests).await
+    }
+
+    fn header(answer: &ConfirmResponse) -> Option<&ResponseHeader> {
+        answer.header.as_ref()
+    }
+}

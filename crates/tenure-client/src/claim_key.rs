@@ -1,0 +1,20 @@
+//! The key with which a lease holds a resource, or waits for it.
+
+use bytes::Bytes;
+
+use crate::{
+    kv::{Compare, Delete, Txn},
+    lease::LeaseId,
+};
+
+/// The key of a lease in the queue for a lock.
+pub fn claim_key(lock: &[u8], id: LeaseId) -> Bytes {
+    // etcd's clients and the server write negative IDs with a sign.
+    let sign = if id.0 < 0 { "-" } else { "" };
+    Bytes::from([lock, format!("/{sign}{:x}", id.0.unsigned_abs()).as_bytes()].concat())
+}
+
+/// Deletes only the claim with this token. So it does no harm if it is applied late.
+pub(crate) fn deletion(key: Bytes, token: i64) -> Txn {
+    Txn::new().when(Compare::create_revision(key.clone()).equal(token)).then(Delete::key(key))
+}

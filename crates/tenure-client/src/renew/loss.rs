@@ -1,0 +1,39 @@
+//! The ways in which a holder loses its lease.
+
+use std::fmt;
+
+use crate::lease::LeaseId;
+
+/// Why a lease was lost.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Loss {
+    /// The lease no longer exists: it expired or was revoked.
+    Gone { id: LeaseId },
+    /// The key with which the lease held its resource, or waited for it, was deleted.
+    Unclaimed { id: LeaseId },
+    /// All endpoints that answer belong to another cluster than the one that granted the lease.
+    OtherCluster { id: LeaseId, why: String },
+    /// No renewal was answered in time. The lease may still exist, but the holder cannot be sure.
+    Unanswered { id: LeaseId, last_error: Option<String> },
+    /// The handle was dropped, its runtime shut down, or the renewals were [stopped](crate::Session::stop_renewing).
+    Stopped { id: LeaseId },
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Loss::Gone { id } => write!(f, "lease {id} lost: it expired or was revoked"),
+            Loss::Unclaimed { id } => {
+                write!(f, "lease {id} lost its resource: the key of its claim was deleted")
+            }
+            Loss::OtherCluster { id, why } => write!(f, "lease {id} lost: {why}"),
+            Loss::Unanswered { id, last_error: Some(error) } => {
+                write!(f, "lease {id} lost: no renewal was answered in time ({error})")
+            }
+            Loss::Unanswered { id, last_error: None } => {
+                write!(f, "lease {id} lost: no renewal was answered in time")
+            }
+            Loss::Stopped { id } => write!(f, "lease {id} is no longer renewed"),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The service for strict caches. Their leases are granted, renewed and released like others.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use tenure_proto::leases::{self as pb, caches_server};
+use tenure_state::caches::CachePrefix;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::from_proto;
+use crate::edge::{Context, errors};
+
+pub(crate) struct Caches {
+    ctx: Context,
+}
+
+impl Caches {
+    pub(crate) fn new(ctx: Context) -> Caches {
+        Caches { ctx }
+    }
+
+    async fn set(&self, request: pb::AllowRequest, is_allowed: bool) -> Result<pb::AllowResponse, Status> {
+        let answered = self.ctx.handle.allow_caches(from_proto::allow(request)?, is_allowed).await;
+        let (header, ()) = answered.map_err(|failure| super::failure(&self.ctx, failure))?;
+        Ok(pb::AllowResponse { header: Some(self.ctx.header(header)) })
+    }
+}
+
+#[tonic::async_trait]
+impl caches_server::Caches for Caches {
+    async fn allow(&self, request: Request<pb::AllowRequest>) -> Result<Response<pb::AllowResponse>, Status> {
+        self.ctx.timed("Caches.Allow", 0, pin!(self.set(request.into_inner(), true))).await
+    }
+
+    async fn disallow(
+        &self,
+        request: Request<pb::AllowRequest>,
+    ) -> Result<Response<pb::AllowResponse>, Status> {
+        self.ctx.timed("Caches.Disallow", 0, pin!(self.set(request.into_inner(), false))).await
+    }
+
+    async fn list_prefixes(
+        &self,
+        _: Request<pb::ListPrefixesRequest>,
+    ) -> Result<Response<pb::ListPrefixesResponse>, Status> {
+        let (header, prefixes) = self.ctx.handle.cache_prefixes().await.map_err(errors::failure)?;
+        let describe = |(CachePrefix { prefix, changed, .. }, count): (CachePrefix, usize)| pb::CachePrefix {
+            prefix,
+            cache_count: count as u32,
+            revision: changed.0,
+        };
+        let prefixes = prefixes.into_iter().map(describe).collect();
+        Ok(Response::new(pb::ListPrefixesResponse { header: Some(self.ctx.header(header)), prefixes }))
+    }
+
+    async fn confirm(
+        &self,
+        request: Request<Streaming<pb::ConfirmRequest>>,
+    ) -> Result<Response<BoxStream<pb::ConfirmResponse>>, Status> {
+        let ctx = Arc::new(self.ctx.clone());
+        let responses = request.into_inner().then(move |request| {
+            let ctx = Arc::clone(&ctx);
+            async move {
+                let (renewal_id, revision) = from_proto::confirm(request?)?;
+                let (header, ()) = ctx.handle.confirm(renewal_id, revision).await.map_err(errors::failure)?;
+                Ok(pb::ConfirmResponse { header: Some(ctx.header(header)) })
+            }
+        });
+        Ok(Response::new(self.ctx.until_stopped(responses)))
+    }
+}

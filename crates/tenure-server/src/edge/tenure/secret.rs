@@ -1,0 +1,51 @@
+//! The secrets of holder-only leases. The log and the state have only the renewal IDs that are derived from them.
+
+use sha2::{Digest, Sha256};
+use tenure_state::ids::LeaseId;
+
+/// A shorter secret could be guessed.
+const BYTES_MIN: usize = 16;
+const BYTES_MAX: usize = 256;
+
+#[derive(Clone)]
+pub(super) struct Secret(String);
+
+impl Secret {
+    /// `None` if the field is empty.
+    pub(super) fn of(text: String) -> Result<Option<Secret>, String> {
+        match text.len() {
+            0 => Ok(None),
+            BYTES_MIN..=BYTES_MAX => Ok(Some(Secret(text))),
+            len => Err(format!("secret has {len} bytes; it must have {BYTES_MIN} to {BYTES_MAX}")),
+        }
+    }
+
+    pub(super) fn random() -> Secret {
+        Secret(format!("{:032x}", rand::random::<u128>()))
+    }
+
+    pub(super) fn into_text(self) -> String {
+        self.0
+    }
+
+    /// The ID by which a lease with this secret is renewed. Stored leases depend on this function, so it must not change.
+    pub(super) fn renewal_id(&self, lease: LeaseId) -> LeaseId {
+        let hash = Sha256::new().chain_update(lease.0.to_be_bytes()).chain_update(&self.0).finalize();
+        // It must not be 0. The IDs that servers and clients choose are positive.
+        LeaseId(i64::from_be_bytes(*hash.first_chunk().expect("a hash is longer than that")) | i64::MIN)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_id_depends_on_the_lease_and_the_secret_and_never_changes() {
+        let id = |lease, secret: &str| Secret::of(secret.into()).unwrap().unwrap().renewal_id(LeaseId(lease));
+        assert_eq!(id(1, "0123456789abcdef").to_string(), "959d8f6fc07ddc48");
+        assert_ne!(id(1, "0123456789abcdef"), id(2, "0123456789abcdef"));
+        assert_ne!(id(1, "0123456789abcdef"), id(1, "0123456789abcdeF"));
+        assert!(Secret::of("short".into()).is_err() && Secret::of("x".repeat(257)).is_err());
+    }
+}

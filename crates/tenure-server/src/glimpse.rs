@@ -1,0 +1,37 @@
+//! What the main loop publishes after each turn, so that other threads need not ask for it.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+
+use tenure_replica::Replica;
+use tenure_state::ids::Nanos;
+
+use crate::recent_waits::RecentWaits;
+
+#[derive(Debug, Default)]
+pub(crate) struct Glimpse {
+    lease_clock: AtomicU64,
+    entry_format: AtomicU32,
+    pub(crate) cache_waits: RecentWaits,
+}
+
+impl Glimpse {
+    pub(crate) fn take(&self, replica: &Replica) {
+        self.lease_clock.store(replica.lease_clock().0, Ordering::Relaxed);
+        self.entry_format.store(replica.state().format(), Ordering::Relaxed);
+    }
+
+    /// What a member notes about leases has this time, so that it fits into their timelines. On a follower, it is up to 200 ms behind.
+    pub(crate) fn lease_clock(&self) -> Nanos {
+        Nanos(self.lease_clock.load(Ordering::Relaxed))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_lease_clock(&self, now: Nanos) {
+        self.lease_clock.store(now.0, Ordering::Relaxed);
+    }
+
+    /// The format of entries that is in use.
+    pub(crate) fn entry_format(&self) -> u32 {
+        self.entry_format.load(Ordering::Relaxed)
+    }
+}
