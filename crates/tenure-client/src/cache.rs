@@ -31,7 +31,7 @@ use self::{
 use crate::{
     channel::Client,
     clock::{Deadline, Moment},
-    error::ClientError,
+    error::{ClientError, Reason},
     kv::{Get, KeyRange},
     lock::local::LocalQueues,
     watch::{Notice, Watch, Watcher},
@@ -55,9 +55,6 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 
 /// The pause before another attempt to read all keys.
 const LOAD_PAUSE: Duration = Duration::from_secs(1);
-
-const WENT_BACK: ClientError =
-    ClientError::Protocol { what: "the revision went back, so the data was replaced" };
 
 /// An up-to-date copy of all keys with a prefix; see [`Client::cache`]. All clones share it. The last one that is dropped ends the watch.
 #[derive(Clone)]
@@ -94,7 +91,8 @@ pub struct CacheOptions {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer<T> {
     pub value: T,
-    /// The value is as of this revision, or a later one that did not change the keys of the cache. It never decreases.
+    /// The value is as of this revision, or a later one that did not change the keys of the cache. It never decreases, except when a
+    /// strict cache gets its lease back.
     pub revision: i64,
     /// The answer includes all changes that were acknowledged longer ago than this. It is zero for a strict cache.
     pub age: Duration,
@@ -152,7 +150,11 @@ impl CacheOptions {
         let mut inner =
             Inner { mirror: Arc::clone(&mirror), fills: LocalQueues::default(), tasks: JoinSet::new() };
         if let Some(strict) = strict {
-            let granted = mirror.grant(&strict).await?;
+            let granted = match mirror.grant(&strict).await {
+                // Reads still work, so they ask the cluster until there is room.
+                Err(error) if error.reason() == Some(Reason::StoreFull) => None,
+                granted => Some(granted?),
+            };
             inner.tasks.spawn(Arc::clone(&mirror).hold(strict, granted));
         }
         let watcher = mirror.load().await?;
@@ -170,7 +172,10 @@ impl Cache {
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Answer<Option<KeyValue>>, ClientError> {
         let key = key.as_ref();
         self.check(key);
-        self.0.mirror.read(|copy| copy.keys.get(key).filter(|kv| !fill::is_mark(kv)).cloned()).await
+        self.0
+            .mirror
+            .read(|| one_key(key), |copy| copy.keys.get(key).filter(|kv| !fill::is_mark(kv)).cloned())
+            .await
     }
 
     /// All keys with this prefix in their order, as of one revision.
@@ -186,7 +191,7 @@ impl Cache {
             let with_prefix = from.take_while(|kv| kv.key.starts_with(&prefix));
             with_prefix.filter(|kv| !fill::is_mark(kv)).cloned().collect()
         };
-        self.0.mirror.read(list).await
+        self.0.mirror.read(|| Get::prefix(prefix.clone()), list).await
     }
 
     /// Waits until a key of the cache has changed after this revision, as long as necessary. Also returns if the cluster's data is replaced, so
@@ -265,6 +270,10 @@ impl Copy {
     }
 }
 
+fn one_key(key: &[u8]) -> Get {
+    Get::key(Bytes::copy_from_slice(key))
+}
+
 /// The cheapest read that a user of the prefix is allowed.
 fn only_revision(prefix: &Bytes) -> Get {
     Get::new(KeyRange::one(KeyRange::prefix(prefix.clone()).key)).count_only()
@@ -288,18 +297,33 @@ struct Mirror {
 }
 
 impl Mirror {
-    /// Answers from the copy. If the copy may be too old, asks the server first.
-    async fn read<T>(&self, read: impl Fn(&Copy) -> T) -> Result<Answer<T>, ClientError> {
-        let reached = {
+    /// Answers from the copy. If the copy may be too old, asks the server first. `needed` has the keys that `read` looks at.
+    async fn read<T>(
+        &self,
+        needed: impl Fn() -> Get,
+        read: impl Fn(&Copy) -> T,
+    ) -> Result<Answer<T>, ClientError> {
+        {
             let copy = self.copy.borrow();
             let (deadline, age) = self.freshness(&copy);
             if !deadline.has_passed() {
                 return Ok(Answer { value: read(&copy), revision: copy.revision, age });
             }
-            copy.revision
-        };
-        // Boxed, because the large future would slow down every read.
-        Box::pin(self.catch_up(reached)).await?;
+        }
+        // Boxed, because the large futures would slow down every read.
+        if self.is_strict {
+            // Without a lease, nothing shows that the copy is still of the same data.
+            let response = Box::pin(self.client.get(needed())).await?;
+            let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
+            let revision = response.header.unwrap_or_default().revision;
+            return Ok(Answer {
+                value: read(&Copy { keys, ..Copy::empty(false) }),
+                revision,
+                age: Duration::ZERO,
+            });
+        }
+        let (sent_at, newest) = Box::pin(self.ask()).await?;
+        Box::pin(self.reach(sent_at, &newest)).await?;
         let copy = self.copy.borrow();
         Ok(Answer { value: read(&copy), revision: copy.revision, age: self.freshness(&copy).1 })
     }
@@ -310,16 +334,6 @@ impl Mirror {
             return (copy.right.until(), Duration::ZERO);
         }
         (Deadline::new(copy.asked_at, self.max_stale), copy.asked_at.until(Moment::now()))
-    }
-
-    /// Waits until the copy has all writes that are acknowledged now. `reached` is its revision.
-    async fn catch_up(&self, reached: i64) -> Result<(), ClientError> {
-        let (sent_at, newest) = self.ask().await?;
-        if self.is_strict && newest.revision < reached {
-            self.is_outdated.notify_one();
-            return Err(WENT_BACK);
-        }
-        self.reach(sent_at, &newest).await
     }
 
     /// Replaces the copy, and starts a watch from its revision.
@@ -430,7 +444,7 @@ impl Mirror {
             let Ok((sent_at, newest)) = self.ask().await else { continue };
             // A new cluster with the same members has the same ID.
             if newest.revision < reached {
-                return WENT_BACK;
+                return ClientError::Protocol { what: "the revision went back, so the data was replaced" };
             }
             if let Err(error) = self.reach(sent_at, &newest).await {
                 return error;

@@ -11,6 +11,8 @@ pub struct LeaseId(pub i64);
 
 impl LeaseId {
     const HEX_DIGITS: usize = 16;
+    /// The keys of claims have no leading zeros. Servers choose no shorter IDs, and the name `locks/db` must not stand for a lease.
+    const CLAIM_DIGITS_MIN: usize = 5;
 }
 
 impl fmt::Display for LeaseId {
@@ -38,16 +40,15 @@ impl FromStr for LeaseId {
                 hex(digits).map_err(refuse)
             };
         }
-        // The keys of claims have no leading zeros, but may have a sign.
-        if let Some((_, digits)) = text.rsplit_once("/-").filter(|(_, digits)| !digits.contains(['/', '+'])) {
-            return hex(digits).map(|id| LeaseId(id.0.wrapping_neg())).map_err(refuse);
+        let is_hex = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if let Some((_, last)) = text.rsplit_once('/') {
+            let (digits, sign) = last.strip_prefix('-').map_or((last, 1), |digits| (digits, -1));
+            if digits.len() >= LeaseId::CLAIM_DIGITS_MIN && is_hex(digits) {
+                return hex(digits).map(|id| LeaseId(id.0.wrapping_mul(sign))).map_err(refuse);
+            }
         }
-        let digits = text.rsplit('/').next().unwrap_or(text);
-        let is_hex = digits.len() == LeaseId::HEX_DIGITS
-            || digits.len() < text.len()
-            || digits.contains(char::is_alphabetic);
-        if is_hex && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return hex(digits).map_err(refuse);
+        if is_hex(text) && (text.len() == LeaseId::HEX_DIGITS || text.contains(char::is_alphabetic)) {
+            return hex(text).map_err(refuse);
         }
         text.parse().map(LeaseId).map_err(refuse)
     }
@@ -68,11 +69,11 @@ mod tests {
 
     #[test]
     fn keys_of_claims_and_short_ids_with_a_letter_are_hex() {
-        for text in ["1f", "1F", "locks/a/1f", "0x/1f", "/000000000000001f"] {
+        for text in ["1f", "1F", "locks/a/0001f", "0x/0001f", "/000000000000001f"] {
             assert_eq!(text.parse(), Ok(LeaseId(31)), "{text}");
         }
         assert_eq!("locks/a/20000".parse(), Ok(LeaseId(0x20000)));
-        assert_eq!("locks/a/-1f".parse(), Ok(LeaseId(-31)));
+        assert_eq!("locks/a/-2000f".parse(), Ok(LeaseId(-0x2000f)));
     }
 
     #[test]
@@ -92,7 +93,7 @@ mod tests {
             "1 ",
             "a/",
             "a/+1",
-            "a/x",
+            "locks/db",
         ] {
             assert!(bad.parse::<LeaseId>().is_err(), "{bad:?}");
         }

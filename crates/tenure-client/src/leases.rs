@@ -225,8 +225,8 @@ impl Client {
 
     /// A page of the lease table. [`Client::lease_pages`] reads all pages.
     ///
-    /// Older servers ignore `state`, `holder_prefix` and `waiting`, so this method checks them again. A page can then be empty, even if more
-    /// follow.
+    /// Older servers ignore `state` and `holder_prefix`, so this method checks them again. A page can then be empty, even if more follow.
+    /// They do not know who is `waiting`, so that condition fails with [`ClientError::Unsupported`].
     pub async fn list_leases(&self, request: ListRequest) -> Result<ListResponse, ClientError> {
         let mut page = self
             .unary(Repeat::Harmless, |channel| {
@@ -234,10 +234,13 @@ impl Client {
                 async move { leases(channel).list(request).await }
             })
             .await?;
+        if request.waiting && page.leases.iter().any(|lease| !lease.waiting) {
+            let endpoint = self.current().map_or_else(|| "the server".to_owned(), |link| link.endpoint);
+            return Err(ClientError::Unsupported { endpoint });
+        }
         page.leases.retain(|lease| {
             (request.state() == State::Unspecified || lease.state == request.state)
                 && lease.holder.starts_with(&request.holder_prefix)
-                && (lease.waiting || !request.waiting)
         });
         Ok(page)
     }

@@ -40,9 +40,7 @@ pub use config::{
 pub use console::Console;
 pub use cron::{Cron, CronLs, CronRun, Missed};
 pub use kv::{Compact, Del, Get, Keys, Order, Put, SortBy, Txn, Watch, Without};
-pub use lease::{
-    Grant, KeepAlive, LEASE_SECRET, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Protection, Revoke,
-};
+pub use lease::{Grant, KeepAlive, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Protection, Revoke};
 pub use lock::{Elect, Hold, Lock, LockBreak, LockRun};
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
 pub use session::{Session, SessionCreate, SessionEnd, session};

@@ -14,6 +14,7 @@ mod exit;
 pub mod fuzzing;
 mod global;
 mod hint;
+mod lease_secret;
 mod memory;
 mod notify;
 mod os;

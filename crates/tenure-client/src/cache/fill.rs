@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tenure_proto::mvccpb::KeyValue;
 use tokio::time;
 
-use super::{Answer, Cache};
+use super::{Answer, Cache, one_key};
 use crate::{
     clock::Moment,
     error::ClientError,
@@ -59,7 +59,7 @@ impl Cache {
         self.check(&key);
         let mut turn = None;
         loop {
-            let found = self.0.mirror.read(|copy| copy.keys.get(&key).cloned()).await?;
+            let found = self.0.mirror.read(|| one_key(&key), |copy| copy.keys.get(&key).cloned()).await?;
             let Answer { value, revision, age } = found;
             match value {
                 Some(kv) if !is_mark(&kv) => return Ok(Answer { value: kv.value, revision, age }),

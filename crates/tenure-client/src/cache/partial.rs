@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use tenure_proto::mvccpb::KeyValue;
 
-use super::{Answer, Cache, CacheOptions, Copy};
+use super::{Answer, Cache, CacheOptions, Copy, one_key};
 use crate::{clock::Moment, error::ClientError, kv::Get};
 
 /// The memory for a key in addition to its name and value.
@@ -31,7 +31,9 @@ impl PartialCache {
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Answer<Option<KeyValue>>, ClientError> {
         let (key, mirror) = (key.as_ref(), &self.cache.0.mirror);
         self.cache.check(key);
-        let cached = mirror.read(|copy| copy.keys.get(key).filter(|kv| !is_ticket(kv)).cloned()).await?;
+        let cached = mirror
+            .read(|| one_key(key), |copy| copy.keys.get(key).filter(|kv| !is_ticket(kv)).cloned())
+            .await?;
         if cached.value.is_some() {
             return Ok(cached);
         }

@@ -152,31 +152,38 @@ impl Mirror {
         Ok(granted)
     }
 
-    /// Renews the lease and confirms changes. When the lease has ended, it gets a new one.
-    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut granted: Arc<Granted>) {
+    /// Renews the lease and confirms changes. While there is no lease, it tries to get one.
+    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut first: Option<Arc<Granted>>) {
         let replace_leases = async {
             loop {
+                let granted = match first.take() {
+                    Some(granted) => granted,
+                    None => self.grant_again(&strict).await,
+                };
                 tokio::select! {
                     () = self.renew(&granted) => {}
                     () = self.confirm(&granted) => {}
                 }
                 self.replace_right(Right::NoLease);
-                granted = loop {
-                    match self.grant(&strict).await {
-                        Ok(granted) => break granted,
-                        Err(error) => {
-                            tracing::debug!(prefix = ?self.prefix, %error, "the cache has no lease")
-                        }
-                    }
-                    time::sleep(GRANT_PAUSE).await;
-                };
-                self.is_outdated.notify_one();
             }
         };
         tokio::select! {
             biased;
             () = self.is_closed.notified() => {}
             () = replace_leases => {}
+        }
+    }
+
+    async fn grant_again(&self, strict: &Strict) -> Arc<Granted> {
+        loop {
+            match self.grant(strict).await {
+                Ok(granted) => {
+                    self.is_outdated.notify_one();
+                    return granted;
+                }
+                Err(error) => tracing::debug!(prefix = ?self.prefix, %error, "the cache has no lease"),
+            }
+            time::sleep(GRANT_PAUSE).await;
         }
     }
 

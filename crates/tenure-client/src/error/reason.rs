@@ -83,6 +83,8 @@ pub enum Reason {
 
     /// The prefix does not allow strict caches.
     CachesNotAllowed,
+    /// The prefix or the cluster has as many strict caches as it can have.
+    TooManyCaches,
 }
 
 /// etcd's messages, without their [prefixes](without_prefixes).
@@ -162,6 +164,11 @@ impl ClientError {
                 if message.contains(" does not allow strict caches") =>
             {
                 Some(Reason::CachesNotAllowed)
+            }
+            ClientError::Server { code: Code::ResourceExhausted, message }
+                if message.contains(" strict caches, and the cluster ") =>
+            {
+                Some(Reason::TooManyCaches)
             }
             // This is tonic's own error.
             ClientError::Server { message, .. } if message.contains("message length too large") => {

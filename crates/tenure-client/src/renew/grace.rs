@@ -10,56 +10,103 @@ use super::{
 };
 use crate::{
     claim_key::{claim_key, deletion},
-    clock::Deadline,
     error::ClientError,
-    leases::ListRequest,
+    lease::{LeaseId, Renewed},
+    leases::{Lease, ListRequest},
 };
 
 /// An outage can begin a third of the TTL after the last renewal. So the lease survives one of half its TTL plus its grace period, if an
 /// attempt and the pause after it take no more than a sixth.
 const ATTEMPTS_PER_TTL: u32 = 8;
 const PAUSES_PER_TTL: u32 = 24;
+/// While claims are deleted.
+const RENEWALS_PER_TTL: u32 = 3;
 const PATIENCE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Renews the lease until that succeeds and its claims are gone. Returns its new TTL and deadline.
+/// Returns a renewal that has succeeded after the claims of the lease were deleted, and the way that it took.
 pub(super) async fn recover(
     terms: &Terms,
-    api: &mut Api,
     is_healthy: impl Fn() -> bool,
-) -> Result<(Duration, Deadline), ClientError> {
-    let patience = (terms.ttl / ATTEMPTS_PER_TTL).max(PATIENCE_MIN);
+) -> Result<(Api, Renewed), ClientError> {
+    let quickly = (terms.ttl / ATTEMPTS_PER_TTL).max(PATIENCE_MIN);
+    let patiently = terms.ttl.max(quickly * 2);
+    let quick = async {
+        let mut api = Api::new(terms);
+        renew(terms, &mut api, quickly, &is_healthy).await.map(|_| api)
+    };
+    // On a slow network, no quick attempt gets its answer, and each gives up its connection. So these have their own.
+    let patient = async {
+        time::sleep(quickly).await;
+        let client = terms.client.with_request_timeout(terms.client.options().request_timeout);
+        let mut api = Api::new(&Terms { client, ..terms.clone() });
+        renew(terms, &mut api, patiently, &is_healthy).await.map(|_| api)
+    };
+    let mut api = tokio::select! {
+        api = quick => api?,
+        api = patient => api?,
+    };
+    let keep_renewing = async {
+        loop {
+            time::sleep((terms.ttl / RENEWALS_PER_TTL).max(PAUSE_MIN)).await;
+            if let Err(error) = renew(terms, &mut api, patiently, &is_healthy).await {
+                return error;
+            }
+        }
+    };
+    let give_up_locks = async {
+        loop {
+            match delete_claims(terms).await {
+                Err(error) if error.is_transient() => pause(terms).await,
+                deleted => return deleted,
+            }
+        }
+    };
+    tokio::select! {
+        error = keep_renewing => return Err(error),
+        deleted = give_up_locks => deleted?,
+    }
+    renew(terms, &mut api, patiently, &is_healthy).await.map(|renewed| (api, renewed))
+}
+
+/// Tries until the cluster answers.
+async fn renew(
+    terms: &Terms,
+    api: &mut Api,
+    patience: Duration,
+    is_healthy: impl Fn() -> bool,
+) -> Result<Renewed, ClientError> {
     loop {
         if is_healthy() {
             match api.renew(terms.id, patience).await {
-                Ok(Ok(renewed)) => {
-                    let deadline = Deadline::new(renewed.sent_at, renewed.remaining);
-                    // The rest of the time is for the next renewal.
-                    match time::timeout(deadline.remaining() / 2, delete_claims(terms)).await {
-                        Ok(Ok(())) => return Ok((renewed.remaining, deadline)),
-                        Ok(Err(error)) if !error.is_transient() => return Err(error),
-                        _ => {}
-                    }
-                }
+                Ok(Ok(renewed)) => return Ok(renewed),
                 Ok(Err(Loss::Gone { id })) => return Err(ClientError::LeaseNotFound { id }),
                 Err(error @ ClientError::OtherCluster { .. }) if api.is_nowhere() => return Err(error),
                 _ => {}
             }
         }
-        time::sleep((terms.ttl / PAUSES_PER_TTL).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        pause(terms).await;
     }
 }
 
-/// The holder has stopped its work, so its locks must pass on.
+async fn pause(terms: &Terms) {
+    time::sleep((terms.ttl / PAUSES_PER_TTL).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+}
+
+/// The holder has stopped its work, so its locks must pass on. So must those of children without a TTL, which have its deadline.
 async fn delete_claims(Terms { client, id, .. }: &Terms) -> Result<(), ClientError> {
-    let listed = client.list_leases(ListRequest { ids: vec![id.0], ..ListRequest::default() }).await?;
-    let lease = listed.leases.first().ok_or(ClientError::LeaseNotFound { id: *id })?;
-    if lease.hidden {
-        return Err(ClientError::permission_denied());
-    }
-    for claim in &lease.claims {
-        client.txn(deletion(claim_key(&claim.resource, *id), claim.token)).await?;
+    let mut leases: Vec<Lease> =
+        client.lease_pages(ListRequest { ids: vec![id.0], ..ListRequest::default() }).collect().await?;
+    while let Some(lease) = leases.pop() {
+        if lease.hidden {
+            return Err(ClientError::permission_denied());
+        }
+        for claim in &lease.claims {
+            client.txn(deletion(claim_key(&claim.resource, LeaseId(lease.id)), claim.token)).await?;
+        }
+        let children = client.lease_pages(ListRequest { parent: lease.id, ..ListRequest::default() });
+        leases.extend(children.collect().await?.into_iter().filter(|child| child.ttl_ms == 0));
     }
     Ok(())
 }

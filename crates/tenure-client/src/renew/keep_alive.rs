@@ -195,14 +195,14 @@ impl KeepAlive {
     /// Waits until the lease is lost, and then tries to get it back in its [grace period](crate::leases::NewLease::grace_ms). It keeps
     /// trying until the cluster answers. If the lease has ended, the error is [`ClientError::LeaseNotFound`].
     ///
-    /// Its locks stay lost: this deletes its claims. Its other keys remain. The result renews the lease from then on.
+    /// Its locks stay lost: this deletes its claims, which are its keys of the form `NAME/ID`, and those of its children without a TTL.
+    /// Its other keys remain. The result renews the lease from then on.
     pub async fn recover(&self) -> Result<KeepAlive, ClientError> {
         self.lost().await;
         let terms = Terms { needs_claim: false, ..(*self.terms).clone() };
-        let mut api = Api::new(&terms);
         let is_healthy = || self.check.as_ref().is_none_or(|check| check());
-        let (ttl, deadline) = grace::recover(&terms, &mut api, is_healthy).await?;
-        Ok(Keeper::start(api, terms, ttl, deadline, self.check.clone()))
+        let (api, Renewed { sent_at, remaining }) = grace::recover(&terms, is_healthy).await?;
+        Ok(Keeper::start(api, terms, remaining, Deadline::new(sent_at, remaining), self.check.clone()))
     }
 }
 

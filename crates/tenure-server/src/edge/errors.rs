@@ -188,7 +188,7 @@ pub(crate) fn failure(failure: Failure) -> Status {
         // `tenure.v1` names the member, too.
         Failure::OldMembers { .. } => Status::new(
             Code::FailedPrecondition,
-            "tenure: some members run an older version, or have not connected yet",
+            "tenure: some members run an older version, or have not connected yet; upgrade all members first",
         ),
         Failure::TooLarge => Invalid::TooLarge.into(),
         Failure::Stopped => stopped(),

@@ -135,7 +135,7 @@ fn failure(ctx: &Context, failure: Failure) -> Status {
     // The Rust client searches for "runs an older version", and then uses etcd's API where it can.
     let text = format!(
         "tenure: all members must support this call, but member {member} ({name}) runs an older version, or this \
-         member has not connected to it yet"
+         member has not connected to it yet; upgrade all members first"
     );
     Status::new(Code::FailedPrecondition, text)
 }

@@ -7,9 +7,9 @@ use clap::{
     builder::{OsStringValueParser, PossibleValuesParser, StringValueParser, TypedValueParser},
 };
 use tenure_agent::view::{LEASE_STATES, lease_state_of};
-use tenure_client::{Client, LeaseId, leases::State};
+use tenure_client::{LeaseId, leases::State};
 
-use crate::duration;
+use crate::{duration, lease_secret};
 
 /// An empty text would stand for all leases or no resource. In scripts, it mostly comes from a variable that is not set.
 const EMPTY: &str = "must not be empty";
@@ -27,28 +27,15 @@ pub(super) fn holder() -> impl TypedValueParser<Value = String> {
     StringValueParser::new().try_map(|text| if text.is_empty() { Err(EMPTY) } else { Ok(text) })
 }
 
-/// The variable for the secret of holder-only leases.
-pub const LEASE_SECRET: &str = "TENURE_LEASE_SECRET";
-
 /// The shortest TTL of a lease.
 const TTL_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub struct Secret {
-    /// Secret of holder-only leases: 16 to 256 bytes. Prefer the variable, because other users of this machine can see arguments
-    #[arg(long = "secret", value_name = "TEXT", env = LEASE_SECRET, hide_env_values = true)]
-    text: Option<String>,
-}
-
-impl Secret {
-    pub fn is_given(&self) -> bool {
-        self.text.as_ref().is_some_and(|text| !text.is_empty())
-    }
-
-    /// The client that uses this secret.
-    pub fn holder(&self, client: &Client) -> Client {
-        client.with_lease_secret(self.text.as_deref().unwrap_or_default())
-    }
+    /// Secret of holder-only leases: 16 to 256 bytes. Prefer the variable TENURE_LEASE_SECRET, because other users of this machine can see
+    /// arguments
+    #[arg(long, value_name = "TEXT", value_parser = lease_secret::parse)]
+    pub secret: Option<String>,
 }
 
 /// Who may renew a lease.

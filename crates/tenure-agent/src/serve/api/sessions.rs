@@ -131,7 +131,10 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
     let Ok(ids) = given(&call) else { return Ok(refusal()) };
     let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, ids)).await;
     if let Ok(Err(WebSessionError::Client(error))) = &checked
-        && matches!(error.reason(), Some(Reason::CachesNotAllowed | Reason::NeedsUpgrade))
+        && matches!(
+            error.reason(),
+            Some(Reason::CachesNotAllowed | Reason::TooManyCaches | Reason::NeedsUpgrade)
+        )
     {
         return Err(Problem::unavailable(format!("--strict-sessions: {error}")));
     }

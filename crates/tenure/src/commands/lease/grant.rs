@@ -11,6 +11,7 @@ use crate::{
     commands::{bytes, user_and_host},
     duration::{rounded_up, show},
     exit::Failure,
+    lease_secret,
     print::{self, Format, Out, shown},
     view,
 };
@@ -21,15 +22,19 @@ const TTL_MIN_MS: u64 = 100;
 pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<()> {
     let cli::Grant { ttl, id, on, if_free, holder, parent, grace, lifetime, protection, secret } = args;
     let cli::Protection { reserved, holder_only } = protection;
-    let prints_secret = holder_only && !secret.is_given();
+    if secret.secret.is_some() && !holder_only {
+        return Err(Failure::Usage("--secret needs --holder-only".to_owned()).into());
+    }
+    let secret = holder_only.then(|| lease_secret::or_variable(secret.secret)).flatten();
+    let prints_secret = holder_only && secret.is_none();
     if prints_secret && out.format() == Format::Name {
         let text = format!(
             "-o name would not print the secret; set {} to random text, or use -o json",
-            cli::LEASE_SECRET
+            lease_secret::VARIABLE
         );
         return Err(Failure::Usage(text).into());
     }
-    let client = &secret.holder(client);
+    let client = &client.with_lease_secret(&secret.unwrap_or_default());
     let needs_tenure = on.is_some()
         || holder.is_some()
         || parent.is_some()
@@ -77,7 +82,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
             };
             let restriction = if holder_only { ", holder only" } else { "" };
             out.line(&format!("lease {id} granted, {end}{reservation}{restriction}"))?;
-            secret.iter().try_for_each(|secret| out.line(&format!("{}={secret}", cli::LEASE_SECRET)))?;
+            secret.iter().try_for_each(|secret| out.line(&format!("{}={secret}", lease_secret::VARIABLE)))?;
             for claim in &lease.claims {
                 out.line(&rows::place(claim))?;
             }

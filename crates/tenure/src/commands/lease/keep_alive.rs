@@ -20,6 +20,7 @@ use crate::{
     commands::while_read,
     duration::show,
     exit::{self, Failure},
+    lease_secret,
     print::{self, Format, Out},
     view,
 };
@@ -41,7 +42,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -> Result<()> {
-    let (client, ids) = (&args.secret.holder(client), distinct(&args.ids));
+    let (client, ids) = (&lease_secret::holder(client, args.secret.secret.clone()), distinct(&args.ids));
     if let Some(ttl) = args.ttl
         && let Err(error) = change_ttl(client, &ids, ttl).await
     {
@@ -110,7 +111,7 @@ async fn with_cause(client: &Client, ids: &[LeaseId], error: ClientError) -> any
         let id = LeaseId(lease.id);
         return anyhow!(
             "permission denied: lease {id} is holder-only; set {} or --secret to its secret",
-            cli::LEASE_SECRET
+            lease_secret::VARIABLE
         );
     }
     error.into()

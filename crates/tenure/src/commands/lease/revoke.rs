@@ -12,13 +12,14 @@ use super::{distinct, not_found};
 use crate::{
     cli,
     exit::Failure,
+    lease_secret,
     print::{Format, Out, shown},
     view,
 };
 
 pub async fn revoke(client: &Client, args: cli::Revoke, out: &mut Out) -> Result<()> {
     let cli::Revoke { ids, holder, reason, release, secret } = args;
-    let client = &secret.holder(client);
+    let client = &lease_secret::holder(client, secret.secret);
     let ids = match &holder {
         Some(holder) => held_by(client, holder).await?,
         None => distinct(&ids),

@@ -123,12 +123,13 @@ mod tests {
             ..Lease::default()
         };
         let active = Lease { claims: claim(0), ..lease(State::Active, 7199, "orders-api@node-3") };
-        let pending = Lease { claims: claim(1), ..lease(State::Pending, 9000, "orders-api@node-4") };
+        let pending =
+            Lease { claims: claim(1), waiting: true, ..lease(State::Pending, 9000, "orders-api@node-4") };
         let late = Lease { late_ms: 3700, grace_ms: 30_000, ..lease(State::Late, 0, "sensor-17@site-9") };
         for (lease, text) in [
-            (active, "694d81b2a1c3f05e|active|7.1s|10s|orders-api@node-3|locks/nightly|2"),
-            (pending, "694d81b2a1c3f05e|pending|9.0s|10s|orders-api@node-4|locks/nightly 2nd|2"),
-            (late, "694d81b2a1c3f05e|late|-3s/30s|10s|sensor-17@site-9|-|2"),
+            (active, "694d81b2a1c3f05e|active|7.1s|10s|orders-api@node-3|locks/nightly|2|-"),
+            (pending, "694d81b2a1c3f05e|pending|9.0s|10s|orders-api@node-4|locks/nightly 2nd|2|yes"),
+            (late, "694d81b2a1c3f05e|late|-3s/30s|10s|sensor-17@site-9|-|2|-"),
         ] {
             assert_eq!(row(&lease).join("|"), text);
         }

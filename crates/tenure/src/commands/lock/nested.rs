@@ -9,9 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use tenure_client::{Client, ClientError, LeaseId, Lock, claim_key};
+use tenure_client::{Client, ClientError, LeaseId, Lock, claim_key, leases::ListRequest};
 
-use crate::cli::LEASE_SECRET;
+use crate::{cli::Protection, lease_secret, print};
 
 const TOKEN: &str = "TENURE_TOKEN";
 const LEASE: &str = "TENURE_LEASE";
@@ -30,13 +30,31 @@ pub fn environment(name: &[u8], lock: &Lock) -> Vec<(&'static str, OsString)> {
         (LEASE, lease.to_string().into()),
         (OUTER_LOCKS, outer.join(",").into()),
     ];
-    variables.extend(lock.session().secret().map(|secret| (LEASE_SECRET, secret.into())));
+    variables.extend(lock.session().secret().map(|secret| (lease_secret::VARIABLE, secret.into())));
     variables
 }
 
-/// The client with the secret of the locks further out. New locks get the same, so that one variable is enough for all.
-pub fn with_secret(client: &Client) -> Client {
-    client.with_lease_secret(&env::var(LEASE_SECRET).unwrap_or_default())
+/// A lock that is re-entered has the lease of the outer one, whatever this command asks for.
+pub async fn warn_unless_protected(
+    client: &Client,
+    id: LeaseId,
+    asked: Protection,
+) -> Result<(), ClientError> {
+    if !asked.holder_only && !asked.reserved {
+        return Ok(());
+    }
+    for lease in client.list_leases(ListRequest { ids: vec![id.0], ..ListRequest::default() }).await?.leases {
+        let missing = [
+            ("--holder-only", asked.holder_only && !lease.holder_only),
+            ("--reserved", asked.reserved && lease.reserved_for.is_empty()),
+        ];
+        for (flag, _) in missing.iter().filter(|(_, is_missing)| *is_missing) {
+            print::warn(&format!(
+                "{flag} has no effect, because the outer command holds the lock without it"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The lease and token with which an outer `lock run` holds this lock.

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use tenure_client::Client;
 
 use super::{
-    hold, nested,
+    hold,
     wait::{Kind, Waiter},
 };
-use crate::{child::Signals, cli, exit};
+use crate::{child::Signals, cli, exit, lease_secret};
 
 /// Without a command, holds the lock until a signal.
 pub async fn run(
@@ -21,7 +21,8 @@ pub async fn run(
     command: Vec<OsString>,
 ) -> Result<()> {
     let mut signals = Signals::catch()?;
-    let client = nested::with_secret(client);
+    // New locks get the secret of those further out, so that one variable is enough for all.
+    let client = lease_secret::holder(client, None);
     let mut waiter = Waiter::new(&client, &name, kind, hold);
     let acquired = tokio::select! {
         acquired = waiter.acquire() => acquired,

@@ -40,6 +40,7 @@ pub struct Waiter<'a> {
     holder: String,
     /// The options of its own sessions.
     options: SessionOptions,
+    protection: cli::Protection,
     wait: Option<Duration>,
     /// The last session that this process has opened. Never that of an outer `lock run`.
     session: Option<Session>,
@@ -69,6 +70,7 @@ impl<'a> Waiter<'a> {
             kind,
             holder,
             options,
+            protection,
             wait,
             session: None,
             trouble: None,
@@ -175,6 +177,7 @@ impl<'a> Waiter<'a> {
         let session = self.client.session(self.holder.clone()).resume(lease).await?;
         let request = self.request(&session);
         session.detach();
+        nested::warn_unless_protected(self.client, lease, self.protection).await?;
         request.inherit(token).await
     }
 

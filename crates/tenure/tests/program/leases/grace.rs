@@ -18,15 +18,20 @@ fn keepalive_gets_a_late_lease_back_without_its_locks() {
     let id = grant(&server, &["3s", "--grace=1h", "--on=a"]);
     server.done(&["put", "k", "kept", "--lease", &id]);
     let next = grant(&server, &["1h", "--on=a"]);
+    grant(&server, &["--parent", &id, "--on=of-child"]);
     let mut holder = proxy.spawn(&["lease", "keepalive", &id, "--through-grace"]);
     holder.stdout.line();
     proxy.set_reachable(false);
     holder.stderr.wait_for("lost: no renewal was answered in time");
     wait_for("it is late", || server.json(&["lease", "get", &id])["state"] == "late");
 
+    // Renewals can live with this, but it is longer than a quick attempt waits.
+    proxy.delay_answers(Duration::from_millis(450));
     proxy.set_reachable(true);
     holder.stderr.wait_for("is back with its keys, but without its locks");
+    proxy.delay_answers(Duration::ZERO);
     assert_eq!(server.json(&["lock", "who", "a"])[0]["id"], next);
+    assert_eq!(server.fails(&["lock", "who", "of-child"]).0, 3);
     assert_eq!(server.done(&["get", "k", "--value-only"]), "kept\n");
     let count = holder.stdout.text().lines().count();
     wait_for("the renewals continue", || holder.stdout.text().lines().count() > count + 1);

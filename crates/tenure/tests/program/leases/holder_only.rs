@@ -108,6 +108,20 @@ fn a_nested_command_inherits_the_secret() {
 }
 
 #[test]
+fn options_and_secrets_without_an_effect_are_reported() {
+    let server = Server::start();
+    assert!(server.fails(&["lease", "grant", "1h", SECRET]).1.contains("--secret needs --holder-only"));
+    let inner = [TENURE, "--endpoints", &server.endpoint, "lock", "run", "a", "--holder-only", "--", "true"];
+    let mut outer = server.command(&[&["lock", "run", "a", "--"], &inner[..]].concat());
+    let (code, _, said) = run(outer.env("TENURE_LEASE_SECRET", "short"));
+    assert_eq!(code, Some(0), "{said}");
+    assert!(
+        said.contains("TENURE_LEASE_SECRET is ignored") && said.contains("--holder-only has no effect"),
+        "{said}"
+    );
+}
+
+#[test]
 fn reserved_holders_need_authentication() {
     let server = Server::start_with(&["--bcrypt-cost=4"]);
     for command in HOLDERS.iter().filter(|_| !is_secured()) {

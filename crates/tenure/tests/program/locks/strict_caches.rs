@@ -8,7 +8,9 @@ use tenure_client::{
     leases::{Lease, ListRequest},
 };
 
-use crate::harness::{Cluster, Endpoints, Proxy, Server, block_on, eventually, in_time};
+use crate::harness::{
+    Cluster, Endpoints, Proxy, SMALL_QUOTA, Server, block_on, eventually, fill_store, free_store, in_time,
+};
 
 const PREFIX: &str = "k/";
 const KEY: &str = "k/1";
@@ -189,4 +191,45 @@ fn prefixes_are_allowed_listed_and_disallowed() {
 
     let older = Server::start_open(&["--announce-oldest-format"]);
     assert!(older.fails(&["cache", "allow", PREFIX]).1.contains("older version"));
+}
+
+#[test]
+fn on_a_full_store_a_cache_opens_without_a_lease_and_gets_one_later() {
+    let server = Server::start_with(&[SMALL_QUOTA]);
+    server.done(&["cache", "allow", PREFIX]);
+    server.done(&["put", KEY, "old"]);
+    fill_store(&server);
+    block_on(async {
+        let client = server.client();
+        let cache = open(&client).await;
+        assert_eq!((value(&cache).await.as_str(), leases(&client, false).await.len()), ("old", 0));
+        free_store(&server);
+        eventually("the cache has a lease", async || leases(&client, false).await.pop()).await;
+        put(&client, "new").await;
+        assert_eq!(value(&cache).await, "new");
+    });
+}
+
+#[test]
+fn without_a_lease_a_cache_does_not_answer_from_data_that_was_replaced() {
+    let mut server = Server::start_open(&[]);
+    server.done(&["cache", "allow", PREFIX]);
+    server.done(&["put", KEY, "old"]);
+    let proxy = Proxy::to(&server.endpoint);
+    block_on(async {
+        let cache = open(&proxy.client()).await;
+        proxy.set_reachable(false);
+        server.kill();
+        std::fs::remove_dir_all(server.data_dir()).expect("it exists");
+        server.restart();
+        // The cluster has the same ID, and a higher revision than the copy.
+        for _ in 0..5 {
+            server.done(&["put", "other", "v"]);
+        }
+        proxy.set_reachable(true);
+        eventually("the key is gone", async || {
+            cache.get(KEY).await.is_ok_and(|answer| answer.value.is_none())
+        })
+        .await;
+    });
 }

@@ -1,0 +1,33 @@
+//! The secret of holder-only leases, from a flag or from the environment.
+
+use std::{env, ops::RangeInclusive};
+
+use tenure_client::Client;
+
+use crate::print;
+
+pub const VARIABLE: &str = "TENURE_LEASE_SECRET";
+
+/// What servers accept.
+const BYTES: RangeInclusive<usize> = 16..=256;
+
+pub fn parse(text: &str) -> Result<String, String> {
+    if BYTES.contains(&text.len()) {
+        Ok(text.to_owned())
+    } else {
+        Err(format!("must have {} to {} bytes", BYTES.start(), BYTES.end()))
+    }
+}
+
+/// The value of the flag, or else of the variable. An invalid variable must not stop commands that need no secret.
+pub fn or_variable(flag: Option<String>) -> Option<String> {
+    flag.or_else(|| {
+        let text = env::var(VARIABLE).ok().filter(|text| !text.is_empty())?;
+        parse(&text).inspect_err(|why| print::warn(&format!("{VARIABLE} is ignored, because it {why}"))).ok()
+    })
+}
+
+/// The client that uses the secret of the flag or the variable.
+pub fn holder(client: &Client, flag: Option<String>) -> Client {
+    client.with_lease_secret(&or_variable(flag).unwrap_or_default())
+}
