@@ -1,10 +1,15 @@
 //! A prefix that allows strict caches, and sets of such prefixes.
 
+use alloc::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::State;
 use crate::ids::{Nanos, Revision};
 use crate::key::KeyRange;
+
+/// The longest TTL of a cache, and so the longest delay of a write. It is below the usual timeout of clients.
+pub const TTL_MAX: Nanos = Nanos::from_secs(4);
 
 /// A prefix that allows strict caches, or did until a moment ago.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,5 +53,20 @@ impl PrefixSet {
         for (place, prefix) in prefixes.iter().enumerate() {
             self.0 |= u128::from(is_wanted(prefix)) << place;
         }
+    }
+}
+
+/// What the current entry does to the prefixes.
+#[derive(Default)]
+pub(crate) struct PrefixChanges {
+    /// The prefixes for whose caches the response must wait.
+    pub(crate) awaited: PrefixSet,
+    /// All prefixes, once the entry has changed one.
+    pub(crate) changed: Option<Arc<[CachePrefix]>>,
+}
+
+impl PrefixChanges {
+    pub(crate) fn change(&mut self, prefixes: &Arc<[CachePrefix]>, place: usize) -> &mut CachePrefix {
+        &mut Arc::make_mut(self.changed.get_or_insert_with(|| Arc::clone(prefixes)))[place]
     }
 }

@@ -17,10 +17,8 @@ use crate::ids::{LeaseId, Nanos};
 use crate::refusal::Refusal;
 use crate::write::Draft;
 
-pub use crate::cache_prefix::{CachePrefix, PrefixSet};
+pub use crate::cache_prefix::{CachePrefix, PrefixSet, TTL_MAX};
 
-/// The longest TTL of a cache, and so the longest delay of a write. It is below the usual timeout of clients.
-pub const TTL_MAX: Nanos = Nanos::from_secs(4);
 /// Each write compares its keys with all prefixes, and each checkpoint has them all.
 pub const PREFIXES_MAX: usize = 100;
 pub const PREFIX_BYTES_MAX: usize = 256;
@@ -30,21 +28,6 @@ pub const CACHES_PER_PREFIX_MAX: usize = 1_000;
 pub const CACHES_MAX: usize = 10_000;
 
 const _: () = assert!(PREFIXES_MAX <= u128::BITS as usize);
-
-/// What the current entry does to the prefixes.
-#[derive(Default)]
-pub(crate) struct PrefixChanges {
-    /// The prefixes for whose caches the response must wait.
-    awaited: PrefixSet,
-    /// All prefixes, once the entry has changed one.
-    changed: Option<Arc<[CachePrefix]>>,
-}
-
-impl PrefixChanges {
-    fn change(&mut self, prefixes: &Arc<[CachePrefix]>, place: usize) -> &mut CachePrefix {
-        &mut Arc::make_mut(self.changed.get_or_insert_with(|| Arc::clone(prefixes)))[place]
-    }
-}
 
 impl Meta {
     /// For a cluster that continues from a backup or from one member. It does not know all caches, so writes wait as if each prefix had one.

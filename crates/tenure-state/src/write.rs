@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::State;
 use crate::applied::{Change, DeleteReply, EndedLease};
-use crate::caches::PrefixChanges;
+use crate::cache_prefix::PrefixChanges;
 use crate::command::{DeleteRange, Put, PutLease};
 use crate::effort::{self, Effort};
 use crate::ids::{LeaseId, Revision, RevisionAt};

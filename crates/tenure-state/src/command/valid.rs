@@ -12,7 +12,7 @@ use core::ops::Deref;
 use thiserror::Error;
 
 use super::{Command, LeaseTerms, NewLease, Put, Renewal, Txn, Write};
-use crate::caches;
+use crate::cache_prefix;
 use crate::claim::claim_key;
 use crate::ids::{LeaseId, Nanos};
 
@@ -128,7 +128,7 @@ impl NewLease {
 
     fn suits_cache(&self) -> bool {
         let (terms, details) = (&self.terms, self.terms.details());
-        terms.ttl <= caches::TTL_MAX
+        terms.ttl <= cache_prefix::TTL_MAX
             && details.is_holder_only()
             && terms.parent.is_none()
             && details.resource.is_empty()

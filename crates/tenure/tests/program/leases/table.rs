@@ -225,15 +225,15 @@ fn a_lease_that_is_given_twice_is_found_once() {
 #[test]
 fn leases_that_wait_for_a_lock_are_marked_and_can_be_listed_alone() {
     let server = Server::start();
-    grant(&server, &["1h", "--on=a", "--id=1f"]);
+    grant(&server, &["1h", "--on=a", "--id=2001f"]);
     let _waiter = server.spawn(&["lock", "run", "a", "--holder=second", "--ttl=1h", "--", "true"]);
     let waiting = wait_for("it waits", || server.json(&["lease", "ls", "--waiting"]).get(0).cloned());
     assert!(waiting["holder"] == "second" && waiting["state"] == "active" && waiting["waiting"] == true);
     let table = server.done(&["lease", "ls", "--on=a"]);
     let column: Vec<_> = table.lines().filter_map(|line| line.rsplit(' ').next()).collect();
     assert_eq!(column, ["WAITING", "-", "yes"]);
-    for id in ["1f", "a/1f"] {
-        assert_eq!(server.json(&["lease", "get", id])["id"], "000000000000001f");
+    for id in ["2001f", "a/2001f"] {
+        assert_eq!(server.json(&["lease", "get", id])["id"], "000000000002001f");
     }
 
     let agent = Agent::start(&server.admin(), &[]);
