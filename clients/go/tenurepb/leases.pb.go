@@ -1521,7 +1521,10 @@ type BreakRequest struct {
 	// The fencing token. A later claim of the same lease is not affected.
 	Token int64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	// At most 256 bytes.
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// If set, the same revision writes the reason to the key `RESOURCE\0broken TOKEN`, on this lease. That is where the holder looks for it.
+	// It needs the permissions and the space of a put.
+	ReasonLease   int64 `protobuf:"varint,5,opt,name=reason_lease,json=reasonLease,proto3" json:"reason_lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1582,6 +1585,13 @@ func (x *BreakRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *BreakRequest) GetReasonLease() int64 {
+	if x != nil {
+		return x.ReasonLease
+	}
+	return 0
 }
 
 type BreakResponse struct {
@@ -2846,12 +2856,13 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06secret\x18\x04 \x01(\tR\x06secret\"`\n" +
 	"\x0eRevokeResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x1b\n" +
-	"\tnot_found\x18\x02 \x03(\x03R\bnotFound\"n\n" +
+	"\tnot_found\x18\x02 \x03(\x03R\bnotFound\"\x91\x01\n" +
 	"\fBreakRequest\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x03R\x05token\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"Z\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12!\n" +
+	"\freason_lease\x18\x05 \x01(\x03R\vreasonLease\"Z\n" +
 	"\rBreakResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x16\n" +
 	"\x06broken\x18\x02 \x01(\bR\x06broken\"\xfe\x02\n" +

@@ -48,6 +48,7 @@ api DELETE /api/v1/config/shop/overrides/workers
 api GET /api/v1/config
 api GET '/api/v1/config/shop?consistent=true'
 api GET /api/v1/config/shop/history
+api GET /api/v1/config/shop/expired # new
 api GET '/v1/kv/config/shop/?recurse&consistent'
 api GET '/v1/kv/config/shop/?keys&consistent'
 api DELETE /api/v1/config/shop

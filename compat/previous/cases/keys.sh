@@ -44,3 +44,6 @@ tenure lease revoke 0xff # fails
 tenure lease explain 0xa1
 tenure lease ls --ended --holder ann
 tenure get a --endpoints "127.0.0.1:$PORT0" --command-timeout 1s # fails
+tenure cache allow flags/ # new
+tenure cache ls # new
+tenure cache disallow flags/ # new

@@ -8,6 +8,12 @@ gateway /tenure/v1/leases/listqueues '{}'
 first 1 gateway /tenure/v1/leases/watch '{}'
 gateway /tenure/v1/leases/revoke '{"ids":[1,9],"reason":"done"}'
 gateway /tenure/v1/leases/list '{"ended":true}'
+gateway /tenure/v1/caches/allow '{"prefix":"Yy8="}' # new
+gateway /tenure/v1/caches/listprefixes '{}' # new
+gateway /tenure/v1/caches/confirm '{"id":9,"secret":"0123456789abcdef","revision":1}' # new
+gateway /tenure/v1/caches/disallow '{"prefix":"Yy8="}' # new
+gateway /tenure/v1/leases/break '{"resource":"YQ==","lease":9,"token":1}' # new
+gateway /tenure/v1/leases/grantholderonly '{"leases":[{"id":9,"ttl_ms":3600000,"holder_only":true}]}' # new
 http "$PORT1" GET /health
 http "$PORT1" GET '/livez?verbose'
 http "$PORT1" GET '/readyz?verbose'

@@ -326,7 +326,13 @@ fn strict_writes(state: &State) -> Vec<Write> {
     // The claim follows one or two puts.
     let break_claim = |later| {
         let token = Revision(state.revision().0 + later);
-        Write::Break(Break { resource: "r".into(), lease: LeaseId(0x7e57), token, reason: "stuck".into() })
+        Write::Break(Break {
+            resource: "r".into(),
+            lease: LeaseId(0x7e57),
+            token,
+            reason: "stuck".into(),
+            reason_lease: LeaseId::NONE,
+        })
     };
     vec![
         allow(true),

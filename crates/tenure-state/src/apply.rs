@@ -256,7 +256,7 @@ impl State {
             Write::Release { ids, reason, renewal_ids } => {
                 return self.begin_revoke_all(ids, self.cause_of_release(ids, reason, renewal_ids), draft);
             }
-            Write::Break(claim) => self.apply_break(claim, user.map(|name| &**name), draft),
+            Write::Break(claim) => self.apply_break(claim, user.map(|name| &**name), draft)?,
             Write::AllowCaches { prefix, is_allowed: true } => {
                 self.allow_caches(prefix)?;
                 Reply::AllowCaches { revision: draft.revision() }
@@ -387,17 +387,27 @@ impl State {
         if is_holder { EndCause::Released { reason } } else { EndCause::Revoked { reason } }
     }
 
-    fn apply_break(&mut self, claim: &Break, user: Option<&str>, draft: &mut Draft) -> Reply {
-        let Break { resource, lease, token, reason } = claim;
+    fn apply_break(
+        &mut self,
+        claim: &Break,
+        user: Option<&str>,
+        draft: &mut Draft,
+    ) -> Result<Reply, Refusal> {
+        let Break { resource, lease, token, reason, reason_lease } = claim;
         let record = self.key(&claim_key(resource, *lease)).filter(|record| record.create == *token).cloned();
         if let Some(record) = &record {
+            // A refusal must come before the first change.
+            self.leases.check_attach(*reason_lease)?;
             self.delete(record, draft);
+            if let Some(notice) = claim.notice() {
+                self.put(&notice, draft)?;
+            }
             // A copy, because the resource would keep the whole entry in memory.
             let (resource, by) = (Bytes::copy_from_slice(resource), user.unwrap_or_default().into());
             let broken = Broken { resource, token: *token, reason: reason.clone(), by, at: self.clock() };
             draft.changes.extend(self.leases.note_broken(record.lease, broken).map(Change::Lease));
         }
-        Reply::Break { is_broken: record.is_some(), revision: draft.revision() }
+        Ok(Reply::Break { is_broken: record.is_some(), revision: draft.revision() })
     }
 
     /// Ends leases with their descendants in one revision.

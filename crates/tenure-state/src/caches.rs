@@ -65,7 +65,10 @@ impl State {
         let mut add_key = |key: &[u8]| named.add(prefixes, |prefix| key.starts_with(&prefix.prefix));
         match write {
             Write::Put(put) => add_key(&put.key),
-            Write::Break(broken) => add_key(&claim_key(&broken.resource, broken.lease)),
+            Write::Break(broken) => {
+                add_key(&claim_key(&broken.resource, broken.lease));
+                broken.notice().iter().for_each(|put| add_key(&put.key));
+            }
             Write::GrantAll(leases) => {
                 for lease in leases {
                     let resource = &lease.terms.details().resource;

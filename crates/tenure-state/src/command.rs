@@ -486,3 +486,15 @@ impl MemberChange {
         }
     }
 }
+
+impl Break {
+    /// The write that tells the holder the reason.
+    pub fn notice(&self) -> Option<Put> {
+        (!self.reason_lease.is_none()).then(|| Put {
+            key: [&self.resource, alloc::format!("\0broken {}", self.token.0).as_bytes()].concat().into(),
+            value: Some(self.reason.clone().into()),
+            lease: PutLease::Set(self.reason_lease),
+            prev: false,
+        })
+    }
+}

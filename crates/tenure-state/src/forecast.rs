@@ -80,7 +80,10 @@ impl Forecast {
             }
             Write::Revoke { id } => self.doubted.extend([id]),
             Write::RevokeAll { ids, .. } | Write::Release { ids, .. } => self.doubted.extend(ids),
-            Write::Break(broken) => self.add_key(&claim_key(&broken.resource, broken.lease)),
+            Write::Break(broken) => {
+                self.add_key(&claim_key(&broken.resource, broken.lease));
+                broken.notice().iter().for_each(|put| self.add_key(&put.key));
+            }
             // It ends only the leases of caches, which have no forecast.
             Write::AllowCaches { .. }
             | Write::Compact { .. }

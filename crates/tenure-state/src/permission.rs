@@ -96,7 +96,8 @@ fn needs(state: &State, write: &Write) -> Vec<Need> {
             needs.extend(ids.iter().copied().map(Need::Tree))
         }
         Write::Break(broken) => {
-            needs.push(Need::Write(KeyRange::One(claim_key(&broken.resource, broken.lease))))
+            needs.push(Need::Write(KeyRange::One(claim_key(&broken.resource, broken.lease))));
+            broken.notice().iter().for_each(|put| add_put(put, &mut needs));
         }
         Write::AllowCaches { prefix, is_allowed: _ } => {
             needs.push(Need::Write(KeyRange::prefix(prefix.clone())))

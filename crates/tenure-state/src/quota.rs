@@ -178,6 +178,7 @@ pub fn cost(write: &Write) -> u64 {
     match write {
         Write::Put(put) => put_bytes(put.key.len(), put.value.as_ref().map_or(0, |value| value.len())),
         Write::Txn(txn) => txn_cost(txn),
+        Write::Break(claim) => claim.notice().map_or(0, |put| put_bytes(put.key.len(), claim.reason.len())),
         Write::Grant(terms) => lease_bytes(terms),
         Write::GrantAll(leases) => leases.iter().map(|lease| new_lease_bytes(lease)).sum(),
         Write::Auth(change) => auth_bytes(change),
@@ -188,7 +189,6 @@ pub fn cost(write: &Write) -> u64 {
         | Write::RevokeAll { .. }
         | Write::Release { .. }
         // The note about a broken claim replaces the last one, and the prefixes are few.
-        | Write::Break(_)
         | Write::AllowCaches { .. }
         | Write::Alarm { .. }
         | Write::Member(_) => 0,

@@ -9,7 +9,7 @@ use crate::{
     channel::{Client, Repeat},
     claim_key::{claim_key, deletion},
     error::ClientError,
-    kv::{Compare, Get, Put, Txn},
+    kv::{Get, Put},
     lease::LeaseId,
     leases::{NewLease, leases},
 };
@@ -17,7 +17,7 @@ use crate::{
 /// How long a reason is kept. It has a lease of its own: on the holder's lease, it would change which permissions a renewal needs.
 const REASON_TTL_MS: u64 = 60_000;
 
-/// How much of a reason the lease table keeps.
+/// The lease table keeps no longer reason.
 const REASON_BYTES_MAX: usize = 256;
 
 /// The result of [`Client::break_lock`].
@@ -30,7 +30,7 @@ pub struct BrokenLock {
 
 impl Client {
     /// Takes a lock from the holder with this lease and token; see [`Client::lock_queue`]. The holder keeps its lease and its other locks.
-    /// `reason` may be empty. The lease remembers it in [`Lease::broken`](crate::leases::Lease::broken).
+    /// `reason` may be empty. If it has at most 256 bytes, the lease remembers it in [`Lease::broken`](crate::leases::Lease::broken).
     ///
     /// Returns `None` if this claim no longer exists. A later holder is never affected.
     pub async fn break_lock(
@@ -44,45 +44,48 @@ impl Client {
         if token <= 0 {
             return Ok(None);
         }
-        let key = claim_key(lock, lease);
-        // First, so that a holder that notices the deletion finds the reason.
-        let reason_error = match self.leave_reason(&key, token, key_of_reason(lock, token), reason).await {
-            Err(error) if matches!(error.code(), Some(Code::ResourceExhausted | Code::PermissionDenied)) => {
-                Some(error)
+        let resource = Bytes::copy_from_slice(lock);
+        let request =
+            BreakRequest { resource, lease: lease.0, token, reason: reason.to_owned(), reason_lease: 0 };
+        let mut reason_error = None;
+        if !reason.is_empty() {
+            match self.break_and_tell(request.clone()).await {
+                Err(error)
+                    if matches!(error.code(), Some(Code::ResourceExhausted | Code::PermissionDenied)) =>
+                {
+                    reason_error = Some(error);
+                }
+                is_broken => return Ok(is_broken?.then_some(BrokenLock { reason_error })),
             }
-            stored => stored.map(|()| None)?,
-        };
-        let fitting = reason.char_indices().take_while(|(at, char)| at + char.len_utf8() <= REASON_BYTES_MAX);
-        let reason = fitting.map(|(_, char)| char).collect();
-        let request = BreakRequest { resource: Bytes::copy_from_slice(lock), lease: lease.0, token, reason };
-        let answer = self.unary(Repeat::Never, |channel| {
-            let request = request.clone();
-            async move { leases(channel).r#break(request).await }
-        });
-        let is_broken = match answer.await {
-            Err(error) if error.needs_upgrade() => self.txn(deletion(key, token)).await?.succeeded,
-            answer => answer?.broken,
-        };
-        Ok(is_broken.then_some(BrokenLock { reason_error }))
+        }
+        Ok(self.send_break(request).await?.then_some(BrokenLock { reason_error }))
     }
 
-    /// Stores the reason in a key, where holders on any server look for it, if the claim exists.
-    async fn leave_reason(
-        &self,
-        claim: &Bytes,
-        token: i64,
-        key: Bytes,
-        reason: &str,
-    ) -> Result<(), ClientError> {
-        if reason.is_empty() {
-            return Ok(());
-        }
+    async fn break_and_tell(&self, request: BreakRequest) -> Result<bool, ClientError> {
         let holder = "reason of a broken lock".to_owned();
         let lease = NewLease { ttl_ms: REASON_TTL_MS, holder, forget: true, ..NewLease::default() };
-        let put = Put::new(key, reason.to_owned()).lease(self.grant_anywhere(lease).await?);
-        self.txn(Txn::new().when(Compare::create_revision(claim.clone()).equal(token)).then(put))
-            .await
-            .map(drop)
+        let reason_lease = self.grant_anywhere(lease).await?.0;
+        self.send_break(BreakRequest { reason_lease, ..request }).await
+    }
+
+    /// Uses one revision, so that a holder that notices the deletion finds the reason. Returns whether the claim existed.
+    async fn send_break(&self, request: BreakRequest) -> Result<bool, ClientError> {
+        if request.reason.len() <= REASON_BYTES_MAX {
+            let send = |channel| {
+                let request = request.clone();
+                async move { leases(channel).r#break(request).await }
+            };
+            match self.unary(Repeat::Never, send).await {
+                Err(error) if error.needs_upgrade() => {}
+                answer => return Ok(answer?.broken),
+            }
+        }
+        let BreakRequest { resource, lease, token, reason, reason_lease } = request;
+        let mut txn = deletion(claim_key(&resource, LeaseId(lease)), token);
+        if reason_lease != 0 {
+            txn = txn.then(Put::new(key_of_reason(&resource, token), reason).lease(LeaseId(reason_lease)));
+        }
+        Ok(self.txn(txn).await?.succeeded)
     }
 
     /// The reason with which a lock was taken from the holder of this token. It is kept for a minute.

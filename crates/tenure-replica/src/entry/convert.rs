@@ -135,14 +135,28 @@ pub(super) fn revoke_from_log(revoke: log::RevokeAll, is_release: bool) -> (Writ
 }
 
 pub(super) fn break_to_log(claim: &Break, stamp: Stamp) -> log::Break {
-    let Break { resource, lease, token, reason } = claim.clone();
-    log::Break { term: stamp.term, clock: stamp.clock.0, resource, lease: lease.0, token: token.0, reason }
+    let Break { resource, lease, token, reason, reason_lease } = claim.clone();
+    log::Break {
+        term: stamp.term,
+        clock: stamp.clock.0,
+        resource,
+        lease: lease.0,
+        token: token.0,
+        reason,
+        reason_lease: reason_lease.0,
+    }
 }
 
 pub(super) fn break_from_log(claim: log::Break) -> (Break, Stamp) {
-    let log::Break { term, clock, resource, lease, token, reason } = claim;
+    let log::Break { term, clock, resource, lease, token, reason, reason_lease } = claim;
     (
-        Break { resource, lease: LeaseId(lease), token: Revision(token), reason },
+        Break {
+            resource,
+            lease: LeaseId(lease),
+            token: Revision(token),
+            reason,
+            reason_lease: LeaseId(reason_lease),
+        },
         Stamp { term, clock: Nanos(clock) },
     )
 }

@@ -228,7 +228,13 @@ fn write() -> impl Strategy<Value = Write> {
             renewal_ids
         }),
         (bytes(), any::<[i64; 2]>(), any::<String>()).prop_map(|(resource, [lease, token], reason)| {
-            Write::Break(Break { resource, lease: LeaseId(lease), token: Revision(token), reason })
+            Write::Break(Break {
+                resource,
+                lease: LeaseId(lease),
+                token: Revision(token),
+                reason,
+                reason_lease: LeaseId(token),
+            })
         }),
         (bytes(), any::<bool>()).prop_map(|(prefix, is_allowed)| Write::AllowCaches { prefix, is_allowed }),
         (action, any::<u64>(), alarm).prop_map(|(action, member, alarm)| Write::Alarm {

@@ -161,6 +161,8 @@ pub struct Break {
     pub token: Revision,
     /// Only for people.
     pub reason: String,
+    /// The lease for the key that tells the holder the reason. Without one, there is no such key.
+    pub reason_lease: LeaseId,
 }
 
 /// A claim that somebody has taken from its lease.

@@ -188,8 +188,13 @@ fn a_write_waits_for_the_prefixes_that_it_changes_or_names() {
     let not_taken = Txn { failure: vec![Op::Txn(nested.into())], ..Txn::default() };
     let read = Txn { success: vec![Op::Range(Range::plain(KeyRange::One("c/k".into())))], ..Txn::default() };
     let grant = || Write::grant_all(vec![claiming(1, "c/lock")]);
-    let no_claim =
-        Break { resource: "c".into(), lease: LeaseId(9), token: Revision(1), reason: String::new() };
+    let no_claim = Break {
+        resource: "c".into(),
+        lease: LeaseId(9),
+        token: Revision(1),
+        reason: String::new(),
+        reason_lease: LeaseId::NONE,
+    };
     let all = &["a/", "a/b/", "c/"];
     // The last column has the revisions of the last changes of the prefixes.
     let cases: [(Write, &[&str], [i64; 3]); 15] = [

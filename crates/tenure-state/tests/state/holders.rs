@@ -17,6 +17,7 @@ fn break_claim(token: i64) -> Write {
         lease: LeaseId(1),
         token: Revision(token),
         reason: "stuck".into(),
+        reason_lease: LeaseId::NONE,
     })
 }
 

@@ -755,7 +755,7 @@ fn write() -> impl Strategy<Value = Write> {
         2 => (vec(lease_id(), 0..3), btree_set(renewal_id(), 0..4))
             .prop_map(|(ids, known)| Write::Release { ids, reason: "done".into(), renewal_ids: known.into_iter().collect() }),
         2 => (select(RESOURCES.to_vec()), lease_id(), prop_oneof![Just(0), 2..9_i64]).prop_map(|(resource, lease, token)| {
-            Write::Break(Break { resource: resource.into(), lease, token: Revision(token), reason: "stuck".into() })
+            Write::Break(Break { resource: resource.into(), lease, token: Revision(token), reason: "stuck".into(), reason_lease: LeaseId::NONE })
         }),
         1 => (vec(lease_id(), 0..4), select(vec!["", "deploy"]))
             .prop_map(|(ids, reason)| Write::RevokeAll { ids, reason: reason.to_string() }),

@@ -274,16 +274,18 @@ class RevokeResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., not_found: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class BreakRequest(_message.Message):
-    __slots__ = ("resource", "lease", "token", "reason")
+    __slots__ = ("resource", "lease", "token", "reason", "reason_lease")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    REASON_LEASE_FIELD_NUMBER: _ClassVar[int]
     resource: bytes
     lease: int
     token: int
     reason: str
-    def __init__(self, resource: _Optional[bytes] = ..., lease: _Optional[int] = ..., token: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    reason_lease: int
+    def __init__(self, resource: _Optional[bytes] = ..., lease: _Optional[int] = ..., token: _Optional[int] = ..., reason: _Optional[str] = ..., reason_lease: _Optional[int] = ...) -> None: ...
 
 class BreakResponse(_message.Message):
     __slots__ = ("header", "broken")

@@ -116,6 +116,7 @@ fn the_writes_of_the_format_are_refused_until_all_members_know_it() {
             lease: LeaseId(2),
             token: Revision(2),
             reason: String::new(),
+            reason_lease: LeaseId::NONE,
         }),
         Write::Release { ids: vec![LeaseId(2)], reason: String::new(), renewal_ids: vec![LeaseId(-2)] },
     ];

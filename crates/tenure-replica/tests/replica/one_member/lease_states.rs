@@ -343,7 +343,13 @@ fn a_claim_waits_for_the_rw_mutex_of_etcd_but_not_for_locks_with_longer_names() 
 #[test]
 fn an_ended_lease_is_found_by_the_lock_that_was_taken_from_it() {
     let mut member = queued(&["", ""]);
-    let claim = Break { resource: "x".into(), lease: LeaseId(1), token: Revision(2), reason: "stuck".into() };
+    let claim = Break {
+        resource: "x".into(),
+        lease: LeaseId(1),
+        token: Revision(2),
+        reason: "stuck".into(),
+        reason_lease: LeaseId::NONE,
+    };
     member.write(Write::Break(claim)).expect("it is allowed");
     assert_waiting(&mut member, &[]);
     member.revoke(&[1]);

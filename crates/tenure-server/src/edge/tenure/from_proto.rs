@@ -212,13 +212,19 @@ pub(super) fn revoke(request: pb::RevokeRequest) -> Result<Revocation, Status> {
 }
 
 pub(super) fn break_claim(request: pb::BreakRequest, request_bytes_max: usize) -> Result<Break, Status> {
-    let pb::BreakRequest { resource, lease, token, reason } = request;
+    let pb::BreakRequest { resource, lease, token, reason, reason_lease } = request;
     check_count(resource.len(), "bytes", request_bytes_max)?;
     check_text("reason", &reason).map_err(invalid)?;
     if resource.is_empty() || token <= 0 {
         return Err(invalid("resource and token are required".to_owned()));
     }
-    Ok(Break { resource, lease: LeaseId(lease), token: Revision(token), reason })
+    Ok(Break {
+        resource,
+        lease: LeaseId(lease),
+        token: Revision(token),
+        reason,
+        reason_lease: LeaseId(reason_lease),
+    })
 }
 
 pub(super) fn allow(request: pb::AllowRequest) -> Result<Bytes, Status> {

@@ -204,7 +204,8 @@ async fn grants_revocations_and_breaks_wait() {
         assert_eq!(revoked.is_ok(), exists);
     }
     let token = awaited(&served, "a claim", grant_one(&served, queuing(2, "c"))).await.claims[0].token;
-    let request = pb::BreakRequest { resource: "c".into(), lease: 2, token, reason: String::new() };
+    let request =
+        pb::BreakRequest { resource: "c".into(), lease: 2, token, reason: String::new(), reason_lease: 0 };
     awaited(&served, "Break", leases(&served).r#break(request)).await.expect("it is broken");
     awaited(&served, "Revoke", revoke(&served, vec![9], "")).await;
 }

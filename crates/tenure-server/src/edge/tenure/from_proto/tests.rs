@@ -282,7 +282,13 @@ fn secrets_and_caches_have_limits() {
 fn a_break_names_one_claim() {
     let with = |resource: &'static str, token, reason_len| {
         break_claim(
-            pb::BreakRequest { resource: resource.into(), lease: 7, token, reason: "r".repeat(reason_len) },
+            pb::BreakRequest {
+                resource: resource.into(),
+                lease: 7,
+                token,
+                reason: "r".repeat(reason_len),
+                reason_lease: 0,
+            },
             3,
         )
     };

@@ -234,7 +234,8 @@ async fn a_break_needs_write_permission_and_is_hidden_with_its_claim() {
     let bob = User::log_in(&served, "bob").await;
     root.grant(NewLease { resource: "c".into(), ..lease(1) }, &["a"]).await;
     let token = root.list(ListRequest::default()).await[0].claims[0].token;
-    let request = v1::BreakRequest { resource: "c".into(), lease: 1, token, reason: "why".into() };
+    let request =
+        v1::BreakRequest { resource: "c".into(), lease: 1, token, reason: "why".into(), reason_lease: 0 };
     check(bob.leases().r#break(request.clone()).await, Code::PermissionDenied, DENIED);
     assert!(root.leases().r#break(request).await.expect("root may").into_inner().broken);
     for (user, by) in [(&root, Some("root")), (&bob, Some("")), (&ann, None)] {

@@ -210,7 +210,7 @@ impl Model {
 
     /// Returns whether the claim existed.
     pub(super) fn break_claim(&mut self, claim: &Break, user: Option<&str>) -> bool {
-        let Break { resource, lease, token, reason } = claim.clone();
+        let Break { resource, lease, token, reason, .. } = claim.clone();
         let key = claim_of(lease, &resource);
         let Some(record) = self.now().get(&key).filter(|record| record.create == token).cloned() else {
             return false;
