@@ -18,7 +18,7 @@ fn of_denial(text: &str) -> Option<&'static str> {
     (Reason::quoted_in(text) == Some(Reason::PermissionDenied)).then_some(
         "`tenure user get NAME --detail` shows what a user may do, and the server's log shows which permission is missing. \
          `tenure role allow` grants what a service, set, job, lock or list needs. Compactions and changes to users, roles and members need the role root, \
-         and so do the reserved leases of other users. Renewing a holder-only lease needs its secret in TENURE_LEASE_SECRET",
+         and so do the reserved leases of other users",
     )
 }
 

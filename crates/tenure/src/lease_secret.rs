@@ -2,7 +2,10 @@
 
 use std::{env, ops::RangeInclusive};
 
-use tenure_client::Client;
+use tenure_client::{
+    Client, ClientError, LeaseId,
+    leases::{LEASES_PER_REQUEST_MAX, ListRequest},
+};
 
 use crate::print;
 
@@ -30,4 +33,15 @@ pub fn or_variable(flag: Option<String>) -> Option<String> {
 /// The client that uses the secret of the flag or the variable.
 pub fn holder(client: &Client, flag: Option<String>) -> Client {
     client.with_lease_secret(&or_variable(flag).unwrap_or_default())
+}
+
+/// What to do if a renewal of these leases has failed because of the secret. The server refuses that like a missing permission.
+pub async fn advice(client: &Client, ids: &[LeaseId], error: &ClientError) -> Option<String> {
+    if !error.is_permission_denied() {
+        return None;
+    }
+    let ids = ids.iter().take(LEASES_PER_REQUEST_MAX).map(|id| id.0).collect();
+    let page = client.list_leases(ListRequest { ids, ..ListRequest::default() }).await.ok()?;
+    let id = LeaseId(page.leases.iter().find(|lease| lease.holder_only)?.id);
+    Some(format!("lease {id} is holder-only; set {VARIABLE} to its secret"))
 }

@@ -101,20 +101,11 @@ async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<AnyGrant>, Vec<L
     Ok((renewed, missing))
 }
 
-/// The server refuses a missing secret like a missing permission.
 async fn with_cause(client: &Client, ids: &[LeaseId], error: ClientError) -> anyhow::Error {
-    let ids = ids.iter().take(LEASES_PER_REQUEST_MAX).map(|id| id.0).collect();
-    if error.is_permission_denied()
-        && let Ok(page) = client.list_leases(ListRequest { ids, ..ListRequest::default() }).await
-        && let Some(lease) = page.leases.iter().find(|lease| lease.holder_only)
-    {
-        let id = LeaseId(lease.id);
-        return anyhow!(
-            "permission denied: lease {id} is holder-only; set {} or --secret to its secret",
-            lease_secret::VARIABLE
-        );
+    match lease_secret::advice(client, ids, &error).await {
+        Some(advice) => anyhow!("permission denied: {advice}"),
+        None => error.into(),
     }
-    error.into()
 }
 
 /// JSON and YAML have an event for each lease, including missing ones. For tables, the error at the end lists them.

@@ -15,6 +15,7 @@ use crate::{
     commands::user_and_host,
     duration::show,
     exit::Failure,
+    lease_secret,
     print::{self, shown},
 };
 
@@ -174,7 +175,13 @@ impl<'a> Waiter<'a> {
 
     /// This process renews the lease too. So it knows when to stop its command, even if the outer process cannot reach it.
     async fn reenter(&self, lease: LeaseId, token: i64) -> Result<Lock, LockError> {
-        let session = self.client.session(self.holder.clone()).resume(lease).await?;
+        let resumed = self.client.session(self.holder.clone()).resume(lease).await;
+        if let Err(error) = &resumed
+            && let Some(advice) = lease_secret::advice(self.client, &[lease], error).await
+        {
+            print::warn(&advice);
+        }
+        let session = resumed?;
         let request = self.request(&session);
         session.detach();
         nested::warn_unless_protected(self.client, lease, self.protection).await?;
