@@ -19,14 +19,34 @@ import (
 
 type claim struct {
 	lease *Lease
+	// owner is the lease of the key: lease itself, or a child that exists only for this claim.
+	owner LeaseID
 	name  string
 	key   []byte
+	mode  mode
 	// token is the create revision of the key, or 0 while that is unknown.
 	token int64
+	// mayYield is set if the caller queues again when the holder has chosen a later claim as its successor.
+	mayYield bool
 }
 
-func newClaim(lease *Lease, name string) *claim {
-	return &claim{lease: lease, name: name, key: strconv.AppendInt([]byte(name+"/"), int64(lease.id), 16)}
+// mode says with whom a claim can hold a lock. Except for exclusive claims, it is the value of the key.
+type mode string
+
+const (
+	exclusive mode = ""
+	shared    mode = "\x00shared"
+	permitted mode = "\x00permitted"
+)
+
+var errPassedOver = errors.New("the holder has chosen a later claim as its successor")
+
+func newClaim(lease *Lease, owner LeaseID, name string) *claim {
+	return &claim{lease: lease, owner: owner, name: name, key: claimKey(name, owner)}
+}
+
+func claimKey(name string, owner LeaseID) []byte {
+	return strconv.AppendInt([]byte(name+"/"), int64(owner), 16)
 }
 
 func checkName(name string) error {
@@ -58,54 +78,58 @@ func isInQueue(name string, kv *mvccpb.KeyValue) bool {
 	return err != nil
 }
 
-// enter creates the key unless it exists. It returns the latest key before it, if it could read that too. isStray says that a request
-// got no answer, and may still create the key.
-func (c *claim) enter(ctx context.Context, value string) (before *pb.RangeResponse, isStray bool, err error) {
-	put := &pb.PutRequest{Key: c.key, Value: []byte(value), Lease: int64(c.lease.id)}
+// enter creates the key unless it exists. It returns the latest key before it, if it could read that too.
+func (c *claim) enter(ctx context.Context, value string, d *doubt) (before *pb.RangeResponse, err error) {
+	put := &pb.PutRequest{Key: c.key, Value: []byte(value), Lease: int64(c.owner)}
 	request := &pb.TxnRequest{
 		Compare: c.exists(),
-		Success: []*pb.RequestOp{c.readAhead(0, 1), {Request: &pb.RequestOp_RequestPut{RequestPut: put}}},
+		Success: []*pb.RequestOp{c.readAhead(0, 1), putOp(put)},
 		Failure: []*pb.RequestOp{readOp(&pb.RangeRequest{Key: c.key})},
 	}
-	var unanswered atomic.Int32
-	response, err := c.txn(ctx, request, &unanswered)
-	isStray = unanswered.Load() > 0
-	if isLeaseNotFound(err) {
+	response, err := call(ctx, c.lease.client, tracked(d, c.attempt(request)))
+	if isLeaseNotFound(err) && c.owner == c.lease.id {
 		c.lease.lose(LeaseEnded, nil)
-		return nil, isStray, c.lease.Err()
+		return nil, c.lease.Err()
+	} else if isLeaseNotFound(err) {
+		c.lease.suspect()
+		return nil, c.lost(ClaimDeleted)
 	} else if err != nil {
-		return nil, isStray, err
+		return nil, err
 	}
 	read := response.Responses[0].GetResponseRange()
 	if response.Succeeded {
 		c.token = response.Header.Revision
-		return read, isStray, nil
+		return read, nil
 	}
 	// An earlier attempt has created the key.
 	c.token = read.Kvs[0].CreateRevision
 	if string(read.Kvs[0].Value) != value || read.Kvs[0].Lease != put.Lease {
-		_, err = c.ifThere(ctx, request.Success[1])
+		_, err = c.ifThere(ctx, putOp(put))
 	}
-	return nil, true, err
+	return nil, err
 }
 
-// wait returns a revision at which the claim was the first in its queue. before is the result of enter, or nil.
+// wait returns a revision at which the claim held the lock. before is the result of enter, or nil.
 func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree bool) (int64, error) {
 	if before != nil && len(before.Kvs) == 0 {
 		return c.token, c.lease.Err()
 	}
 	waiting, cancel := within(ctx, c.lease.ctx)
 	defer cancel()
-	isTaken := before != nil && isInQueue(c.name, before.Kvs[0])
+	isTaken := before != nil && c.mode == exclusive && isInQueue(c.name, before.Kvs[0])
 	for {
-		other, revision, err := c.ahead(waiting)
-		if err == nil && other == nil {
+		others, revision, err := c.obstacles(waiting)
+		if err == nil && len(others) == 0 {
+			if isTaken && c.mode == permitted {
+				// Waiters of older Rust clients watch for this write. The permit does not depend on it.
+				_, _ = c.ifThere(waiting, putOp(&pb.PutRequest{Key: c.key, Value: []byte(permitted), IgnoreLease: true}))
+			}
 			return revision, c.lease.Err()
 		} else if err == nil && onlyIfFree {
 			return 0, &LockedError{Name: c.name}
 		} else if err == nil {
 			isTaken = true
-			err = c.lease.client.changed(waiting, revision, other.Key, c.key)
+			err = c.await(waiting, others, revision)
 		}
 		switch {
 		case c.lease.Err() != nil:
@@ -118,26 +142,77 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 	}
 }
 
-// ahead returns the claim before this one, if there is one.
-func (c *claim) ahead(ctx context.Context) (other *mvccpb.KeyValue, revision int64, err error) {
-	// One key is enough, unless it belongs to another lock.
-	for _, limit := range []int64{1, 0} {
-		response, err := c.ifThere(ctx, c.readAhead(c.token-1, limit))
+// obstacles returns the claims of which one must change before this one can hold the lock.
+func (c *claim) obstacles(ctx context.Context) (others []*mvccpb.KeyValue, revision int64, err error) {
+	if c.mode == exclusive {
+		// One key is enough, unless it belongs to another lock.
+		response, err := c.ifThere(ctx, c.readAhead(c.token-1, 1))
 		if err != nil {
 			return nil, 0, err
 		}
-		revision = response.Header.Revision
-		read := response.Responses[0].GetResponseRange()
-		for _, kv := range read.Kvs {
-			if isInQueue(c.name, kv) {
-				return kv, revision, nil
-			}
+		if kvs := response.Responses[0].GetResponseRange().Kvs; len(kvs) == 0 || isInQueue(c.name, kvs[0]) {
+			return kvs, response.Header.Revision, nil
 		}
-		if len(read.Kvs) == 0 {
-			break
+	}
+	reads := []*pb.RequestOp{c.readAhead(c.token-1, 0)}
+	if c.mode == permitted {
+		reads = append(reads, readOp(&pb.RangeRequest{Key: []byte(c.name)}))
+	}
+	response, err := c.ifThere(ctx, reads...)
+	if err != nil {
+		return nil, 0, err
+	}
+	revision = response.Header.Revision
+	for _, kv := range response.Responses[0].GetResponseRange().Kvs {
+		if !isInQueue(c.name, kv) {
+			continue
+		} else if c.mode == exclusive || mode(kv.Value) != c.mode {
+			return []*mvccpb.KeyValue{kv}, revision, nil
+		}
+		others = append(others, kv)
+	}
+	if c.mode == permitted {
+		// The nearest claims would take all permits, until one of them leaves or the number changes.
+		if permits := max(numberIn(response.Responses[1].GetResponseRange()), 1); int64(len(others)) >= permits {
+			return others[:permits], revision, nil
 		}
 	}
 	return nil, revision, nil
+}
+
+// await returns when the queue should be read again.
+func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision int64) error {
+	client := c.lease.client
+	if c.mode == permitted {
+		matters := map[string]bool{c.name: true, string(c.key): true}
+		for _, kv := range others {
+			matters[string(kv.Key)] = true
+		}
+		spans := []span{prefixSpan(c.name + "/"), {key: []byte(c.name)}}
+		return client.changedIn(ctx, revision, spans, func(key []byte) bool { return matters[string(key)] })
+	}
+	// A holder that chooses a successor also writes its own key. Each waiter before the successor sees that key in turn.
+	if c.mayYield && others[0].ModRevision > c.token {
+		chosen, err := client.read(ctx, &pb.RangeRequest{Key: c.successorKey()})
+		if numberIn(chosen) > c.token {
+			return errPassedOver
+		} else if err != nil && !errors.Is(err, ErrPermission) { // A user may have only the prefix NAME/.
+			return err
+		}
+	}
+	return client.changed(ctx, revision, others[0].Key, c.key)
+}
+
+// successorKey has the token of the claim that the holder has chosen as the next one.
+func (c *claim) successorKey() []byte { return []byte(c.name + "\x00next") }
+
+// numberIn returns the decimal value of the key that was read, or 0.
+func numberIn(read *pb.RangeResponse) int64 {
+	if len(read.GetKvs()) == 0 {
+		return 0
+	}
+	number, _ := strconv.ParseInt(string(read.Kvs[0].Value), 10, 64)
+	return number
 }
 
 // guard calls lost if the key is deleted after the revision, and before the context ends.
@@ -158,23 +233,35 @@ func (c *claim) guard(ctx context.Context, revision int64, lost func()) {
 	}
 }
 
-// leave deletes the key. It never deletes a later key of the same name, even if a request is applied late.
-func (c *claim) leave(ctx context.Context) error {
-	if c.token == 0 {
-		response, err := c.txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{readOp(&pb.RangeRequest{Key: c.key})}}, nil)
-		if err != nil || len(response.Responses[0].GetResponseRange().Kvs) == 0 {
-			return err
+// leave deletes the key. It never deletes a later key of the same name, even if a request is applied late. wasGone says that someone
+// else has deleted the key.
+func (c *claim) leave(ctx context.Context) (wasGone bool, err error) {
+	token := c.token
+	if token == 0 {
+		read, err := call(ctx, c.lease.client, c.attempt(&pb.TxnRequest{Success: []*pb.RequestOp{readOp(&pb.RangeRequest{Key: c.key})}}))
+		if err != nil || len(read.Responses[0].GetResponseRange().Kvs) == 0 {
+			return false, err
 		}
-		c.token = response.Responses[0].GetResponseRange().Kvs[0].CreateRevision
+		token = read.Responses[0].GetResponseRange().Kvs[0].CreateRevision
 	}
 	deletion := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.key}}}
-	_, err := c.txn(ctx, &pb.TxnRequest{Compare: c.exists(), Success: []*pb.RequestOp{deletion}}, nil)
-	return err
+	attempt := c.attempt(&pb.TxnRequest{Compare: createdAt(c.key, token), Success: []*pb.RequestOp{deletion}})
+	// suspects counts the attempts that may have deleted the key.
+	var suspects atomic.Int32
+	response, err := call(ctx, c.lease.client, func(ctx context.Context, m *member) (*pb.TxnResponse, error) {
+		suspects.Add(1)
+		response, err := attempt(ctx, m)
+		if !response.GetSucceeded() && !isUnanswered(err) {
+			suspects.Add(-1)
+		}
+		return response, err
+	})
+	return err == nil && !response.Succeeded && suspects.Load() == 0, err
 }
 
 // ifThere runs operations that are safe to repeat, or fails with a LostError if the key is gone.
 func (c *claim) ifThere(ctx context.Context, ops ...*pb.RequestOp) (*pb.TxnResponse, error) {
-	response, err := c.txn(ctx, &pb.TxnRequest{Compare: c.exists(), Success: ops}, nil)
+	response, err := call(ctx, c.lease.client, c.attempt(&pb.TxnRequest{Compare: c.exists(), Success: ops}))
 	if err == nil && !response.Succeeded {
 		c.lease.suspect()
 		return nil, c.lost(ClaimDeleted)
@@ -182,36 +269,26 @@ func (c *claim) ifThere(ctx context.Context, ops ...*pb.RequestOp) (*pb.TxnRespo
 	return response, err
 }
 
-// txn counts the attempts without an answer in unanswered, unless that is nil.
-func (c *claim) txn(ctx context.Context, request *pb.TxnRequest, unanswered *atomic.Int32) (*pb.TxnResponse, error) {
-	if unanswered == nil {
-		unanswered = new(atomic.Int32)
-	}
-	return call(ctx, c.lease.client, func(ctx context.Context, m *member) (*pb.TxnResponse, error) {
-		unanswered.Add(1)
-		if ctx.Err() != nil {
-			unanswered.Add(-1)
-			return nil, ctx.Err()
-		}
+func (c *claim) attempt(request *pb.TxnRequest) attemptFunc[*pb.TxnResponse] {
+	return func(ctx context.Context, m *member) (*pb.TxnResponse, error) {
 		response, err := m.kv.Txn(ctx, request)
 		if err == nil && response.Header.GetClusterId() != c.lease.cluster {
 			return nil, errOtherCluster
-		}
-		if !isUnanswered(err) {
-			unanswered.Add(-1)
 		}
 		if code(err) == codes.PermissionDenied {
 			return nil, fmt.Errorf("the user must read and write the prefix %q: %w", c.name+"/", err)
 		}
 		return response, err
-	})
+	}
 }
 
 func (c *claim) lost(loss Loss) error { return &LostError{Lease: c.lease.id, Lock: c.name, Loss: loss} }
 
 // exists compares the create revision with the token. Without a token, it holds if the key is missing.
-func (c *claim) exists() []*pb.Compare {
-	return []*pb.Compare{{Key: c.key, Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: c.token}}}
+func (c *claim) exists() []*pb.Compare { return createdAt(c.key, c.token) }
+
+func createdAt(key []byte, revision int64) []*pb.Compare {
+	return []*pb.Compare{{Key: key, Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: revision}}}
 }
 
 // readAhead reads the keys below the name that were created until a revision, the latest first. 0 means no limit.
@@ -221,6 +298,10 @@ func (c *claim) readAhead(until, limit int64) *pb.RequestOp {
 		Key: queue.key, RangeEnd: queue.end, MaxCreateRevision: until, Limit: limit,
 		SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_DESCEND,
 	})
+}
+
+func putOp(request *pb.PutRequest) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: request}}
 }
 
 func readOp(request *pb.RangeRequest) *pb.RequestOp {

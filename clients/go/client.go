@@ -5,9 +5,6 @@
 //
 // All types are safe for concurrent use. Locks and elections use the same keys as etcd's package concurrency.
 //
-// With a password, etcd's client logs in again for each new stream. Waiting for a lock opens a stream, and so does holding one for more
-// than 10 ms. Client certificates avoid this cost.
-//
 // On systems other than Linux, the clock for deadlines may stop while the machine is suspended.
 package tenure
 
@@ -15,6 +12,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,18 +21,26 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 )
 
 // Client adds Tenure's calls to a client of etcd, whose endpoints, TLS settings and login it uses.
 //
-// etcd's client sends requests to all members in turn, even to one that hangs. So this client opens its own connection to each member,
-// and stays with one that answers.
+// etcd's client sends requests to all members in turn, even to one that hangs. So this client opens its own connections to each member,
+// and stays with one that answers. It replaces a connection that has gone silent.
 type Client struct {
 	etcd     *clientv3.Client
 	ownsEtcd bool
 	timeout  time.Duration
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
+	log      *slog.Logger
+	login    *login
+	dialer   *clientv3.Client
+
+	keeper      keeper
+	rollCall    rollCall
+	revocations revocations
 
 	// probedAt is when a watch last checked that its member answers.
 	probedAt atomic.Int64
@@ -42,10 +49,9 @@ type Client struct {
 	members map[string]*member
 	current *member
 	// stay ends when another member becomes the current one.
-	stay    context.Context
-	move    context.CancelFunc
-	leases  map[LeaseID]*Lease
-	keepers map[keeperKey]*keeper
+	stay   context.Context
+	move   context.CancelFunc
+	leases map[LeaseID]*Lease
 }
 
 // Option configures a [Client].
@@ -55,6 +61,12 @@ type Option func(*Client)
 // wait for a lock.
 func WithRequestTimeout(timeout time.Duration) Option {
 	return func(c *Client) { c.timeout = timeout }
+}
+
+// WithLogger logs failed renewals, risks, losses, failovers and replaced connections. By default, nothing is logged. Secrets, tokens and
+// values are never logged.
+func WithLogger(logger *slog.Logger) Option {
+	return func(c *Client) { c.log = logger }
 }
 
 // New uses an existing client of etcd. It does not wait for a connection. It does not use wrappers around the client's KV, Watcher or
@@ -67,28 +79,40 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 	if fmt.Sprintf("%T", etcd.KV) == "*namespace.kvPrefix" {
 		return nil, invalid("a client with a namespace is not supported; pass a plain one, and put the prefix into names and keys")
 	}
-	c := &Client{etcd: etcd, timeout: 5 * time.Second, leases: map[LeaseID]*Lease{}, keepers: map[keeperKey]*keeper{}}
+	c := &Client{etcd: etcd, timeout: 5 * time.Second, leases: map[LeaseID]*Lease{}, log: slog.New(slog.DiscardHandler)}
 	for _, option := range options {
 		option(c)
 	}
 	if c.timeout <= 0 {
 		return nil, invalid("the request timeout must be positive, not %v", c.timeout)
 	}
+	if c.log == nil {
+		return nil, invalid("the logger must not be nil")
+	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.login = &login{Auth: etcd.Auth, client: c}
+	c.dialer = dialerWith(etcd, c.login)
+	c.keeper.client, c.rollCall.client, c.revocations.client = c, c, c
+	c.keeper.wake = make(chan struct{}, 1)
 	if _, err := c.connect(); err != nil {
 		c.shutDown()
 		return nil, err
 	}
+	go c.keeper.run()
 	stop := context.AfterFunc(etcd.Ctx(), c.shutDown)
 	context.AfterFunc(c.ctx, func() { stop() })
 	return c, nil
 }
 
 // Connect creates a client of etcd, and calls [New]. With a password, it logs in, and waits for up to DialTimeout (default: 5 s).
-// It logs nothing unless the configuration has a logger.
+// If the configuration has no endpoints, it uses those in TENURE_ENDPOINTS, which are separated by commas. etcd's client logs nothing
+// unless the configuration has a logger.
 func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	if len(config.Endpoints) == 0 {
-		return nil, invalid("set at least one endpoint, such as 127.0.0.1:2379")
+		config.Endpoints = strings.Fields(strings.ReplaceAll(os.Getenv("TENURE_ENDPOINTS"), ",", " "))
+	}
+	if len(config.Endpoints) == 0 {
+		return nil, invalid("set at least one endpoint, such as 127.0.0.1:2379, in Endpoints or in TENURE_ENDPOINTS")
 	}
 	for _, endpoint := range config.Endpoints {
 		if !strings.Contains(endpoint, ":") || strings.Contains(endpoint, ",") {
@@ -105,6 +129,9 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	if config.DialTimeout == 0 {
 		config.DialTimeout = 5 * time.Second
 	}
+	// With windows of a fixed size, gRPC does not send a ping after each response to measure the bandwidth.
+	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(4 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
+	config.DialOptions = append(windows, config.DialOptions...)
 	etcd, err := clientv3.New(config)
 	if isUnanswered(err) {
 		return nil, fmt.Errorf("%w: logging in at %v: %v", ErrUnavailable, config.Endpoints, err)
@@ -147,7 +174,7 @@ func (c *Client) shutDown() {
 	leases := c.leases
 	c.leases = map[LeaseID]*Lease{}
 	for _, m := range c.members {
-		m.conn.Close()
+		m.close()
 	}
 	c.mu.Unlock()
 	for _, l := range leases {
@@ -160,6 +187,27 @@ func within(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() { stop(); cancel(nil) }
+}
+
+// signal wakes the receiver of a channel with a buffer of one.
+func signal(channel chan<- struct{}) {
+	select {
+	case channel <- struct{}{}:
+	default:
+	}
+}
+
+// briefly runs a cleanup in the background, and waits for it unless the cluster is slow.
+func briefly(cleanUp func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		cleanUp()
+	}()
+	select {
+	case <-done:
+	case <-time.After(time.Second):
+	}
 }
 
 // sleep returns false if the context ends first.

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
+	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -24,7 +26,7 @@ type Leader struct {
 
 // Campaign waits until the session leads the election, like [Session.Lock]. Observers see the value, such as an address.
 func (s *Session) Campaign(ctx context.Context, name, value string) (*Leadership, error) {
-	lock, err := s.lock(ctx, name, value, false)
+	lock, err := s.lock(ctx, lockRequest{name: name, value: value})
 	if err != nil {
 		return nil, err
 	}
@@ -38,6 +40,44 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	}
 	_, err := l.Txn(ctx).Then(clientv3.OpPut(string(l.claim.key), value, clientv3.WithIgnoreLease())).Commit()
 	return err
+}
+
+// ChooseNext makes the oldest candidate with this value the next leader, or fails with [ErrNoCandidate]. Stop the work and resign after
+// it. It waits until the candidates before that one have queued again, which etcd's clients never do. All candidates need the permission
+// for the prefix NAME.
+func (l *Leadership) ChooseNext(ctx context.Context, value string) error {
+	ctx, cancel := within(ctx, l.ctx)
+	defer cancel()
+	c, client := l.claim, l.session.client
+	for told := int64(0); ; {
+		response, err := c.ifThere(ctx, c.readAhead(0, 0))
+		if err != nil {
+			return err
+		}
+		waiters := slices.DeleteFunc(response.Responses[0].GetResponseRange().Kvs, func(kv *mvccpb.KeyValue) bool {
+			return kv.CreateRevision <= c.token || !isInQueue(c.name, kv)
+		})
+		slices.Reverse(waiters)
+		switch place := slices.IndexFunc(waiters, func(kv *mvccpb.KeyValue) bool { return string(kv.Value) == value }); {
+		case place < 0:
+			return ErrNoCandidate
+		case place == 0:
+			_, err = l.Txn(ctx).Then(clientv3.OpDelete(string(c.successorKey()))).Commit()
+			return err
+		case waiters[place].CreateRevision == told:
+			err = client.changedIn(ctx, response.Header.Revision, []span{prefixSpan(c.name + "/")}, func([]byte) bool { return true })
+		default:
+			told = waiters[place].CreateRevision
+			// The first waiter watches the key of the leader. When it leaves, the next one sees that key, and so on.
+			_, err = l.Txn(ctx).Then(
+				clientv3.OpPut(string(c.successorKey()), strconv.FormatInt(told, 10), clientv3.WithLease(c.owner)),
+				clientv3.OpPut(string(c.key), "", clientv3.WithIgnoreValue(), clientv3.WithIgnoreLease()),
+			).Commit()
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 // Resign lets the next candidate lead, like [Lock.Unlock].

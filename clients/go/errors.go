@@ -32,8 +32,12 @@ var (
 	ErrLocked = errors.New("tenure: someone else holds it; wait longer, or try again later")
 	// ErrNoLeader means that an election has no candidates.
 	ErrNoLeader = errors.New("tenure: the election has no leader")
+	// ErrNoCandidate means that no waiter has the value of the chosen successor.
+	ErrNoCandidate = errors.New("tenure: no candidate with this value is waiting")
 	// ErrClosed means that the [Client] was closed.
 	ErrClosed = errors.New("tenure: the client is closed")
+	// ErrAtRisk is why [Client.Lead] stops its function when renewals fail.
+	ErrAtRisk = errors.New("tenure: the lease is at risk, because renewals fail; stop the work")
 	// ErrLost matches every [LostError].
 	ErrLost = errors.New("tenure: no longer held")
 )
@@ -115,6 +119,20 @@ func (e *LockedError) Error() string {
 func (e *LockedError) Is(target error) bool { return target == ErrLocked }
 func (e *LockedError) Unwrap() error        { return e.Err }
 
+// PermitsError says that a semaphore has another number of permits than the caller expects. It matches [ErrInvalid].
+type PermitsError struct {
+	Name string
+	// Permits is the stored number. It is 0 if the key of this name has another value.
+	Permits int
+	Asked   int
+}
+
+func (e *PermitsError) Error() string {
+	return fmt.Sprintf("tenure: the semaphore %q has %d permits, not %d; use the same number, or resize it", e.Name, e.Permits, e.Asked)
+}
+
+func (e *PermitsError) Is(target error) bool { return target == ErrInvalid }
+
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
@@ -132,9 +150,9 @@ func is(err, etcdError error) bool { return errors.Is(rpctypes.Error(err), etcdE
 
 func isLeaseNotFound(err error) bool { return is(err, rpctypes.ErrLeaseNotFound) }
 
-// needsLogin says whether the server has refused the token.
+// needsLogin says whether the server has refused the token, or misses one.
 func needsLogin(err error) bool {
-	return is(err, rpctypes.ErrInvalidAuthToken) || is(err, rpctypes.ErrAuthOldRevision)
+	return is(err, rpctypes.ErrInvalidAuthToken) || is(err, rpctypes.ErrAuthOldRevision) || is(err, rpctypes.ErrUserEmpty)
 }
 
 // isDeclined says whether the member has not executed the request, because it is overloaded or a learner.
@@ -165,8 +183,8 @@ func cancellation(reason string) error {
 func typed(err error) error {
 	var kind error
 	switch c := code(err); {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, ErrPermission):
+		return err
 	case c == codes.PermissionDenied, c == codes.Unauthenticated, is(err, rpctypes.ErrAuthFailed), is(err, rpctypes.ErrUserEmpty):
 		kind = ErrPermission
 	case c == codes.ResourceExhausted && strings.Contains(err.Error(), "space exceeded"):

@@ -1,4 +1,4 @@
-// Connections to the members, and requests that go to other members if one does not answer.
+// Requests that go to other members if one does not answer.
 
 package tenure
 
@@ -8,17 +8,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-
-	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 const (
@@ -26,32 +21,9 @@ const (
 	headStart = 300 * time.Millisecond
 	// retryPause is the first pause after an error. For one request, it doubles up to the head start.
 	retryPause = 25 * time.Millisecond
-	// idleStreamsMax limits the unused streams for renewals. Each different TTL may need one at the same time.
-	idleStreamsMax = 16
 )
 
 var errOtherCluster = errors.New("the member belongs to another cluster than the lease")
-
-type member struct {
-	endpoint string
-	conn     *grpc.ClientConn
-	etcd     clientv3.KV
-	kv       pb.KVClient
-	watches  pb.WatchClient
-	leases   tenurepb.LeasesClient
-	idle     chan *renewalStream
-}
-
-var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
-
-// Invoke and NewStream accept responses of any size, as etcd's client does.
-func (m *member) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	return m.conn.Invoke(ctx, method, request, response, append(options, anySize)...)
-}
-
-func (m *member) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	return m.conn.NewStream(clientv3.WithRequireLeader(ctx), desc, method, append(options, anySize)...)
-}
 
 // connect returns a member for each endpoint of etcd's client, whose list can change.
 func (c *Client) connect() ([]*member, error) {
@@ -68,14 +40,10 @@ func (c *Client) connect() ([]*member, error) {
 		if c.members[endpoint] != nil {
 			continue
 		}
-		conn, err := c.etcd.Dial(endpoint)
+		m, err := newMember(c, endpoint)
 		if err != nil {
 			return slices.Collect(maps.Values(c.members)), invalid("endpoint %q: %v", endpoint, err)
 		}
-		conn.Connect()
-		m := &member{endpoint: endpoint, conn: conn, idle: make(chan *renewalStream, idleStreamsMax)}
-		m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewLeasesClient(m)
-		m.etcd = clientv3.NewKVFromKVClient(m.kv, nil)
 		c.members[endpoint] = m
 		if c.current == nil {
 			c.current = m
@@ -84,7 +52,7 @@ func (c *Client) connect() ([]*member, error) {
 	}
 	for endpoint, m := range c.members {
 		if m != c.current && !slices.Contains(endpoints, endpoint) {
-			m.conn.Close()
+			m.close()
 			delete(c.members, endpoint)
 		}
 	}
@@ -100,22 +68,45 @@ func (c *Client) member() (*member, context.Context) {
 
 func (c *Client) prefer(m *member) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.current != m {
+	// The endpoint may have been removed meanwhile.
+	moves := c.current != m && c.members[m.endpoint] == m
+	if moves {
 		c.move()
 		c.current = m
 		c.stay, c.move = context.WithCancel(c.ctx)
 	}
+	c.mu.Unlock()
+	if moves {
+		c.log.Info("switched to another member", "endpoint", m.endpoint)
+	}
+}
+
+// attemptFunc sends a request to one member.
+type attemptFunc[T any] = func(context.Context, *member) (T, error)
+
+// pace has the time limits of a request.
+type pace struct {
+	headStart, timeout time.Duration
+	// patience extends the head start while the member answers other calls. Otherwise, each member would get all calls of a burst.
+	patience time.Duration
+}
+
+func (c *Client) usualPace() pace {
+	return pace{headStart: min(headStart, c.timeout/4), timeout: c.timeout, patience: min(c.timeout/2, 2*time.Second)}
 }
 
 // call is race with the usual time limits.
-func call[T any](ctx context.Context, c *Client, attempt func(context.Context, *member) (T, error)) (T, error) {
-	return race(ctx, c, min(headStart, c.timeout/4), c.timeout, attempt)
+func call[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (T, error) {
+	return raceAt(ctx, c, c.usualPace(), attempt)
 }
 
 // race returns the first answer to a request that is safe to repeat. It asks the current member, and after the head start or an error
 // also all others. Attempts run concurrently, and may outlast the call.
-func race[T any](outer context.Context, c *Client, headStart, timeout time.Duration, attempt func(context.Context, *member) (T, error)) (T, error) {
+func race[T any](ctx context.Context, c *Client, headStart, timeout time.Duration, attempt attemptFunc[T]) (T, error) {
+	return raceAt(ctx, c, pace{headStart: headStart, timeout: timeout}, attempt)
+}
+
+func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc[T]) (T, error) {
 	ctx, cancel := context.WithCancel(outer)
 	defer cancel()
 	var (
@@ -125,7 +116,7 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 		lastErr error
 	)
 	persist := func(m *member, failed func()) {
-		for pause := retryPause; ctx.Err() == nil && c.ctx.Err() == nil; pause = min(2*pause, headStart) {
+		for pause := retryPause; ctx.Err() == nil && c.ctx.Err() == nil; pause = min(2*pause, p.headStart) {
 			v, err := attempt(ctx, m)
 			isAnswer := !c.isTransient(err)
 			mu.Lock()
@@ -140,9 +131,8 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 				return
 			}
 			failed()
-			sleep(ctx, min(pause, headStart))
-			// gRPC would wait for up to two minutes before it connects again.
-			m.conn.ResetConnectBackoff()
+			m.suspect()
+			sleep(ctx, min(pause, p.headStart))
 		}
 	}
 	first, _ := c.member()
@@ -155,11 +145,25 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 			}
 		}
 	})
+	answers := first.answers.Load()
 	// A request that is answered in time costs only one timer.
-	defer time.AfterFunc(min(headStart, timeout), func() {
+	defer time.AfterFunc(min(p.headStart, p.timeout), func() {
+		defer cancel()
+		ctx, stop := context.WithTimeout(ctx, p.timeout-p.headStart)
+		defer stop()
+		for waited := p.headStart; waited < p.patience && first.answers.Load() != answers; waited += p.headStart {
+			if answers = first.answers.Load(); !sleep(ctx, p.headStart) {
+				return
+			}
+		}
 		askOthers()
-		sleep(ctx, timeout-headStart)
-		cancel()
+		first.suspect()
+		for sleep(ctx, headStart) {
+			members, _ := c.connect()
+			for _, m := range members {
+				m.suspect()
+			}
+		}
 	}).Stop()
 	persist(first, askOthers)
 
@@ -178,9 +182,42 @@ func race[T any](outer context.Context, c *Client, headStart, timeout time.Durat
 	case outer.Err() != nil:
 		return value, fmt.Errorf("%w: %w: %v", context.Cause(outer), ErrUnavailable, lastErr)
 	case lastErr == nil:
-		return value, fmt.Errorf("%w: no answer from %v within %v", ErrUnavailable, c.etcd.Endpoints(), timeout)
+		return value, fmt.Errorf("%w: no answer from %v within %v", ErrUnavailable, c.etcd.Endpoints(), p.timeout)
 	}
 	return value, fmt.Errorf("%w: %v", ErrUnavailable, lastErr)
+}
+
+// doubt counts the attempts of a write that have no answer. A member can apply them at any later time.
+type doubt struct{ unanswered atomic.Int32 }
+
+func (d *doubt) isSettled() bool { return d.unanswered.Load() == 0 }
+
+// tracked counts the attempts in d. An attempt goes on after its caller has given up, because only its answer settles the doubt.
+func tracked[T any](d *doubt, attempt attemptFunc[T]) attemptFunc[T] {
+	return func(ctx context.Context, m *member) (none T, _ error) {
+		// In this order, no attempt begins after a caller has seen that the doubt is settled.
+		if d.unanswered.Add(1); ctx.Err() != nil {
+			d.unanswered.Add(-1)
+			return none, ctx.Err()
+		}
+		var value T
+		done := make(chan error, 1)
+		go func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.timeout)
+			defer cancel()
+			var err error
+			if value, err = attempt(ctx, m); !isUnanswered(err) {
+				d.unanswered.Add(-1)
+			}
+			done <- err
+		}()
+		select {
+		case err := <-done:
+			return value, err
+		case <-ctx.Done():
+			return none, ctx.Err()
+		}
+	}
 }
 
 // hasEnded also notices a deadline whose timer has not fired yet. gRPC refuses requests from the deadline on.
@@ -195,21 +232,25 @@ func isUnanswered(err error) bool {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Internal:
 		return true
 	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF) ||
+		errors.Is(err, ErrUnavailable)
 }
 
-// isTransient says whether another attempt may succeed.
+// isTransient says whether another attempt may succeed. If the token was refused, that attempt logs in again.
 func (c *Client) isTransient(err error) bool {
 	if err == nil {
 		return false
 	}
-	// etcd's client logs in again when a stream is opened.
-	return isUnanswered(err) || needsLogin(err) && c.etcd.Password != "" || errors.Is(err, errOtherCluster) || isDeclined(err)
+	if needsLogin(err) && c.etcd.Password != "" {
+		c.login.expire()
+		return true
+	}
+	return isUnanswered(err) || errors.Is(err, errOtherCluster) || isDeclined(err)
 }
 
 // subscribe opens a stream at a member that answers, and passes it to read. open must wait for the first response. The stream is
 // cancelled when the client moves to another member. subscribe returns nil if the stream should be opened again.
-func subscribe[S any](ctx context.Context, c *Client, open func(context.Context, *member) (S, error), read func(context.Context, S) error) error {
+func subscribe[S any](ctx context.Context, c *Client, open attemptFunc[S], read func(context.Context, S) error) error {
 	streams, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type opened struct {
@@ -235,9 +276,6 @@ func subscribe[S any](ctx context.Context, c *Client, open func(context.Context,
 	case c.ctx.Err() != nil:
 		return ErrClosed
 	case err != nil && !c.isTransient(err) && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil:
-		if errors.Is(err, ErrPermission) {
-			return err
-		}
 		return typed(err)
 	case !sleep(ctx, retryPause):
 		return context.Cause(ctx)

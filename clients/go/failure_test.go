@@ -54,12 +54,13 @@ func TestAMemberThatHangsStallsNothing(t *testing.T) {
 
 func TestAClaimThatArrivesLateIsDeleted(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	session := c.session(client)
-	c.hang(0)
-	limited, cancel := context.WithTimeout(ctx, 2*time.Second)
+	proxy := c.proxy(0)
+	session := c.session(c.connect(clientv3.Config{Endpoints: []string{proxy.address}}))
+	proxy.block()
+	limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer cancel()
 	fails(t, errOf(session.Lock(limited, "a")), context.DeadlineExceeded)
-	c.resume(0)
+	proxy.open()
 	ok(t, must(session.Lock(ctx, "a"))(t).Unlock(ctx))
 	// The same as the request without an answer.
 	must(client.Etcd().Put(ctx, fmt.Sprintf("a/%x", session.ID()), "", clientv3.WithLease(session.ID())))(t)

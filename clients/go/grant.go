@@ -1,9 +1,11 @@
-// Grants, revokes and lists leases.
+// Grants leases.
 
 package tenure
 
 import (
+	"cmp"
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"math"
@@ -14,13 +16,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 const (
 	ttlMin = 100 * time.Millisecond
+	// ttlMax is the server's limit, about 285 years.
+	ttlMax = 9_000_000_000 * time.Second
 	// textBytesMax is the server's limit for holders and reasons.
 	textBytesMax = 256
 )
@@ -45,6 +48,16 @@ type Spec struct {
 	OnlyIfFree bool
 	// Keys are written with the grant, and deleted with the lease.
 	Keys map[string]string
+	// Reserved lets only this user and the role root renew the lease, revoke it, and attach keys. It needs authentication.
+	Reserved bool
+	// HolderOnly lets only programs with the [Lease.Secret] renew the lease, also without authentication. It needs a TTL.
+	HolderOnly bool
+	// Secret is the secret of a holder-only lease: random text of 16 to 256 bytes. By default, each call chooses one for its leases.
+	Secret string
+	// Adapt makes the TTL follow the delays of renewals. The first TTL is still the field TTL.
+	Adapt TTLRange
+	// Forget does not keep the lease in the table after it ends. Use it for many short leases, which would push out all others.
+	Forget bool
 }
 
 func (s Spec) request() (*tenurepb.NewLease, error) {
@@ -54,11 +67,18 @@ func (s Spec) request() (*tenurepb.NewLease, error) {
 	if s.Grace < 0 || s.Lifetime != 0 && s.Lifetime < time.Millisecond {
 		return nil, invalid("the grace period and the lifetime must be 0 or at least 1ms, not %v and %v", s.Grace, s.Lifetime)
 	}
+	if s.Adapt != (TTLRange{}) && (s.TTL == 0 || s.Adapt.Min < ttlMin || s.Adapt.Max < s.Adapt.Min || s.Adapt.Max > ttlMax) {
+		return nil, invalid("an adaptive TTL needs a first TTL, and limits with %v <= Min <= Max, not %+v", ttlMin, s.Adapt)
+	}
+	if s.Secret != "" && (!s.HolderOnly || len(s.Secret) < 16 || checkText("secret", s.Secret) != nil) {
+		return nil, invalid("a secret needs HolderOnly, and must be UTF-8 of 16 to %d bytes", textBytesMax)
+	}
 	request := &tenurepb.NewLease{
 		// With its own ID, a client can repeat the request.
 		Id:    rand.Int64N(math.MaxInt64) + 1,
 		TtlMs: uint64(s.TTL.Milliseconds()), GraceMs: uint64(s.Grace.Milliseconds()), LifetimeMs: uint64(s.Lifetime.Milliseconds()),
 		Holder: s.Holder, Parent: int64(s.Parent), Resource: []byte(s.Resource), Value: []byte(s.Value), OnlyIfFree: s.OnlyIfFree,
+		Reserved: s.Reserved, HolderOnly: s.HolderOnly, Secret: s.Secret, Forget: s.Forget,
 	}
 	for key, value := range s.Keys {
 		request.Keys = append(request.Keys, &tenurepb.KeyValue{Key: []byte(key), Value: []byte(value)})
@@ -82,7 +102,7 @@ func (c *Client) Grant(ctx context.Context, spec Spec) (*Lease, error) {
 		briefly(func() { _ = l.Revoke(c.ctx, "gave up waiting") })
 		return nil, err
 	}
-	go l.claim.guard(l.ctx, revision, func() { l.lose(ClaimDeleted, nil) })
+	go l.claim.guard(l.ctx, revision, l.loseClaim)
 	return l, nil
 }
 
@@ -105,16 +125,51 @@ func (c *Client) GrantBatch(ctx context.Context, specs []Spec) ([]*Lease, error)
 			refusals[i] = fmt.Errorf("lease %d of the batch: %w", i, refusal)
 		} else if l := leases[i]; l.follows && l.claim != nil {
 			// It has no renewals that would show this.
-			go l.claim.guard(l.ctx, l.claim.token, func() { l.lose(ClaimDeleted, nil) })
+			go l.claim.guard(l.ctx, l.claim.token, l.loseClaim)
 		}
 	}
 	return leases, errors.Join(refusals...)
 }
 
+// GrantDetached grants a lease that this client does not renew. The lease and its keys outlive the program, and end after the TTL or
+// with the parent. It never waits for a resource. Without an answer, the error is [ErrUnknownOutcome].
+func (c *Client) GrantDetached(ctx context.Context, spec Spec) (LeaseID, error) {
+	if spec.Adapt != (TTLRange{}) || spec.HolderOnly && spec.Secret == "" {
+		return 0, invalid("a detached lease cannot adapt its TTL, and needs a Secret if it is holder-only")
+	}
+	spec.OnlyIfFree = spec.Resource != ""
+	lease, err := spec.request()
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		return 0, err
+	}
+	var d doubt
+	answer, err := c.sendGrant(ctx, &d, lease)
+	if err != nil && (!d.isSettled() || ctx.Err() != nil) {
+		return 0, fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
+	} else if err != nil {
+		return 0, err
+	} else if refusal := answer.Results[0].GetRefusal(); refusal != nil {
+		return 0, refused(spec, refusal)
+	}
+	return LeaseID(lease.Id), nil
+}
+
+// PutWithTTL writes a key that outlives the program, and expires after the TTL. It returns the key's new lease, as [Client.GrantDetached]
+// does.
+func (c *Client) PutWithTTL(ctx context.Context, key, value string, ttl time.Duration) (LeaseID, error) {
+	return c.GrantDetached(ctx, Spec{TTL: ttl, Keys: map[string]string{key: value}})
+}
+
 func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refusals []error, err error) {
-	request := &tenurepb.GrantRequest{Leases: make([]*tenurepb.NewLease, len(specs))}
-	for i, spec := range specs {
-		if request.Leases[i], err = spec.request(); err != nil {
+	requests := make([]*tenurepb.NewLease, len(specs))
+	// Leases with the same secret are renewed in one message.
+	secret := cryptorand.Text()
+	for i := range specs {
+		spec := &specs[i]
+		if spec.HolderOnly {
+			spec.Secret = cmp.Or(spec.Secret, secret)
+		}
+		if requests[i], err = spec.request(); err != nil {
 			return nil, nil, err
 		}
 		// The server does not say when others renew the parent, so the child would have no deadline.
@@ -125,28 +180,13 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 	if len(specs) == 0 {
 		return nil, nil, nil
 	}
-	type granted struct {
-		*tenurepb.GrantResponse
-		sent time.Duration
-	}
-	// A slow grant uses up the TTL, so short leases ask the other members earlier.
-	headStart := min(headStart, c.timeout/4)
-	if ttl := specs[0].TTL; ttl > 0 {
-		headStart = min(headStart, ttl/4)
-	}
-	answer, err := race(ctx, c, headStart, c.timeout, func(ctx context.Context, m *member) (granted, error) {
-		sent := now()
-		response, err := m.leases.Grant(ctx, request)
-		return granted{response, sent}, err
-	})
+	d := new(doubt)
+	answer, err := c.sendGrant(ctx, d, requests...)
 	if err != nil {
 		if ctx.Err() != nil || errors.Is(err, ErrUnavailable) {
-			go c.abandon(request)
+			go c.abandon(d, requests...)
 		}
 		return nil, nil, err
-	}
-	if len(answer.Results) != len(specs) {
-		return nil, nil, fmt.Errorf("tenure: the server has answered %d grants with %d results", len(specs), len(answer.Results))
 	}
 	leases, refusals = make([]*Lease, len(specs)), make([]error, len(specs))
 	for i, result := range answer.Results {
@@ -157,18 +197,43 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 		l := c.hold(specs[i], result.GetLease(), answer.Header.GetClusterId(), answer.sent)
 		if refusals[i] = l.Err(); refusals[i] == nil {
 			leases[i] = l
+		} else {
+			c.revocations.add(revocation{reason: "lost before its grant was answered", release: true, secret: l.Secret()}, int64(l.id))
 		}
 	}
 	return leases, refusals, nil
 }
 
-// abandon revokes what a request without an answer may have granted. If that fails, the leases expire or end with their parents.
-func (c *Client) abandon(request *tenurepb.GrantRequest) {
-	var ids []LeaseID
-	for _, lease := range request.Leases {
-		ids = append(ids, LeaseID(lease.Id))
+type grantAnswer struct {
+	*tenurepb.GrantResponse
+	sent time.Duration
+}
+
+// sendGrant returns one result for each lease.
+func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.NewLease) (grantAnswer, error) {
+	// Older servers ignore fields that they do not know, but refuse these methods.
+	method := tenurepb.LeasesClient.Grant
+	if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetHolderOnly) {
+		method = tenurepb.LeasesClient.GrantHolderOnly
+	} else if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetReserved) {
+		method = tenurepb.LeasesClient.GrantReserved
 	}
-	_ = c.Revoke(c.ctx, "the grant got no answer", ids...)
+	p := c.usualPace()
+	if ttl := millis(leases[0].TtlMs); ttl > 0 {
+		// A slow grant uses up the TTL, so short leases ask the other members earlier.
+		p.headStart, p.patience = min(p.headStart, ttl/4), min(p.patience, ttl/4)
+	}
+	answer, err := raceAt(ctx, c, p, tracked(d, func(ctx context.Context, m *member) (grantAnswer, error) {
+		// The first renewal must not wait for its connection.
+		m.renewals.conn.Load().Connect()
+		sent := now()
+		response, err := method(m.leases, ctx, &tenurepb.GrantRequest{Leases: leases})
+		return grantAnswer{response, sent}, err
+	}))
+	if err == nil && len(answer.Results) != len(leases) {
+		err = fmt.Errorf("tenure: the server has answered %d grants with %d results", len(leases), len(answer.Results))
+	}
+	return answer, err
 }
 
 func (c *Client) held(id LeaseID) *Lease {
@@ -190,27 +255,30 @@ func refused(spec Spec, refusal *tenurepb.Refusal) error {
 
 // hold starts to renew a lease that was just granted.
 func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent time.Duration) *Lease {
-	l := &Lease{client: c, id: LeaseID(granted.GetId()), cluster: cluster, ttl: millis(granted.GetTtlMs()), risk: make(chan struct{})}
+	spec.Keys = nil
+	ttl := millis(granted.GetTtlMs())
+	l := &Lease{client: c, id: LeaseID(granted.GetId()), cluster: cluster, spec: spec, risk: make(chan struct{}), slowest: ttl / delaysPerTTL}
+	l.terms, l.next = terms{cluster: cluster, ttl: ttl, secret: spec.Secret}, appointment{lease: l, index: -1}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
-	remaining := millis(granted.GetRemainingMs())
-	l.margin = remaining / 3
 	for _, claimed := range granted.GetClaims() {
 		if string(claimed.Resource) == spec.Resource {
-			l.claim = newClaim(l, spec.Resource)
+			l.claim = newClaim(l, l.id, spec.Resource)
 			l.claim.token = claimed.Token
 		}
 	}
 
-	c.mu.Lock()
-	l.parent = c.leases[spec.Parent]
+	l.parent = c.held(spec.Parent)
 	l.follows = l.parent != nil && spec.TTL == 0
 	if spec.TTL != 0 {
-		l.keeper = c.keeperFor(keeperKey{cluster, l.ttl})
-		l.keeper.leases[l] = struct{}{}
-		l.extend(sent, remaining)
-		l.keeper.wakeUp()
+		l.renewed(ttl, sent, sent, millis(granted.GetRemainingMs()))
+	} else if l.follows && l.claim == nil {
+		c.rollCall.add(l)
 	}
-	c.leases[l.id] = l
+	c.mu.Lock()
+	// forget runs after the context has ended, and may have run already.
+	if l.ctx.Err() == nil {
+		c.leases[l.id] = l
+	}
 	c.mu.Unlock()
 
 	if parent := l.parent; parent != nil {
@@ -218,7 +286,9 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 		if parent.children == nil {
 			parent.children = map[*Lease]struct{}{}
 		}
-		parent.children[l] = struct{}{}
+		if l.ctx.Err() == nil {
+			parent.children[l] = struct{}{}
+		}
 		parent.mu.Unlock()
 	}
 	switch {
@@ -236,66 +306,10 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 	return l
 }
 
-// Revoke revokes leases of any holder, with their children. Leases that have already ended are no error.
-func (c *Client) Revoke(ctx context.Context, reason string, ids ...LeaseID) error {
-	if err := checkText("reason", reason); err != nil {
-		return err
-	}
-	var all []int64
-	for _, id := range ids {
-		if l := c.held(id); l != nil {
-			l.lose(Released, nil)
-		}
-		all = append(all, int64(id))
-	}
-	for batch := range slices.Chunk(all, batchMax) {
-		_, err := call(ctx, c, func(ctx context.Context, m *member) (*tenurepb.RevokeResponse, error) {
-			return m.leases.Revoke(ctx, &tenurepb.RevokeRequest{Ids: batch, Reason: reason})
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// List returns the matching leases of all pages of the lease table.
-func (c *Client) List(ctx context.Context, filter *tenurepb.ListRequest) ([]*tenurepb.Lease, error) {
-	var leases []*tenurepb.Lease
-	for page := filter.GetPage(); ; {
-		request := &tenurepb.ListRequest{}
-		proto.Merge(request, filter)
-		request.Page = page
-		response, err := call(ctx, c, func(ctx context.Context, m *member) (*tenurepb.ListResponse, error) {
-			return m.leases.List(ctx, request)
-		})
-		if err != nil {
-			return nil, err
-		}
-		leases = append(leases, response.Leases...)
-		if page = response.NextPage; len(page) == 0 {
-			return leases, nil
-		}
-	}
-}
-
 // checkText also keeps gRPC from failing with an error that looks like a broken connection.
 func checkText(what, text string) error {
 	if len(text) > textBytesMax || !utf8.ValidString(text) {
 		return invalid("the %s must be UTF-8 of at most %d bytes", what, textBytesMax)
 	}
 	return nil
-}
-
-// briefly runs a cleanup in the background, and waits for it unless the cluster is slow.
-func briefly(cleanUp func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		cleanUp()
-	}()
-	select {
-	case <-done:
-	case <-time.After(time.Second):
-	}
 }

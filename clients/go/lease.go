@@ -4,6 +4,10 @@ package tenure
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,12 +36,12 @@ type Lease struct {
 	client  *Client
 	id      LeaseID
 	cluster uint64
-	ttl     time.Duration
+	spec    Spec   // without its keys
 	parent  *Lease // if this client holds it
 	// follows is set if the lease is not renewed, and has the deadline of its parent.
 	follows bool
-	claim   *claim // if it was granted on a resource
-	keeper  *keeper
+	claim   *claim      // if it was granted on a resource
+	next    appointment // guarded by keeper.mu
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 
@@ -45,17 +49,26 @@ type Lease struct {
 	deadline time.Duration
 	// margin is the remaining time at which the lease is at risk.
 	margin time.Duration
-	// The lease is renewed at due, or from early on together with others. span is the remaining time in the last answer.
-	early, due, span time.Duration
-	lastErr          error
-	timer            *time.Timer
-	risk             chan struct{}
-	isAtRisk         bool
-	children         map[*Lease]struct{}
+	// terms is for the next renewal. ttl and span are the TTL and the remaining time of the last answered one.
+	terms     terms
+	ttl, span time.Duration
+	// renewingSince is when the current renewal was first tried, or 0. slowest is how long the slowest recent one took.
+	renewingSince, slowest time.Duration
+	lastErr                error
+	timer                  *time.Timer
+	risk                   chan struct{}
+	// changed is closed at the next answer to a renewal. It is nil if nobody waits.
+	changed  chan struct{}
+	children map[*Lease]struct{}
+
+	isAtRisk, isForgotten, isRecovered bool
 }
 
 // ID returns the ID, for example for [clientv3.WithLease] or [Spec.Parent].
 func (l *Lease) ID() LeaseID { return l.id }
+
+// Secret returns the secret of a [Spec.HolderOnly] lease, or "". Pass it to child processes in TENURE_LEASE_SECRET. Never log it.
+func (l *Lease) Secret() string { return l.spec.Secret }
 
 // Context ends when the lease is lost or revoked. Its [context.Cause] is a [LostError].
 func (l *Lease) Context() context.Context { return heldContext{l.ctx, l} }
@@ -119,6 +132,49 @@ func (l *Lease) Risk() <-chan struct{} {
 	return l.risk
 }
 
+// OnRisk calls f each time the lease comes [AtRisk], until stop is called. The calls are made one at a time, in another goroutine.
+func (l *Lease) OnRisk(f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(l.ctx)
+	go func() {
+		var reported <-chan struct{}
+		for renewer := l.renewer(); ctx.Err() == nil; {
+			renewer.mu.Lock()
+			risk, awaited := renewer.risk, renewer.risk
+			if risk == reported {
+				awaited = renewer.nextChange()
+			}
+			renewer.mu.Unlock()
+			select {
+			case <-ctx.Done():
+			case <-awaited:
+				if risk != reported && ctx.Err() == nil {
+					reported = risk
+					f()
+				}
+			}
+		}
+	}()
+	return cancel
+}
+
+// OnLost calls f in its own goroutine when the lease is lost, unless stop is called first or this program ends the lease.
+func (l *Lease) OnLost(f func(*LostError)) (stop func()) { return onLost(l.ctx, f) }
+
+func onLost(ctx context.Context, f func(*LostError)) func() {
+	stop := context.AfterFunc(ctx, func() {
+		if lost := lossOf(ctx); lost.Loss != Released {
+			f(lost)
+		}
+	})
+	return func() { stop() }
+}
+
+// lossOf returns the cause of the ended context of a lease or a lock.
+func lossOf(ctx context.Context) *LostError {
+	lost, _ := errors.AsType[*LostError](context.Cause(ctx))
+	return lost
+}
+
 // Token returns the fencing token for [Spec.Resource], or 0 if the lease has no resource.
 func (l *Lease) Token() int64 {
 	if l.claim == nil {
@@ -127,15 +183,19 @@ func (l *Lease) Token() int64 {
 	return l.claim.token
 }
 
-// Txn starts a transaction that has an effect only while the lease holds its resource, like [Lock.Txn].
+// Txn starts a transaction that has an effect only while the lease holds its resource, like [Lock.Txn]. For a lease without
+// a resource, use [Client.Txn] with [Active].
 func (l *Lease) Txn(ctx context.Context) clientv3.Txn {
-	return &guardedTxn{ctx: ctx, claim: l.claim, held: l.Err, lose: func() { l.lose(ClaimDeleted, nil) }}
+	return guarded(ctx, l.claim, l.Err, l.loseClaim)
 }
 
 // Revoke ends the context, and then revokes the lease with its children, keys and locks. The reason is shown to people and may be
-// empty. If Revoke fails, the lease expires.
+// empty. If the cluster does not answer or ctx ends, Revoke returns an error and continues in the background.
 func (l *Lease) Revoke(ctx context.Context, reason string) error {
-	return l.client.Revoke(ctx, reason, l.id)
+	if err := checkText("reason", reason); err != nil {
+		return err
+	}
+	return l.client.revoke(ctx, reason, []*Lease{l}, nil)
 }
 
 // End asks the cluster why the lease ended. It returns nil if the cluster knows of no end: a holder's deadline passes before the lease
@@ -148,17 +208,68 @@ func (l *Lease) End(ctx context.Context) (*tenurepb.End, error) {
 	return leases[0].End, nil
 }
 
-// extend applies the answer to a request that was sent at this time.
-func (l *Lease) extend(sent, remaining time.Duration) {
+// renewer returns the lease whose renewals keep this one alive.
+func (l *Lease) renewer() *Lease {
+	for l.follows {
+		l = l.parent
+	}
+	return l
+}
+
+// nextChange needs the mutex.
+func (l *Lease) nextChange() chan struct{} {
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return l.changed
+}
+
+// beginRenewal returns the terms of the renewal, and the remaining time in the last answer.
+func (l *Lease) beginRenewal(at time.Duration) (t terms, span time.Duration, isHeld bool) {
+	if l.Remaining() == 0 {
+		return terms{}, 0, false
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.renewingSince == 0 {
+		l.renewingSince = at
+	}
+	return l.terms, l.span, true
+}
+
+// renewed applies the answer to a grant or a renewal with this TTL, and schedules the next renewal.
+func (l *Lease) renewed(ttl, sent, answered, remaining time.Duration) {
+	l.mu.Lock()
+	if ttl != l.ttl {
+		l.ttl, l.margin = ttl, min(ttl, remaining)/3
+	}
+	if l.renewingSince != 0 {
+		l.adapt(answered)
+	}
+	// A longer TTL is needed now.
+	isUrgent := l.terms.ttl > ttl
+	l.renewingSince = 0
+	l.extend(sent, remaining)
+	if l.changed != nil {
+		close(l.changed)
+		l.changed = nil
+	}
+	l.mu.Unlock()
+	early, due := schedule(sent, remaining)
+	if isUrgent {
+		early, due = 0, 0
+	}
+	l.client.keeper.plan(l, early, due)
+}
+
+// extend moves the deadline. The caller has the mutex.
+func (l *Lease) extend(sent, remaining time.Duration) {
 	if l.timer != nil && l.left() == 0 {
 		return
 	}
 	// The server's clock may run 1 % faster.
 	l.deadline = max(l.deadline, sent+remaining-remaining/100-5*time.Millisecond)
 	l.span, l.lastErr = remaining, nil
-	l.early, l.due = schedule(sent, remaining)
 	untilRisk := l.deadline - l.margin - now()
 	if l.timer == nil {
 		l.timer = time.AfterFunc(untilRisk, l.tick)
@@ -173,7 +284,7 @@ func (l *Lease) extend(sent, remaining time.Duration) {
 // tick runs when the lease may have come at risk, or its deadline may have passed.
 func (l *Lease) tick() {
 	l.mu.Lock()
-	left := l.left()
+	left, wasAtRisk := l.left(), l.isAtRisk
 	if left > l.margin {
 		l.timer.Reset(left - l.margin)
 	} else if left > 0 {
@@ -183,30 +294,33 @@ func (l *Lease) tick() {
 			close(l.risk)
 		}
 	}
+	isNewRisk := l.isAtRisk && !wasAtRisk
 	l.mu.Unlock()
 	if left == 0 {
 		l.forget()
+	} else if isNewRisk {
+		l.client.log.Warn("a lease is at risk", "lease", fmt.Sprintf("%x", l.id), "remaining", left)
 	}
 }
 
 // failed notes why the lease was not renewed, and schedules the next attempt.
 func (l *Lease) failed(err error) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.lastErr, l.early = err, 0
-	l.due = now() + min(max(l.span/20, renewalPauseMin), time.Second)
+	l.lastErr = err
+	pause := min(max(l.span/20, renewalPauseMin), time.Second)
+	l.mu.Unlock()
+	due := now() + pause
+	l.client.keeper.plan(l, due-pause/2, due)
 }
 
 // suspect renews the lease now, to find out whether it has ended.
-func (l *Lease) suspect() {
-	if l.follows {
-		l.parent.suspect()
-		return
+func (l *Lease) suspect() { l.client.keeper.hurry(l.renewer()) }
+
+// loseClaim loses a lease whose claim is gone. A child without a TTL would not expire, so it is revoked.
+func (l *Lease) loseClaim() {
+	if l.lose(ClaimDeleted, nil); l.follows && lossOf(l.ctx).Loss == ClaimDeleted {
+		l.client.revocations.add(revocation{reason: "its claim was deleted"}, int64(l.id))
 	}
-	l.mu.Lock()
-	l.early, l.due = 0, 0
-	l.mu.Unlock()
-	l.keeper.wakeUp()
 }
 
 func (l *Lease) lose(loss Loss, detail error) {
@@ -216,29 +330,38 @@ func (l *Lease) lose(loss Loss, detail error) {
 
 // forget stops the work for a lost lease, and loses its children.
 func (l *Lease) forget() {
+	l.mu.Lock()
+	children, wasForgotten := slices.Collect(maps.Keys(l.children)), l.isForgotten
+	l.isForgotten = true
+	if l.timer != nil {
+		l.timer.Stop()
+	}
+	l.mu.Unlock()
+	// Each caller does this, so that none returns while a child seems to be held.
+	for _, child := range children {
+		child.lose(ParentLost, context.Cause(l.ctx))
+	}
+	if wasForgotten {
+		return
+	}
 	c := l.client
 	c.mu.Lock()
-	delete(c.leases, l.id)
-	if l.keeper != nil {
-		delete(l.keeper.leases, l)
+	// After a recovery, another Lease has this ID.
+	if c.leases[l.id] == l {
+		delete(c.leases, l.id)
 	}
 	c.mu.Unlock()
+	c.keeper.drop(l)
+	if l.follows {
+		c.rollCall.remove(l)
+	}
 	if l.parent != nil {
 		l.parent.mu.Lock()
 		delete(l.parent.children, l)
 		l.parent.mu.Unlock()
 	}
-	l.mu.Lock()
-	children := make([]*Lease, 0, len(l.children))
-	for child := range l.children {
-		children = append(children, child)
-	}
-	if l.timer != nil {
-		l.timer.Stop()
-	}
-	l.mu.Unlock()
-	for _, child := range children {
-		child.lose(ParentLost, context.Cause(l.ctx))
+	if lost := lossOf(l.ctx); lost.Loss != Released && lost.Loss != ParentLost {
+		c.log.Warn("a lease is lost", "lease", fmt.Sprintf("%x", l.id), "error", lost)
 	}
 }
 

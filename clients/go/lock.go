@@ -1,4 +1,4 @@
-// A lock that is held, and transactions that it guards.
+// A lock that is held.
 
 package tenure
 
@@ -10,14 +10,13 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/connectivity"
 )
 
 // guardDelay is how long a lock is held before its key is watched. Most locks are released earlier. The watch misses nothing, because
 // it starts in the past.
 const guardDelay = 10 * time.Millisecond
 
-// Lock is a held lock, from [Session.Lock].
+// Lock is a held lock, from [Session.Lock], [Session.LockShared] or [Session.Acquire].
 type Lock struct {
 	*holding
 	isUnlocked bool // guarded by holding.mu
@@ -26,7 +25,7 @@ type Lock struct {
 // holding is what a lock shares with its re-entries.
 type holding struct {
 	session *Session
-	turn    *turn
+	line    *line
 	claim   *claim
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -36,14 +35,19 @@ type holding struct {
 	entries int
 }
 
-func newLock(s *Session, t *turn, c *claim, revision int64) *Lock {
-	h := &holding{session: s, turn: t, claim: c, entries: 1}
+func newLock(s *Session, line *line, c *claim, revision int64) *Lock {
+	h := &holding{session: s, line: line, claim: c, entries: 1}
 	h.ctx, h.cancel = context.WithCancelCause(s.ctx)
 	h.guard = time.AfterFunc(guardDelay, func() { c.guard(h.ctx, revision, h.lose) })
 	return &Lock{holding: h}
 }
 
-func (h *holding) lose() { h.cancel(h.claim.lost(ClaimDeleted)) }
+func (h *holding) lose() {
+	lost := h.claim.lost(ClaimDeleted)
+	if h.cancel(lost); context.Cause(h.ctx) == lost {
+		h.session.client.log.Warn("a lock is lost", "lock", h.claim.name, "error", lost)
+	}
+}
 
 // Name returns the name of the lock.
 func (l *Lock) Name() string { return l.claim.name }
@@ -60,6 +64,9 @@ func (l *Lock) Err() error {
 	lost := l.session.Err()
 	return cmp.Or(context.Cause(l.ctx), lost)
 }
+
+// OnLost calls f in its own goroutine when the lock is lost, unless stop is called first or this program releases the lock.
+func (l *Lock) OnLost(f func(*LostError)) (stop func()) { return onLost(l.ctx, f) }
 
 // Remaining returns how long the lock is held without another renewal, or 0 if it is lost.
 func (l *Lock) Remaining() time.Duration {
@@ -94,7 +101,7 @@ func (l *Lock) Reenter() (*Lock, error) {
 }
 
 // Unlock ends the context of the lock, and then releases it. If the cluster does not answer, the release continues in the background.
-// Unlock returns a [LostError] if the lock is known to be lost. Call it then too: other goroutines of the session wait for it.
+// Unlock returns a [LostError] if the lock was lost before, also if only the answer to the release shows that. Call it after a loss too.
 // Further calls do nothing.
 func (l *Lock) Unlock(ctx context.Context) error {
 	l.mu.Lock()
@@ -118,14 +125,18 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if context.Cause(ctx) == released {
 		ctx = context.WithoutCancel(ctx)
 	}
-	s.count(c.name, 0, -1)
+	s.stopContending(l.line)
 	if lost == nil {
-		if err := c.leave(ctx); err != nil {
-			go s.leaveSurely(c, l.turn)
+		wasGone, err := c.leave(ctx)
+		if err != nil {
+			go s.leaveSurely(l.line, c)
 			return err
+		} else if wasGone {
+			s.suspect()
+			lost = c.lost(ClaimDeleted)
 		}
 	}
-	s.pass(c.name, l.turn)
+	s.left(l.line, c)
 	return lost
 }
 
@@ -135,70 +146,9 @@ func (l *Lock) Guard() clientv3.Cmp { return l.claim.comparison() }
 // Txn starts a transaction that has an effect only while the lock is held. Otherwise, Commit returns a [LostError]. Succeeded in the
 // response is about the caller's own comparisons. The transaction is sent once: without an answer, the error is [ErrUnknownOutcome].
 func (l *Lock) Txn(ctx context.Context) clientv3.Txn {
-	return &guardedTxn{ctx: ctx, claim: l.claim, held: l.Err, lose: l.lose}
+	return guarded(ctx, l.claim, l.Err, l.lose)
 }
 
 func (c *claim) comparison() clientv3.Cmp {
 	return clientv3.Compare(clientv3.CreateRevision(string(c.key)), "=", c.token)
-}
-
-type guardedTxn struct {
-	ctx             context.Context
-	claim           *claim
-	held            func() error
-	lose            func()
-	when            []clientv3.Cmp
-	then, otherwise []clientv3.Op
-}
-
-func (t *guardedTxn) If(comparisons ...clientv3.Cmp) clientv3.Txn {
-	t.when = append(t.when, comparisons...)
-	return t
-}
-
-func (t *guardedTxn) Then(ops ...clientv3.Op) clientv3.Txn {
-	t.then = append(t.then, ops...)
-	return t
-}
-
-func (t *guardedTxn) Else(ops ...clientv3.Op) clientv3.Txn {
-	t.otherwise = append(t.otherwise, ops...)
-	return t
-}
-
-func (t *guardedTxn) Commit() (*clientv3.TxnResponse, error) {
-	if t.claim == nil {
-		return nil, invalid("only a lock or a lease with a resource can guard a transaction")
-	}
-	if err := cmp.Or(t.held(), context.Cause(t.ctx)); err != nil {
-		return nil, err
-	}
-	c := t.claim.lease.client
-	m, _ := c.member()
-	if m.conn.GetState() != connectivity.Ready {
-		// Finds a member that answers.
-		if _, err := c.revision(t.ctx, t.claim.key); err != nil {
-			return nil, err
-		}
-		m, _ = c.member()
-	}
-	ctx, cancel := context.WithTimeout(t.ctx, c.timeout)
-	defer cancel()
-	response, err := m.etcd.Txn(ctx).If(t.claim.comparison()).Then(clientv3.OpTxn(t.when, t.then, t.otherwise)).Commit()
-	switch {
-	case isUnanswered(err):
-		// Not the cause of the context: a LostError would say that nothing was written.
-		return nil, fmt.Errorf("%w: %w: %s: %v", ErrUnknownOutcome, cmp.Or(t.ctx.Err(), ErrUnavailable), m.endpoint, err)
-	case err != nil:
-		return nil, typed(err)
-	case response.Header.GetClusterId() != t.claim.lease.cluster:
-		return nil, fmt.Errorf("%w: %s: %v", ErrUnavailable, m.endpoint, errOtherCluster)
-	case !response.Succeeded:
-		t.lose()
-		t.claim.lease.suspect()
-		return nil, t.held()
-	}
-	inner := response.Responses[0].GetResponseTxn()
-	inner.Header = response.Header
-	return (*clientv3.TxnResponse)(inner), nil
 }

@@ -4,10 +4,10 @@ package tenure
 
 import (
 	"cmp"
+	"container/heap"
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -25,18 +25,57 @@ const (
 	clockCheckInterval = 500 * time.Millisecond
 )
 
-// Leases with different TTLs are renewed separately, because the server delays a renewal by a part of the TTL.
-type keeperKey struct {
+// terms is what the leases in one message have in common. The TTL is part of it, because the server delays a renewal by a part of the TTL.
+type terms struct {
 	cluster uint64
 	ttl     time.Duration
+	secret  string
+	// setsTTL stays set after the first change of the TTL, because a member that hung can apply an older change at any time.
+	setsTTL bool
 }
 
-// keeper renews leases until it has none left.
+// appointment is the next renewal of a lease. It takes place at due, or from early on together with others.
+type appointment struct {
+	lease      *Lease
+	early, due time.Duration
+	// index is the place in the agenda, or -1 during a renewal and after the loss.
+	index int
+	// isUrgent asks for another renewal right after the current one.
+	isUrgent bool
+}
+
+// agenda is a heap of appointments, ordered by due.
+type agenda []*appointment
+
+func (a agenda) Len() int           { return len(a) }
+func (a agenda) Less(i, j int) bool { return a[i].due < a[j].due }
+
+func (a agenda) Swap(i, j int) {
+	a[i], a[j] = a[j], a[i]
+	a[i].index, a[j].index = i, j
+}
+
+func (a *agenda) Push(x any) {
+	next := x.(*appointment)
+	next.index = len(*a)
+	*a = append(*a, next)
+}
+
+func (a *agenda) Pop() any {
+	end := len(*a) - 1
+	last := (*a)[end]
+	last.index = -1
+	*a = slices.Delete(*a, end, end+1)
+	return last
+}
+
+// keeper renews all leases of a client. A lease has at most one renewal on its way.
 type keeper struct {
-	keeperKey
 	client *Client
-	leases map[*Lease]struct{} // guarded by client.mu
 	wake   chan struct{}
+
+	mu     sync.Mutex // also guards the appointments
+	agenda agenda
 }
 
 // schedule returns the earliest and the latest time for the next renewal.
@@ -52,83 +91,112 @@ func schedule(sent, remaining time.Duration) (early, due time.Duration) {
 	return sent + interval - jitter, sent + interval - rand.N(jitter/2)
 }
 
-// keeperFor needs client.mu.
-func (c *Client) keeperFor(key keeperKey) *keeper {
-	k := c.keepers[key]
-	if k == nil {
-		k = &keeper{keeperKey: key, client: c, leases: map[*Lease]struct{}{}, wake: make(chan struct{}, 1)}
-		c.keepers[key] = k
-		go k.run()
+// plan schedules the first renewal of a lease, or the one after a renewal has ended.
+func (k *keeper) plan(l *Lease, early, due time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if l.ctx.Err() != nil {
+		return
 	}
-	return k
+	next := &l.next
+	if next.isUrgent {
+		early, due = 0, 0
+	}
+	next.early, next.due, next.isUrgent = early, due, false
+	heap.Push(&k.agenda, next)
+	if next.index == 0 {
+		signal(k.wake)
+	}
 }
 
-func (k *keeper) wakeUp() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
+// hurry renews a lease as soon as possible.
+func (k *keeper) hurry(l *Lease) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if next := &l.next; next.index < 0 {
+		next.isUrgent = true
+	} else {
+		next.early, next.due = 0, 0
+		heap.Fix(&k.agenda, next.index)
+		signal(k.wake)
+	}
+}
+
+func (k *keeper) drop(l *Lease) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if l.next.index >= 0 {
+		heap.Remove(&k.agenda, l.next.index)
 	}
 }
 
 func (k *keeper) run() {
-	for leases := k.all(); len(leases) > 0; leases = k.all() {
-		var ready []*Lease
-		at := now()
-		next, span := at+clockCheckInterval, time.Hour
-		for _, l := range leases {
-			l.mu.Lock()
-			isLost := l.left() == 0
-			if !isLost {
-				next = min(next, l.due)
-				if l.early <= at {
-					ready, span = append(ready, l), min(span, l.span)
-				}
-			}
-			l.mu.Unlock()
-			if isLost {
-				l.forget()
-			}
-		}
-		if next > at {
-			select {
-			case <-time.After(next - at):
-			case <-k.wake:
-			}
+	for ctx := k.client.ctx; ctx.Err() == nil; {
+		leases, alarm := k.takeDue()
+		if len(leases) > 0 {
+			k.start(leases)
+			// Urgent renewals share a message too.
+			sleep(ctx, time.Millisecond)
 			continue
 		}
-		slices.SortFunc(ready, func(a, b *Lease) int { return cmp.Compare(a.id, b.id) })
-		var batches sync.WaitGroup
-		for batch := range slices.Chunk(ready, batchMax) {
-			batches.Go(func() { k.renew(batch, span) })
+		select {
+		case <-alarm:
+		case <-k.wake:
+		case <-ctx.Done():
 		}
-		batches.Wait()
 	}
 }
 
-// all returns the leases. If there are none, the keeper gets no more.
-func (k *keeper) all() []*Lease {
-	k.client.mu.Lock()
-	defer k.client.mu.Unlock()
-	if len(k.leases) == 0 {
-		delete(k.client.keepers, k.keeperKey)
+// takeDue returns the leases to renew now, or else when to look again.
+func (k *keeper) takeDue() (leases []*Lease, alarm <-chan time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.agenda) == 0 {
+		k.agenda = nil
+		return nil, nil
 	}
-	return slices.Collect(maps.Keys(k.leases))
+	at := now()
+	if pause := k.agenda[0].due - at; pause > 0 {
+		return nil, time.After(min(pause, clockCheckInterval))
+	}
+	for len(k.agenda) > 0 && k.agenda[0].early <= at {
+		leases = append(leases, heap.Pop(&k.agenda).(*appointment).lease)
+	}
+	return leases, nil
+}
+
+func (k *keeper) start(leases []*Lease) {
+	slices.SortFunc(leases, func(a, b *Lease) int { return cmp.Compare(a.id, b.id) })
+	groups, spans, at := map[terms][]*Lease{}, map[terms]time.Duration{}, now()
+	for _, l := range leases {
+		if t, span, isHeld := l.beginRenewal(at); isHeld {
+			groups[t] = append(groups[t], l)
+			spans[t] = min(cmp.Or(spans[t], span), span)
+		}
+	}
+	for t, group := range groups {
+		for batch := range slices.Chunk(group, batchMax) {
+			go k.renew(batch, t, spans[t])
+		}
+	}
 }
 
 // renew sends one message. span is the shortest time that one of the leases got with its last answer.
-func (k *keeper) renew(leases []*Lease, span time.Duration) {
-	request := &tenurepb.KeepAliveRequest{}
-	for _, l := range leases {
-		request.Ids = append(request.Ids, int64(l.id))
+func (k *keeper) renew(leases []*Lease, t terms, span time.Duration) {
+	c, ids := k.client, make([]int64, len(leases))
+	for i, l := range leases {
+		ids[i] = int64(l.id)
 	}
-	c := k.client
-	delay := min(k.ttl/50, 200*time.Millisecond)
-	headStart := max(min(span/18, time.Second)+delay, renewalPauseMin)
-	timeout := min(max(span/2, k.ttl/3, 100*time.Millisecond), 5*time.Second)
-	answer, err := race(c.ctx, c, headStart, timeout, func(ctx context.Context, m *member) (renewal, error) {
-		return k.ask(ctx, m, request)
-	})
-	exceptions, refused := map[int64]*tenurepb.Lease{}, map[int64]bool{}
+	timeout := min(max(span/2, t.ttl/3, 100*time.Millisecond), 5*time.Second)
+	if adapt := leases[0].spec.Adapt; adapt != (TTLRange{}) {
+		// The TTL grows only if the slow answer is awaited.
+		timeout = max(timeout, span)
+	}
+	answer, err := c.renew(c.ctx, t, ids, span, timeout)
+	if err != nil && c.ctx.Err() == nil {
+		c.log.Warn("a renewal failed", "lease_count", len(leases), "error", err)
+	}
+	exceptions, refused, at := map[int64]*tenurepb.Lease{}, map[int64]bool{}, now()
 	for _, exception := range answer.GetExceptions() {
 		exceptions[exception.Id] = exception
 	}
@@ -140,23 +208,44 @@ func (k *keeper) renew(leases []*Lease, span time.Duration) {
 		case err != nil:
 			l.failed(err)
 		case refused[int64(l.id)]:
-			l.failed(fmt.Errorf("%w: the user may not renew the lease", ErrPermission))
+			l.failed(errRenewalRefused)
 		case exception == nil:
-			l.extend(answer.sent, l.ttl)
+			l.renewed(t.ttl, answer.sent, at, t.ttl)
 		case exception.State == tenurepb.State_STATE_UNSPECIFIED:
 			l.lose(LeaseEnded, nil)
-		case exception.State == tenurepb.State_PENDING && len(exception.Claims) == 0 && !exception.Hidden:
+		case l.claim != nil && exception.State == tenurepb.State_PENDING && len(exception.Claims) == 0 && !exception.Hidden:
 			l.lose(ClaimDeleted, nil)
 		default:
-			l.extend(answer.sent, millis(exception.RemainingMs))
+			l.renewed(t.ttl, answer.sent, at, millis(exception.RemainingMs))
 		}
 	}
 }
+
+var errRenewalRefused = fmt.Errorf("%w: the user may not renew the lease", ErrPermission)
 
 type renewal struct {
 	*tenurepb.KeepAliveResponse
 	sent time.Duration
 }
+
+// renew returns the first answer of a member. The shorter the span, the earlier the other members are asked.
+func (c *Client) renew(ctx context.Context, t terms, ids []int64, span, timeout time.Duration) (renewal, error) {
+	request := &tenurepb.KeepAliveRequest{Ids: ids, Secret: t.secret, ExpectedTtlMs: uint64(t.ttl.Milliseconds())}
+	if t.setsTTL {
+		request.TtlMs = request.ExpectedTtlMs
+	}
+	headStart := max(min(span/18, time.Second)+serverDelay(t.ttl), renewalPauseMin)
+	return race(ctx, c, headStart, timeout, func(ctx context.Context, m *member) (renewal, error) {
+		answer, err := m.renew(ctx, request)
+		if err == nil && answer.Header.GetClusterId() != t.cluster {
+			err = errOtherCluster
+		}
+		return answer, err
+	})
+}
+
+// serverDelay is how long the server may delay a renewal, to combine it with others.
+func serverDelay(ttl time.Duration) time.Duration { return min(ttl/50, 200*time.Millisecond) }
 
 // renewalStream has at most one request without an answer.
 type renewalStream struct {
@@ -164,20 +253,20 @@ type renewalStream struct {
 	close context.CancelFunc
 }
 
-// ask renews at one member, on an idle stream or a new one.
-func (k *keeper) ask(ctx context.Context, m *member, request *tenurepb.KeepAliveRequest) (answer renewal, err error) {
-	var stream *renewalStream
+// renew uses an idle stream, or a new one.
+func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest) (answer renewal, err error) {
 	var streamCtx context.Context
-	select {
-	case stream = <-m.idle:
-	default:
+	stream := m.idleStream()
+	if stream == nil {
 		stream = &renewalStream{}
-		streamCtx, stream.close = context.WithCancel(k.client.ctx)
+		streamCtx, stream.close = context.WithCancel(m.client.ctx)
 	}
 	stop := context.AfterFunc(ctx, stream.close)
 	defer func() {
-		// After a refusal, a new stream logs in again.
-		if stop() && err == nil && len(answer.Refused) == 0 {
+		if len(answer.GetRefused()) > 0 {
+			// The token of the stream may be the cause.
+			m.client.login.expire()
+		} else if stop() && err == nil {
 			select {
 			case m.idle <- stream:
 				return
@@ -187,7 +276,7 @@ func (k *keeper) ask(ctx context.Context, m *member, request *tenurepb.KeepAlive
 		stream.close()
 	}()
 	if streamCtx != nil {
-		if stream.Leases_KeepAliveClient, err = m.leases.KeepAlive(streamCtx); err != nil {
+		if stream.Leases_KeepAliveClient, err = tenurepb.NewLeasesClient(m.renewals).KeepAlive(streamCtx); err != nil {
 			return renewal{}, err
 		}
 	}
@@ -197,10 +286,22 @@ func (k *keeper) ask(ctx context.Context, m *member, request *tenurepb.KeepAlive
 		return renewal{}, err
 	}
 	response, err := stream.Recv()
-	if err == nil && response.Header.GetClusterId() != k.cluster {
-		err = errOtherCluster
+	if err != nil && ctx.Err() == nil {
+		// The idle streams have the same connection and token. Each would cost an attempt and a pause.
+		for idle := m.idleStream(); idle != nil; idle = m.idleStream() {
+			idle.close()
+		}
 	}
 	return renewal{response, sent}, err
+}
+
+func (m *member) idleStream() *renewalStream {
+	select {
+	case stream := <-m.idle:
+		return stream
+	default:
+		return nil
+	}
 }
 
 func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -5,18 +5,26 @@ package tenure
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"iter"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// probeInterval is how often a client with watches checks that their member answers.
-const probeInterval = 500 * time.Millisecond
+const (
+	// probeInterval is how often a client with watches checks that their member answers.
+	probeInterval = 500 * time.Millisecond
+	// progressInterval is how often a watch asks for its revision. Otherwise, a quiet watch could not resume after a compaction.
+	progressInterval = 4 * time.Second
+)
 
 var (
-	errCompacted = errors.New("the history that the watch needs was compacted")
+	errCompacted = fmt.Errorf("tenure: the watch cannot continue; read the keys again: %w", rpctypes.ErrCompacted)
 	errEnough    = errors.New("the watch is no longer needed")
 )
 
@@ -30,13 +38,48 @@ func prefixSpan(prefix string) span {
 	return span{[]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))}
 }
 
+// WatchPrefix yields the changes of the keys with a prefix after a revision, such as that of a [Client.Get]. With 0, it starts at the
+// current revision. Unlike a watch of etcd's client, it leaves a member that hangs, and a compaction does not end it while it is quiet.
+//
+// It waits while the cluster is unreachable. It ends with an error: that of the context, or one that retries cannot fix, such as
+// [rpctypes.ErrCompacted] if changes may be missing.
+func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) iter.Seq2[*clientv3.Event, error] {
+	return func(yield func(*clientv3.Event, error) bool) {
+		keys, revision := prefixSpan(prefix), after
+		var err error
+		if revision < 0 {
+			err = invalid("the revision must not be negative, but is %d", revision)
+		}
+		for revision == 0 && (err == nil || ctx.Err() == nil && errors.Is(err, ErrUnavailable)) {
+			var header *pb.ResponseHeader
+			header, err = c.revision(ctx, keys.key)
+			revision = header.GetRevision()
+		}
+		if err == nil {
+			err = c.watch(ctx, []span{keys}, revision, nil, func(events []*clientv3.Event, _ int64) bool {
+				return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return !yield(event, nil) })
+			})
+		}
+		if !errors.Is(err, errEnough) {
+			yield(nil, err)
+		}
+	}
+}
+
 // changed waits until one of the keys has changed after the revision, or until this history was compacted.
 func (c *Client) changed(ctx context.Context, revision int64, keys ...[]byte) error {
 	var spans []span
 	for _, key := range keys {
 		spans = append(spans, span{key: key})
 	}
-	err := c.watch(ctx, spans, revision, nil, func([]*clientv3.Event, int64) bool { return false })
+	return c.changedIn(ctx, revision, spans, func([]byte) bool { return true })
+}
+
+// changedIn is like changed, for those keys in the spans that matter.
+func (c *Client) changedIn(ctx context.Context, revision int64, spans []span, matters func(key []byte) bool) error {
+	err := c.watch(ctx, spans, revision, nil, func(events []*clientv3.Event, _ int64) bool {
+		return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return matters(event.Kv.Key) })
+	})
 	if errors.Is(err, errEnough) || errors.Is(err, errCompacted) {
 		return nil
 	}
@@ -44,23 +87,27 @@ func (c *Client) changed(ctx context.Context, revision int64, keys ...[]byte) er
 }
 
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false. A value in
-// progress asks for a call without events. With several spans, only the first call is reliable.
-func (c *Client) watch(ctx context.Context, spans []span, revision int64, progress <-chan struct{}, handle func([]*clientv3.Event, int64) bool) error {
+// progress asks for a call without events. The events of different spans can arrive in any order, and the revision is the lowest of all.
+func (c *Client) watch(
+	ctx context.Context, spans []span, revision int64, progress <-chan struct{}, handle func([]*clientv3.Event, int64) bool,
+) error {
 	type opened struct {
 		pb.Watch_WatchClient
 		first *pb.WatchResponse
 	}
+	reached := slices.Repeat([]int64{revision}, len(spans))
 	for {
-		start := revision + 1
+		after := slices.Clone(reached)
 		open := func(ctx context.Context, m *member) (opened, error) {
 			stream, err := m.watches.Watch(ctx)
 			if err != nil {
 				return opened{}, err
 			}
-			for _, s := range spans {
-				create := &pb.WatchCreateRequest{Key: s.key, RangeEnd: s.end, StartRevision: start}
+			for i, s := range spans {
+				create := &pb.WatchCreateRequest{WatchId: int64(i + 1), Key: s.key, RangeEnd: s.end, StartRevision: after[i] + 1}
 				// After io.EOF, Recv returns the reason.
-				if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil && err != io.EOF {
+				err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+				if err != nil && err != io.EOF {
 					return opened{}, err
 				}
 			}
@@ -76,13 +123,15 @@ func (c *Client) watch(ctx context.Context, spans []span, revision int64, progre
 				case response.Canceled:
 					return cancellation(response.CancelReason)
 				case len(events) > 0:
-					revision = events[len(events)-1].Kv.ModRevision
-				case response.Created || progress == nil:
+					reached[response.WatchId-1] = events[len(events)-1].Kv.ModRevision
+				case response.Created:
 					continue
 				default:
-					revision = max(revision, response.Header.GetRevision())
+					for i := range reached {
+						reached[i] = max(reached[i], response.Header.GetRevision())
+					}
 				}
-				if !handle(response.Events, revision) {
+				if (len(response.Events) > 0 || progress != nil) && !handle(response.Events, slices.Min(reached)) {
 					return errEnough
 				}
 			}
@@ -96,22 +145,30 @@ func (c *Client) watch(ctx context.Context, spans []span, revision int64, progre
 
 // attend sends the requests for progress of a watch, and makes sure that the client notices if the member hangs.
 func (c *Client) attend(ctx context.Context, stream pb.Watch_WatchClient, key []byte, progress <-chan struct{}) {
-	ticker := time.NewTicker(probeInterval / 2)
-	defer ticker.Stop()
+	probes, quiet := time.NewTicker(probeInterval/2), time.NewTicker(progressInterval)
+	defer probes.Stop()
+	defer quiet.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-progress:
-			// The reader of the stream gets the error too.
-			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
-		case <-ticker.C:
-			// One probe serves all watches. If another member answers it first, they move there.
-			if last := c.probedAt.Load(); now()-time.Duration(last) >= probeInterval && c.probedAt.CompareAndSwap(last, int64(now())) {
+		case <-probes.C:
+			if c.needsProbe() {
 				_, _ = c.revision(ctx, key)
 			}
+			continue
+		case <-progress:
+		case <-quiet.C:
 		}
+		// The reader of the stream gets the error too.
+		_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	}
+}
+
+// needsProbe says whether the caller should make a call now. One serves all watches. If another member answers it first, they move there.
+func (c *Client) needsProbe() bool {
+	last := c.probedAt.Load()
+	return now()-time.Duration(last) >= probeInterval && c.probedAt.CompareAndSwap(last, int64(now()))
 }
 
 // revision is the cheapest linearizable read that a user of the key may make.

@@ -1,0 +1,163 @@
+// The connections to one member, and their replacement when they go silent.
+
+package tenure
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
+	"github.com/tenure/tenure/clients/go/tenurepb"
+)
+
+const (
+	// silenceMax is how long a connection has to answer a probe before a new one is tried.
+	silenceMax = 500 * time.Millisecond
+	// dialTimeout is how long a new connection has to answer. Behind a load balancer, the next one may reach another member.
+	dialTimeout = 1500 * time.Millisecond
+	// idleStreamsMax limits the unused streams for renewals. Each different TTL may need one at the same time.
+	idleStreamsMax = 16
+)
+
+// member is an endpoint. It can be passed to the constructor of any gRPC client.
+type member struct {
+	// link carries all calls except renewals.
+	*link
+	// renewals is a connection of its own, so that renewals never wait behind other calls.
+	renewals *link
+	idle     chan *renewalStream
+
+	etcd    clientv3.KV
+	kv      pb.KVClient
+	watches pb.WatchClient
+	leases  tenurepb.LeasesClient
+}
+
+func newMember(c *Client, endpoint string) (*member, error) {
+	calls, err := newLink(c, endpoint)
+	if err != nil {
+		return nil, err
+	}
+	renewals, err := newLink(c, endpoint)
+	if err != nil {
+		calls.close()
+		return nil, err
+	}
+	calls.conn.Load().Connect()
+	m := &member{link: calls, renewals: renewals, idle: make(chan *renewalStream, idleStreamsMax)}
+	m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewLeasesClient(m)
+	m.etcd = clientv3.NewKVFromKVClient(m.kv, nil)
+	return m, nil
+}
+
+// suspect checks both connections in the background.
+func (m *member) suspect() {
+	m.link.suspect()
+	m.renewals.suspect()
+}
+
+func (m *member) close() {
+	m.link.close()
+	m.renewals.close()
+}
+
+// link is a connection to an endpoint. It is replaced if it does not answer while a new connection does.
+type link struct {
+	client   *Client
+	endpoint string
+	conn     atomic.Pointer[grpc.ClientConn]
+	// answers counts the answered calls. It tells a busy connection from a silent one.
+	answers     atomic.Uint64
+	isSuspected atomic.Bool
+
+	mu       sync.Mutex
+	isClosed bool
+}
+
+func newLink(c *Client, endpoint string) (*link, error) {
+	conn, err := c.dialer.Dial(endpoint)
+	l := &link{client: c, endpoint: endpoint}
+	l.conn.Store(conn)
+	return l, err
+}
+
+// anySize accepts responses of any size, as etcd's client does.
+var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
+
+func (l *link) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	err := l.conn.Load().Invoke(ctx, method, request, response, append(options, anySize)...)
+	if !isUnanswered(err) {
+		l.answers.Add(1)
+	}
+	return err
+}
+
+func (l *link) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx = context.WithValue(clientv3.WithRequireLeader(ctx), opensStream{}, true)
+	return l.conn.Load().NewStream(ctx, desc, method, append(options, anySize)...)
+}
+
+func (l *link) state() connectivity.State { return l.conn.Load().GetState() }
+
+// suspect starts a check, unless one is running or the connection is unused.
+func (l *link) suspect() {
+	if l.state() == connectivity.Idle || l.isSuspected.Swap(true) {
+		return
+	}
+	go func() {
+		defer l.isSuspected.Store(false)
+		// gRPC would wait for up to two minutes before it connects again.
+		l.conn.Load().ResetConnectBackoff()
+		l.replaceIfSilent()
+		sleep(l.client.ctx, 4*retryPause)
+	}()
+}
+
+func (l *link) replaceIfSilent() {
+	c, old, answers := l.client, l.conn.Load(), l.answers.Load()
+	works := func(timeout time.Duration) bool { return c.probe(old, timeout) || l.answers.Load() != answers }
+	if works(silenceMax) {
+		return
+	}
+	unused, err := c.dialer.Dial(l.endpoint)
+	if err != nil {
+		return
+	}
+	// After a pause or an election, both connections answer. Then the calls on the old one must not be cut off.
+	if c.probe(unused, dialTimeout) && !works(headStart) {
+		l.mu.Lock()
+		if !l.isClosed {
+			unused = l.conn.Swap(unused)
+		}
+		l.mu.Unlock()
+		c.log.Info("replaced a connection that did not answer", "endpoint", l.endpoint)
+	}
+	unused.Close()
+}
+
+func (l *link) close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isClosed = true
+	l.conn.Load().Close()
+}
+
+// probe says whether a connection leads to a member that has a leader.
+func (c *Client) probe(conn *grpc.ClientConn, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(c.ctx), timeout)
+	defer cancel()
+	return !isUnanswered(ping(ctx, tenurepb.NewLeasesClient(conn)))
+}
+
+// ping is a linearizable read that needs no permission.
+func ping(ctx context.Context, leases tenurepb.LeasesClient) error {
+	_, err := leases.List(ctx, &tenurepb.ListRequest{Ids: []int64{math.MaxInt64}})
+	return err
+}

@@ -1,0 +1,103 @@
+// The loop that runs a function whenever this program leads an election.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+)
+
+// campaignPause is the pause before the next campaign, after one has failed or its term has ended.
+const campaignPause = 200 * time.Millisecond
+
+// Lead campaigns with a session of its own, and calls work whenever it wins. The context of work ends when the leadership is lost, or
+// with [ErrAtRisk] while a third of the TTL is left. work must return then. Lead ignores that result, and campaigns again with a new
+// session. It never runs two calls at once, and waits through outages.
+//
+// If work returns for another reason, Lead resigns and returns its result. Lead also returns when ctx ends, and after errors that
+// retries cannot fix.
+func (c *Client) Lead(
+	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...SessionOption,
+) error {
+	if work == nil {
+		return invalid("the function must not be nil")
+	} else if err := errors.Join(checkName(name), checkValue(value)); err != nil {
+		return err
+	}
+	var spec Spec
+	for _, option := range options {
+		option(&spec)
+	}
+	for {
+		isDone, err := c.serveTerm(ctx, name, value, work, options)
+		lost, isLost := errors.AsType[*LostError](err)
+		switch {
+		case isDone:
+			return err
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case c.ctx.Err() != nil:
+			return ErrClosed
+		case isLost && lost.Lease == spec.Parent:
+			return err
+		case !isLost && !errors.Is(err, ErrAtRisk) && !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrStoreFull):
+			return err
+		}
+		c.log.Warn("campaigning again", "election", name, "error", err)
+		sleep(ctx, campaignPause)
+	}
+}
+
+// serveTerm campaigns once. isDone says that work has returned without being stopped.
+func (c *Client) serveTerm(
+	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options []SessionOption,
+) (isDone bool, _ error) {
+	session, err := c.NewSession(ctx, options...)
+	if err != nil {
+		return false, err
+	}
+	// If this fails, it continues in the background.
+	defer briefly(func() { _ = session.Close() })
+	leadership, err := session.Campaign(ctx, name, value)
+	if err != nil {
+		return false, err
+	} else if session.State() != Held {
+		return false, ErrAtRisk
+	}
+	term, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	defer context.AfterFunc(leadership.ctx, func() { stop(context.Cause(leadership.ctx)) })()
+	defer session.OnRisk(func() { stop(ErrAtRisk) })()
+	c.log.Info("leading", "election", name)
+	result := work(termContext{term, leadership.Lock, stop}, leadership)
+	// A guarded write can fail before the context has ended.
+	if err := cmp.Or(context.Cause(term), leadership.Err()); err != nil {
+		return false, err
+	}
+	return true, result
+}
+
+// termContext compares the deadline with the clock whenever it is asked, as the context of a lock does.
+type termContext struct {
+	context.Context
+	lock *Lock
+	stop context.CancelCauseFunc
+}
+
+func (c termContext) Done() <-chan struct{} {
+	c.check()
+	return c.Context.Done()
+}
+
+func (c termContext) Err() error {
+	c.check()
+	return c.Context.Err()
+}
+
+func (c termContext) check() {
+	if err := c.lock.Err(); err != nil {
+		c.stop(err)
+	}
+}

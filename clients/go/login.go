@@ -1,0 +1,64 @@
+// Logins with a password that do not depend on a member that hangs.
+
+package tenure
+
+import (
+	"context"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// tokenAgeMax is how long new streams use a token. By default, a token expires when it was not used for five minutes.
+const tokenAgeMax = 30 * time.Second
+
+// opensStream is a key in the context of a new stream.
+type opensStream struct{}
+
+// login replaces the Auth of etcd's client for the connections of this package. That client logs in for each new stream, and at all
+// members in turn. This one reuses a recent token, and asks a member that answers.
+type login struct {
+	clientv3.Auth
+	client *Client
+	last   atomic.Pointer[loginResult]
+}
+
+type loginResult struct {
+	response *clientv3.AuthenticateResponse
+	err      error
+	at       time.Duration
+}
+
+// dialerWith returns a shallow copy of etcd's client with another Auth. Only Dial can open connections with the client's private
+// settings, and the original must not change, because the program may be using it.
+func dialerWith(etcd *clientv3.Client, auth clientv3.Auth) *clientv3.Client {
+	dialer := new(clientv3.Client)
+	reflect.ValueOf(dialer).Elem().Set(reflect.ValueOf(etcd).Elem())
+	dialer.Auth = auth
+	return dialer
+}
+
+// Authenticate is called before each stream, and after a call whose token was refused.
+func (l *login) Authenticate(ctx context.Context, name, password string) (*clientv3.AuthenticateResponse, error) {
+	if last := l.last.Load(); last != nil && now()-last.at < tokenAgeMax && ctx.Value(opensStream{}) != nil {
+		return last.response, last.err
+	}
+	response, err := call(ctx, l.client, func(ctx context.Context, m *member) (*pb.AuthenticateResponse, error) {
+		return pb.NewAuthClient(m).Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password})
+	})
+	result := &loginResult{response: (*clientv3.AuthenticateResponse)(response), at: now()}
+	if is(err, rpctypes.ErrAuthNotEnabled) {
+		result.err = rpctypes.ErrAuthNotEnabled
+	} else if err != nil {
+		return nil, err
+	}
+	l.last.Store(result)
+	return result.response, result.err
+}
+
+// expire makes the next stream log in again.
+func (l *login) expire() { l.last.Store(nil) }

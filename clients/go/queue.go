@@ -1,0 +1,285 @@
+// How the goroutines of a session enter the queue of a lock, and how their claims are deleted again.
+//
+// A lease has one key per name. While that key is in use, other callers enter with the key of a child lease. So each has its own place.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/tenure/tenure/clients/go/tenurepb"
+)
+
+// sweepInterval is how often a session looks for claims that a delayed request has created.
+const sweepInterval = 500 * time.Millisecond
+
+type lockRequest struct {
+	name, value string
+	mode        mode
+	permits     int
+	onlyIfFree  bool
+}
+
+// line has the callers of one session for one name. The session's mutex guards its counts and isKeyInUse.
+type line struct {
+	name string
+	// door lets the callers enter the queue one at a time, in the order of their calls.
+	door chan struct{}
+	// users counts the callers until their claims are deleted. contenders counts those of them that hold or want the lock.
+	users, contenders int
+	isKeyInUse        bool
+}
+
+func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
+	if r.mode == permitted {
+		if err := checkPermits(r.permits); err != nil {
+			return nil, err
+		}
+	}
+	for {
+		if err := cmp.Or(checkName(r.name), checkValue(r.value), s.Err(), context.Cause(ctx)); err != nil {
+			return nil, err
+		} else if hasEnded(ctx) {
+			return nil, context.DeadlineExceeded
+		}
+		if lock, err := s.queue(ctx, r); err != errPassedOver {
+			return lock, err
+		}
+	}
+}
+
+// queue takes one place in the queue, and waits. After an error, it gives the place up.
+func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
+	l, hasRivals := s.join(r.name)
+	isTaken := hasRivals && r.mode == exclusive
+	var c *claim
+	var before *pb.RangeResponse
+	var err error
+	if isTaken && r.onlyIfFree {
+		err = &LockedError{Name: r.name}
+	} else if c, before, err = s.enter(ctx, l, r); err == nil {
+		var revision int64
+		if revision, err = c.wait(ctx, before, r.onlyIfFree); err == nil {
+			return newLock(s, l, c, revision), nil
+		}
+	}
+	s.stopContending(l)
+	if c == nil {
+		s.left(l, nil)
+	} else {
+		briefly(func() { s.leaveSurely(l, c) })
+	}
+	if isTaken && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrUnavailable) {
+		err = &LockedError{Name: r.name, Err: context.DeadlineExceeded}
+	}
+	return nil, cmp.Or(s.Err(), err)
+}
+
+// enter may return a claim with an error. It must be deleted then too.
+func (s *Session) enter(ctx context.Context, l *line, r lockRequest) (c *claim, before *pb.RangeResponse, err error) {
+	ctx, cancel := within(ctx, s.ctx)
+	defer cancel()
+	select {
+	case l.door <- struct{}{}:
+		defer func() { <-l.door }()
+	case <-ctx.Done():
+		return nil, nil, context.Cause(ctx)
+	}
+	// A lock call waits as long as its caller allows, whatever the request timeout is.
+	persist := func(step func() error) error {
+		for {
+			if err := step(); r.onlyIfFree || ctx.Err() != nil || !errors.Is(err, ErrUnavailable) {
+				return err
+			}
+		}
+	}
+	if r.mode == permitted {
+		if err := persist(func() error { return s.client.agreeOnPermits(ctx, r.name, r.permits) }); err != nil {
+			return nil, nil, err
+		}
+	}
+	owner := s.id
+	if !s.takeKey(l) {
+		if owner, err = s.grantChild(ctx, persist); err != nil {
+			return nil, nil, err
+		}
+	}
+	c = newClaim(s.Lease, owner, r.name)
+	c.mode, c.mayYield = r.mode, r.mode == exclusive
+	d := new(doubt)
+	err = persist(func() (err error) {
+		before, err = c.enter(ctx, cmp.Or(string(r.mode), r.value), d)
+		return err
+	})
+	// A late request cannot create the key of a child that was revoked.
+	if owner == s.id && !d.isSettled() {
+		s.noteStrays(map[*doubt]string{d: r.name})
+	}
+	return c, before, err
+}
+
+func (s *Session) grantChild(ctx context.Context, persist func(func() error) error) (LeaseID, error) {
+	spec := Spec{Parent: s.id, Holder: s.spec.Holder, Reserved: s.spec.Reserved, Forget: true}
+	child, err := spec.request()
+	if err != nil {
+		return 0, err
+	}
+	var answer grantAnswer
+	d := new(doubt)
+	err = persist(func() (err error) {
+		answer, err = s.client.sendGrant(ctx, d, child)
+		return err
+	})
+	if err != nil {
+		go s.client.abandon(d, child)
+		return 0, err
+	}
+	if refusal := answer.Results[0].GetRefusal(); refusal != nil {
+		if err = refused(spec, refusal); errors.Is(err, ErrLost) {
+			s.lose(LeaseEnded, nil)
+		}
+	}
+	return LeaseID(child.Id), err
+}
+
+// join adds a contender, and says whether there were others.
+func (s *Session) join(name string) (l *line, hasRivals bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l = s.lineFor(name)
+	l.contenders++
+	return l, l.contenders > 1
+}
+
+// lineFor adds a user. The caller has the mutex.
+func (s *Session) lineFor(name string) *line {
+	l := s.lines[name]
+	if l == nil {
+		if s.lines == nil {
+			s.lines = map[string]*line{}
+		}
+		l = &line{name: name, door: make(chan struct{}, 1)}
+		s.lines[name] = l
+	}
+	l.users++
+	return l
+}
+
+func (s *Session) takeKey(l *line) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wasFree := !l.isKeyInUse
+	l.isKeyInUse = true
+	return wasFree
+}
+
+func (s *Session) stopContending(l *line) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.contenders--
+}
+
+// left removes a user whose claim is gone, or who had none.
+func (s *Session) left(l *line, c *claim) {
+	if c != nil && c.owner != s.id {
+		s.client.revocations.add(revocation{release: true}, int64(c.owner))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c != nil && c.owner == s.id {
+		l.isKeyInUse = false
+	}
+	if l.users--; l.users == 0 {
+		// A map never gives memory back.
+		if delete(s.lines, l.name); len(s.lines) == 0 {
+			s.lines = nil
+		}
+	}
+}
+
+// leaveSurely tries to delete a claim until the session is lost.
+func (s *Session) leaveSurely(l *line, c *claim) {
+	if c.owner != s.id {
+		// This continues in the background if it fails.
+		_ = s.client.release(s.ctx, revocation{release: true}, []int64{int64(c.owner)})
+		s.left(l, nil)
+		return
+	}
+	for s.Err() == nil {
+		// If the user may not enter the queue, there is no claim.
+		if _, err := c.leave(s.ctx); err == nil || c.token == 0 && errors.Is(err, ErrPermission) {
+			break
+		}
+		sleep(s.ctx, headStart)
+	}
+	s.left(l, c)
+}
+
+func (s *Session) noteStrays(strays map[*doubt]string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.strays == nil {
+		s.strays = map[*doubt]string{}
+		go s.sweep()
+	}
+	maps.Copy(s.strays, strays)
+}
+
+// sweep deletes claims that no goroutine has. A member that hung can apply a request to enter a queue long after the lock was
+// released. That claim would block the lock as long as the session lives. sweep ends when all these requests have been answered.
+func (s *Session) sweep() {
+	for isNeeded := true; isNeeded && sleep(s.ctx, sweepInterval); {
+		var settled []*doubt
+		names := map[string]string{}
+		s.mu.Lock()
+		for d, name := range s.strays {
+			if names[string(claimKey(name, s.id))] = name; d.isSettled() {
+				settled = append(settled, d)
+			}
+		}
+		s.mu.Unlock()
+
+		leases, err := s.client.List(s.ctx, &tenurepb.ListRequest{Ids: []int64{int64(s.id)}, Keys: true})
+		if err != nil {
+			continue
+		}
+		// The current user of a key may be about to miss it, so its name is checked again in the next round.
+		inUse := map[string]bool{}
+		for _, lease := range leases {
+			for _, key := range lease.Keys {
+				if name, isStray := names[string(key)]; isStray && !s.deleteIfUnused(name) {
+					inUse[name] = true
+				}
+			}
+		}
+
+		s.mu.Lock()
+		for _, d := range settled {
+			if !inUse[s.strays[d]] {
+				delete(s.strays, d)
+			}
+		}
+		if isNeeded = len(s.strays) > 0; !isNeeded {
+			s.strays = nil
+		}
+		s.mu.Unlock()
+	}
+}
+
+func (s *Session) deleteIfUnused(name string) (wasUnused bool) {
+	s.mu.Lock()
+	l := s.lineFor(name)
+	s.mu.Unlock()
+	if wasUnused = s.takeKey(l); wasUnused {
+		s.leaveSurely(l, newClaim(s.Lease, s.id, name))
+	} else {
+		s.left(l, nil)
+	}
+	return wasUnused
+}

@@ -1,0 +1,109 @@
+// Transactions that are sent once, to a member that answers. A lock or a lease can guard them.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/connectivity"
+)
+
+// Active returns a comparison that holds if the lease is active, and has more than this time left on the server. A negative time counts
+// as 0. The lease can belong to any holder that the user may see. On older servers, the comparison never holds.
+func Active(id LeaseID, left time.Duration) clientv3.Cmp {
+	return clientv3.Compare(clientv3.Version(fmt.Sprintf("\x00lease/%x", uint64(id))), ">", max(left, 0).Milliseconds())
+}
+
+// Txn is like Txn of etcd's client, but uses the member that answers this client. The transaction is sent once: without an answer, the
+// error is [ErrUnknownOutcome].
+func (c *Client) Txn(ctx context.Context) clientv3.Txn {
+	return &transaction{commit: func(t *transaction) (*clientv3.TxnResponse, error) { return c.commit(ctx, t) }}
+}
+
+// guarded returns a transaction that has an effect only while the claim exists. Otherwise, it calls lose, and fails with held's error.
+func guarded(ctx context.Context, c *claim, held func() error, lose func()) clientv3.Txn {
+	return &transaction{commit: func(t *transaction) (*clientv3.TxnResponse, error) {
+		if c == nil {
+			return nil, invalid("only a lock or a lease with a resource can guard a transaction; use Client.Txn with Active")
+		}
+		if err := held(); err != nil {
+			return nil, err
+		}
+		outer := &transaction{when: []clientv3.Cmp{c.comparison()}, then: []clientv3.Op{clientv3.OpTxn(t.when, t.then, t.otherwise)}}
+		response, err := c.lease.client.commit(ctx, outer)
+		switch {
+		case err != nil:
+			return nil, err
+		case response.Header.GetClusterId() != c.lease.cluster:
+			return nil, fmt.Errorf("%w: %v", ErrUnavailable, errOtherCluster)
+		case !response.Succeeded:
+			lose()
+			c.lease.suspect()
+			return nil, held()
+		}
+		inner := response.Responses[0].GetResponseTxn()
+		inner.Header = response.Header
+		return (*clientv3.TxnResponse)(inner), nil
+	}}
+}
+
+type transaction struct {
+	commit          func(*transaction) (*clientv3.TxnResponse, error)
+	when            []clientv3.Cmp
+	then, otherwise []clientv3.Op
+}
+
+func (t *transaction) If(comparisons ...clientv3.Cmp) clientv3.Txn {
+	t.when = append(t.when, comparisons...)
+	return t
+}
+
+func (t *transaction) Then(ops ...clientv3.Op) clientv3.Txn {
+	t.then = append(t.then, ops...)
+	return t
+}
+
+func (t *transaction) Else(ops ...clientv3.Op) clientv3.Txn {
+	t.otherwise = append(t.otherwise, ops...)
+	return t
+}
+
+func (t *transaction) Commit() (*clientv3.TxnResponse, error) { return t.commit(t) }
+
+func (c *Client) commit(ctx context.Context, t *transaction) (*clientv3.TxnResponse, error) {
+	if err := context.Cause(ctx); err != nil {
+		return nil, err
+	}
+	m, _ := c.member()
+	if m.state() != connectivity.Ready {
+		if err := c.findMember(ctx); err != nil {
+			return nil, err
+		}
+		m, _ = c.member()
+	}
+	limited, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	// If the member hangs, the next transaction goes to another one.
+	defer time.AfterFunc(headStart, func() { _ = c.findMember(c.ctx) }).Stop()
+	response, err := m.etcd.Txn(limited).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
+	if isUnanswered(err) {
+		// Not the cause of the context: a LostError would say that nothing was written.
+		return nil, fmt.Errorf("%w: %w: %s: %v", ErrUnknownOutcome, cmp.Or(ctx.Err(), ErrUnavailable), m.endpoint, err)
+	}
+	return response, typed(err)
+}
+
+// findMember makes a member that answers the current one.
+func (c *Client) findMember(ctx context.Context) error {
+	_, err := call(ctx, c, func(ctx context.Context, m *member) (any, error) {
+		if err := ping(ctx, m.leases); c.isTransient(err) {
+			return nil, err
+		}
+		return nil, nil
+	})
+	return err
+}
