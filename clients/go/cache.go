@@ -30,8 +30,26 @@ func (k keyValues) apply(event *clientv3.Event) {
 	}
 }
 
+// withPrefix leaves out the keys that are being filled. The result is not sorted.
+func (k keyValues) withPrefix(prefix string) (list []*mvccpb.KeyValue) {
+	for key, kv := range k {
+		if strings.HasPrefix(key, prefix) && !isFillMark(kv) {
+			list = append(list, kv)
+		}
+	}
+	return list
+}
+
+func sortedByKey(list []*mvccpb.KeyValue) []*mvccpb.KeyValue {
+	slices.SortFunc(list, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+	return list
+}
+
 func (c *Client) load(ctx context.Context, prefix string) (keyValues, *pb.ResponseHeader, error) {
-	s := prefixSpan(prefix)
+	return c.loadSpan(ctx, prefixSpan(prefix))
+}
+
+func (c *Client) loadSpan(ctx context.Context, s span) (keyValues, *pb.ResponseHeader, error) {
 	response, err := c.read(ctx, &pb.RangeRequest{Key: s.key, RangeEnd: s.end})
 	keys := keyValues{}
 	for _, kv := range response.GetKvs() {
@@ -41,14 +59,20 @@ func (c *Client) load(ctx context.Context, prefix string) (keyValues, *pb.Respon
 }
 
 // Cache answers from memory. An answer includes all changes that were acknowledged longer ago than the maximum age. If the copy may be
-// older, the cache asks the cluster first, and fails if that is unreachable. Do not modify the keys and values that it returns.
+// older, the cache asks the cluster first, and fails if that is unreachable. [Client.NewStrictCache] returns one that is never behind.
+//
+// Do not modify the keys and values that it returns.
 type Cache struct {
 	client   *Client
 	prefix   string
 	maxAge   time.Duration
 	ctx      context.Context
 	cancel   context.CancelFunc
-	progress chan struct{}
+	isStrict bool
+	// fills maps the keys that a goroutine is filling to channels that are closed when it is done.
+	fills sync.Map
+	// progress asks the watch for its revision, and outdated asks for a new copy.
+	progress, outdated chan struct{}
 
 	mu       sync.RWMutex
 	keys     keyValues
@@ -56,6 +80,10 @@ type Cache struct {
 	revision int64
 	// askedAt is when the last linearizable read was sent whose revision the copy has reached.
 	askedAt time.Duration
+	// loadedAt is when the read of all keys was sent.
+	loadedAt time.Duration
+	// lease is set while a strict cache has one.
+	lease *cacheLease
 	// These channels are closed and replaced when the revision has advanced, and when keys have changed.
 	advanced, changed chan struct{}
 }
@@ -66,48 +94,71 @@ func (c *Client) NewCache(ctx context.Context, prefix string, maxAge time.Durati
 	if maxAge < 0 {
 		return nil, invalid("the maximum age must not be negative, but is %v", maxAge)
 	}
-	cache := &Cache{client: c, prefix: prefix, maxAge: maxAge, progress: make(chan struct{}, 1)}
-	cache.advanced, cache.changed = make(chan struct{}), make(chan struct{})
+	cache := c.emptyCache(prefix)
+	cache.maxAge = maxAge
 	if err := cache.load(ctx); err != nil {
+		cache.Close()
 		return nil, err
 	}
-	cache.ctx, cache.cancel = context.WithCancel(c.ctx)
 	go cache.run()
 	return cache, nil
 }
 
-// Close stops the updates. Reads then fail with [ErrClosed].
-func (c *Cache) Close() { c.cancel() }
+func (c *Client) emptyCache(prefix string) *Cache {
+	cache := &Cache{client: c, prefix: prefix, progress: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}
+	cache.advanced, cache.changed = make(chan struct{}), make(chan struct{})
+	cache.ctx, cache.cancel = context.WithCancel(c.ctx)
+	return cache
+}
+
+// Close stops the updates. Reads then fail with [ErrClosed]. A strict cache releases its lease, so that writes no longer wait for it.
+func (c *Cache) Close() {
+	c.cancel()
+	if lease := c.dropLease(); lease != nil {
+		briefly(func() { c.release(lease) })
+	}
+}
 
 // Get returns a key with its value, or nil if it does not exist. The key includes the prefix.
 func (c *Cache) Get(ctx context.Context, key string) (*mvccpb.KeyValue, error) {
-	if err := c.prepare(ctx, key); err != nil {
-		return nil, err
+	kv, err := c.getOrMark(ctx, key)
+	if isFillMark(kv) {
+		return nil, nil
 	}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.keys[key], nil
+	return kv, err
+}
+
+func (c *Cache) getOrMark(ctx context.Context, key string) (kv *mvccpb.KeyValue, err error) {
+	err = c.read(ctx, key, false, func(keys keyValues) { kv = keys[key] })
+	return kv, err
 }
 
 // List returns the keys with a prefix in their order, as of one revision. The prefix includes that of the cache.
-func (c *Cache) List(ctx context.Context, prefix string) ([]*mvccpb.KeyValue, error) {
-	if err := c.prepare(ctx, prefix); err != nil {
-		return nil, err
-	}
-	var list []*mvccpb.KeyValue
-	c.mu.RLock()
-	for key, kv := range c.keys {
-		if strings.HasPrefix(key, prefix) {
-			list = append(list, kv)
-		}
-	}
-	c.mu.RUnlock()
-	slices.SortFunc(list, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
-	return list, nil
+func (c *Cache) List(ctx context.Context, prefix string) (list []*mvccpb.KeyValue, err error) {
+	err = c.read(ctx, prefix, true, func(keys keyValues) { list = keys.withPrefix(prefix) })
+	return sortedByKey(list), err
 }
 
-// Age returns how old the copy may be.
+// snapshot returns all keys in their order, however old the copy is.
+func (c *Cache) snapshot() []*mvccpb.KeyValue {
+	c.mu.RLock()
+	list := c.keys.withPrefix("")
+	c.mu.RUnlock()
+	return sortedByKey(list)
+}
+
+// reached returns the revision of the copy.
+func (c *Cache) reached() int64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.revision
+}
+
+// Age returns how old the copy may be. For a strict cache, it is 0.
 func (c *Cache) Age() time.Duration {
+	if c.isStrict {
+		return 0
+	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return now() - c.askedAt
@@ -120,26 +171,40 @@ func (c *Cache) Changed() <-chan struct{} {
 	return c.changed
 }
 
-func (c *Cache) prepare(ctx context.Context, key string) error {
+// read passes keys that are new enough to look. They include the given key, or all with this prefix.
+func (c *Cache) read(ctx context.Context, key string, isPrefix bool, look func(keyValues)) error {
 	switch {
 	case !strings.HasPrefix(key, c.prefix):
 		return invalid("this cache has only keys that begin with %q, not %q", c.prefix, key)
 	case c.ctx.Err() != nil:
 		return ErrClosed
-	case c.Age() >= c.maxAge-c.maxAge/100:
-		return c.refresh(ctx)
+	case !c.isStrict && c.Age() >= c.maxAge-c.maxAge/100:
+		if err := c.refresh(ctx); err != nil {
+			return err
+		}
 	}
-	return nil
+	c.mu.RLock()
+	if !c.isStrict || c.lease != nil && now() < c.lease.deadline {
+		defer c.mu.RUnlock()
+		look(c.keys)
+		return nil
+	}
+	c.mu.RUnlock()
+	// Without a lease, nothing shows that the copy is still of the same data.
+	needed := span{key: []byte(key)}
+	if isPrefix {
+		needed = prefixSpan(key)
+	}
+	keys, _, err := c.client.loadSpan(ctx, needed)
+	look(keys)
+	return err
 }
 
 var errBehind = fmt.Errorf("%w: the cache cannot catch up with it", ErrUnavailable)
 
 // refresh waits until the copy has reached the current revision of the cluster.
 func (c *Cache) refresh(ctx context.Context) error {
-	c.mu.RLock()
-	before := c.revision
-	c.mu.RUnlock()
-	sent := now()
+	before, sent := c.reached(), now()
 	newest, err := c.client.revision(ctx, prefixSpan(c.prefix).key)
 	if err != nil {
 		return err
@@ -157,15 +222,14 @@ func (c *Cache) refresh(ctx context.Context) error {
 		} else if isReplaced {
 			return errBehind
 		}
-		select {
-		case c.progress <- struct{}{}:
-		default:
-		}
+		signal(c.progress)
 		select {
 		case <-advanced:
 		case <-time.After(progressPause):
 		case <-timeout:
 			return errBehind
+		case <-c.ctx.Done():
+			return ErrClosed
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -181,6 +245,11 @@ func (c *Cache) load(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.keys, c.cluster, c.revision, c.askedAt = keys, header.ClusterId, header.Revision, sent
+	c.loadedAt = sent
+	if c.lease != nil {
+		c.lease.deadline = 0
+	}
+	c.settle()
 	announce(&c.advanced)
 	announce(&c.changed)
 	return nil
@@ -191,18 +260,32 @@ func (c *Cache) run() {
 	for c.ctx.Err() == nil {
 		ctx, cancel := context.WithCancel(c.ctx)
 		go func() {
-			// Two successive attempts may fail before readers must wait.
-			for sleep(ctx, min(max(c.maxAge/3, 50*time.Millisecond), 5*time.Second)) {
-				if errors.Is(c.refresh(ctx), errBehind) {
-					cancel()
-				}
-			}
+			defer cancel()
+			c.keepFresh(ctx)
 		}()
 		// If an error persists, readers get it from refresh.
-		_ = c.client.watch(ctx, []span{prefixSpan(c.prefix)}, c.revision, c.progress, c.apply)
+		_ = c.client.watch(ctx, []span{prefixSpan(c.prefix)}, c.reached(), c.progress, c.apply)
 		cancel()
 		for pause := retryPause; sleep(c.ctx, pause) && c.load(c.ctx) != nil; {
 			pause = time.Second
+		}
+	}
+}
+
+// keepFresh asks the cluster regularly, so that readers need not wait. It returns if all keys must be read again.
+func (c *Cache) keepFresh(ctx context.Context) {
+	// Two successive attempts may fail before readers must wait.
+	pause := min(max(c.maxAge/3, 50*time.Millisecond), 5*time.Second)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.outdated:
+			return
+		case <-time.After(pause):
+			if errors.Is(c.refresh(ctx), errBehind) {
+				return
+			}
 		}
 	}
 }
@@ -218,6 +301,7 @@ func (c *Cache) apply(events []*clientv3.Event, revision int64) bool {
 	if len(events) > 0 {
 		announce(&c.changed)
 	}
+	c.settle()
 	return true
 }
 

@@ -1,0 +1,111 @@
+// Values that are computed once and then shared. The caller that fills a key first writes a mark to it, on a lease that ends with this
+// caller. The result replaces the mark only if the key has not changed since.
+
+package tenure
+
+import (
+	"context"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const (
+	// fillMark is the value of a key that is being filled. Caches treat such keys as missing.
+	fillMark = "\x00filling"
+	// fillerTTL is how long other callers wait for one that has crashed.
+	fillerTTL = 5 * time.Second
+)
+
+func isFillMark(kv *mvccpb.KeyValue) bool { return kv != nil && string(kv.Value) == fillMark }
+
+// GetOrFill returns the value of a key. If the key does not exist, one caller in the whole cluster runs fill, and stores the result for the
+// time ttl. The others wait for it.
+//
+// If the key is written or deleted while fill runs, its result may be out of date. It is discarded, and the new value counts, or fill runs
+// again. If fill fails, its caller gets the error, and another one fills the key. The same happens if the caller crashes or gives up.
+func (c *Cache) GetOrFill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, error) {
+	if ttl < ttlMin {
+		return nil, invalid("the TTL must be at least %v, not %v", ttlMin, ttl)
+	}
+	for {
+		if kv, err := c.Get(ctx, key); err != nil || kv != nil {
+			return kv.GetValue(), err
+		}
+		// The goroutines that need the same key wait for each other without asking the cluster.
+		turn, isTaken := c.fills.LoadOrStore(key, make(chan struct{}))
+		if !isTaken {
+			defer close(turn.(chan struct{}))
+			defer c.fills.Delete(key)
+			return c.awaitOrFill(ctx, key, ttl, fill)
+		}
+		select {
+		case <-turn.(chan struct{}):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, error) {
+	for {
+		changed := c.Changed()
+		switch kv, err := c.getOrMark(ctx, key); {
+		case err != nil:
+			return nil, err
+		case kv == nil:
+			if value, isStored, err := c.fill(ctx, key, ttl, fill); isStored || err != nil {
+				return value, err
+			}
+		case !isFillMark(kv):
+			return kv.Value, nil
+		default:
+			select {
+			case <-changed:
+			case <-c.ctx.Done():
+			case <-ctx.Done():
+				return nil, context.Cause(ctx)
+			case <-time.After(c.client.timeout):
+				// If the cluster is unreachable, the next read says so.
+			}
+		}
+	}
+}
+
+// fill stores nothing if another caller fills the key, or has changed it.
+func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, bool, error) {
+	client := c.client
+	filler, err := client.Grant(ctx, Spec{TTL: fillerTTL, Holder: "cache", Forget: true})
+	if err != nil {
+		return nil, false, err
+	}
+	// This deletes the mark, unless the result has replaced it.
+	defer briefly(func() { _ = filler.Revoke(client.ctx, "") })
+	marked, err := client.swap(ctx, key, 0, clientv3.OpPut(key, fillMark, clientv3.WithLease(filler.ID())))
+	if err != nil {
+		return nil, false, err
+	} else if !marked.Succeeded {
+		return nil, false, c.refresh(ctx)
+	}
+
+	value, err := fill(ctx)
+	if err != nil {
+		return nil, false, err
+	} else if string(value) == fillMark {
+		return nil, false, invalid("the value %q is reserved", fillMark)
+	}
+	lease, err := client.GrantDetached(ctx, Spec{TTL: ttl, Holder: "cache", Forget: true})
+	if err != nil {
+		return nil, false, err
+	}
+	stored, err := client.swap(ctx, key, marked.Header.Revision, clientv3.OpPut(key, string(value), clientv3.WithLease(lease)))
+	if err != nil {
+		return nil, false, err
+	} else if !stored.Succeeded {
+		// The lease has no keys, so it may as well expire if this fails.
+		_ = client.Revoke(ctx, "", lease)
+	}
+	// Later reads must see the result, or what has prevented it.
+	return value, stored.Succeeded, c.refresh(ctx)
+}

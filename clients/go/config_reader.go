@@ -1,0 +1,219 @@
+// Follows a configuration set, and keeps its last version in a file.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/tenure/tenure/clients/go/internal/items"
+)
+
+// comparisonInterval is how often keys without events are read again. A watch shows neither an outage nor a restore.
+const comparisonInterval = 5 * time.Second
+
+// ConfigReader has the latest version of a configuration set. If the cluster is unreachable, or the set is deleted or damaged, it keeps
+// the last good version.
+type ConfigReader struct {
+	client *Client
+	file   string
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	mu      sync.Mutex
+	latest  *Config
+	problem error
+	// confirmedAt is when the last read was sent that returned this version.
+	confirmedAt time.Duration
+	changed     chan struct{}
+}
+
+// FollowConfig reads a set like [Client.ReadConfig], and keeps it up to date until [ConfigReader.Close]. The context limits only this call.
+//
+// Unless file is empty, each version is saved there. If the cluster does not answer or refuses the read, the reader starts with this file.
+func (c *Client) FollowConfig(ctx context.Context, set, file string) (*ConfigReader, error) {
+	if err := checkSetName(set); err != nil {
+		return nil, err
+	}
+	r := &ConfigReader{client: c, file: file, changed: make(chan struct{})}
+	read, err := r.update(ctx, []string{set})
+	if err != nil {
+		if file == "" || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrPermission) && !errors.Is(err, context.DeadlineExceeded) {
+			return nil, err
+		}
+		saved, age, fileErr := loadConfig(file)
+		if fileErr != nil {
+			return nil, fmt.Errorf("%w; and there is no saved version: %v", err, fileErr)
+		}
+		c.log.Warn("starting with the saved configuration", "set", set, "file", file, "error", err)
+		r.latest, r.problem, r.confirmedAt, read = saved, err, now()-age, chain{sets: []string{set}}
+	}
+	r.ctx, r.cancel = context.WithCancel(c.ctx)
+	go r.run(read)
+	return r, nil
+}
+
+// Close stops the updates. The last version stays available.
+func (r *ConfigReader) Close() { r.cancel() }
+
+// Latest returns the last good version. Read related items from one result, so that they belong together.
+func (r *ConfigReader) Latest() *Config {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.latest
+}
+
+// Changed returns a channel that is closed when the items change. Call it before [ConfigReader.Latest], so that you miss no change.
+func (r *ConfigReader) Changed() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
+}
+
+// Err says why there may be a newer version, or returns nil. It takes some seconds to notice an outage.
+func (r *ConfigReader) Err() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ctx.Err() != nil {
+		return ErrClosed
+	}
+	return r.problem
+}
+
+// Age returns how old the latest version may be. While the cluster is reachable, that is a few seconds at most.
+func (r *ConfigReader) Age() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return now() - r.confirmedAt
+}
+
+// run gets a chain without a version if there was none to read.
+func (r *ConfigReader) run(read chain) {
+	for r.ctx.Err() == nil {
+		var err error
+		if read.config != nil {
+			err = r.awaitChange(read)
+		}
+		sets := read.sets
+		if err == nil {
+			read, err = r.update(r.ctx, sets)
+		}
+		if err != nil && r.ctx.Err() == nil {
+			r.mu.Lock()
+			isNew := r.problem == nil
+			r.problem, read = err, chain{sets: sets}
+			r.mu.Unlock()
+			if isNew {
+				r.client.log.Warn("keeping the last version of a configuration set", "set", sets[0], "error", err)
+			}
+			sleep(r.ctx, time.Second)
+		}
+	}
+}
+
+// update saves a new version before the program sees it, so that the program never restarts with an older one.
+func (r *ConfigReader) update(ctx context.Context, sets []string) (chain, error) {
+	sent := now()
+	read, err := r.client.readChain(ctx, sets)
+	if err != nil {
+		return read, err
+	}
+	r.save(read.config)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.latest != nil && !reflect.DeepEqual(r.latest.items, read.config.items) {
+		announce(&r.changed)
+	}
+	r.latest, r.problem, r.confirmedAt = read.config, nil, sent
+	return read, nil
+}
+
+func (r *ConfigReader) awaitChange(read chain) error {
+	var spans []span
+	for _, set := range read.sets {
+		spans = append(spans, span{key: []byte(setKey(set))}, prefixSpan(overridesPrefix(set)))
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	changed := make(chan error, 1)
+	go func() {
+		changed <- r.client.changedIn(ctx, read.config.Revision, spans, func([]byte) bool { return true })
+	}()
+	for ticks := time.Tick(comparisonInterval); ; {
+		select {
+		case err := <-changed:
+			return err
+		case <-ticks:
+		}
+		sent := now()
+		keys, revision, err := r.client.readSets(ctx, read.sets, clientv3.WithKeysOnly())
+		if err != nil || revision < read.config.Revision || !slices.EqualFunc(keys, read.keys, haveSameRevisions) {
+			return err
+		}
+		r.mu.Lock()
+		r.confirmedAt = sent
+		r.mu.Unlock()
+		r.save(read.config)
+	}
+}
+
+func haveSameRevisions(a, b []*mvccpb.KeyValue) bool {
+	return slices.EqualFunc(a, b, func(a, b *mvccpb.KeyValue) bool { return a.ModRevision == b.ModRevision })
+}
+
+// save writes the file unless it has these items.
+func (r *ConfigReader) save(config *Config) {
+	if r.file == "" {
+		return
+	}
+	if saved, _, err := loadConfig(r.file); err == nil && reflect.DeepEqual(saved.items, config.items) {
+		return
+	}
+	// The items were decoded from JSON.
+	text, _ := json.MarshalIndent(config.items, "", "  ")
+	if err := replaceFile(r.file, text); err != nil {
+		r.client.log.Warn("cannot save the configuration", "file", r.file, "error", err)
+	}
+}
+
+func loadConfig(file string) (config *Config, age time.Duration, err error) {
+	text, readErr := os.ReadFile(file)
+	info, statErr := os.Stat(file)
+	if err := cmp.Or(readErr, statErr); err != nil {
+		return nil, 0, err
+	}
+	saved, err := items.Decode(text)
+	return &Config{items: saved}, max(time.Since(info.ModTime()), 0), err
+}
+
+// replaceFile writes a file atomically. Only the owner can read a new one, because it may have passwords.
+func replaceFile(file string, content []byte) error {
+	if target, err := filepath.EvalSymlinks(file); err == nil {
+		file = target
+	}
+	temporary, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temporary.Name())
+	_, err = temporary.Write(content)
+	if old, statErr := os.Stat(file); statErr == nil {
+		err = errors.Join(err, temporary.Chmod(old.Mode()))
+	}
+	if err := errors.Join(err, temporary.Sync(), temporary.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temporary.Name(), file)
+}

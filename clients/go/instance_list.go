@@ -1,0 +1,191 @@
+// Follows the instances of a service: their keys, their maintenance, and which of their leases are late.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/tenure/tenure/clients/go/tenurepb"
+)
+
+// InstanceList has the instances of a service in memory. While the cluster is unreachable, it keeps the last list.
+type InstanceList struct {
+	client            *Client
+	service           string
+	keys, maintenance *Cache
+	cancel            context.CancelFunc
+
+	mu sync.Mutex
+	// late has the revision at which each late lease has ended, or the highest one if it has not.
+	late map[int64]int64
+	// decoded has the instances of the last list, by the keys that the cache had then.
+	decoded map[*mvccpb.KeyValue]Instance
+	changed chan struct{}
+}
+
+// FollowService reads the instances of a service, and keeps them up to date until [InstanceList.Close]. The service need not have any
+// yet. The context limits only this call. The user must be allowed to read the prefixes /services/NAME/ and /maintenance/NAME/.
+func (c *Client) FollowService(ctx context.Context, service string) (*InstanceList, error) {
+	if err := checkServiceName(service); err != nil {
+		return nil, err
+	}
+	l := &InstanceList{client: c, service: service, changed: make(chan struct{})}
+	var err error
+	// The leases are read before the keys, because a late lease that ended in between would look healthy.
+	if l.late, err = l.readLate(ctx); err != nil {
+		return nil, err
+	}
+	if l.keys, err = c.NewCache(ctx, l.prefix(), math.MaxInt64); err != nil {
+		return nil, err
+	}
+	if l.maintenance, err = c.NewCache(ctx, maintenancePrefix+service+"/", math.MaxInt64); err != nil {
+		l.keys.Close()
+		return nil, err
+	}
+	ctx, l.cancel = context.WithCancel(c.ctx)
+	go l.followLate(ctx)
+	go l.relay(ctx, l.keys, l.keys.Changed())
+	go l.relay(ctx, l.maintenance, l.maintenance.Changed())
+	return l, nil
+}
+
+// Close stops the updates. The last list stays available.
+func (l *InstanceList) Close() {
+	l.cancel()
+	l.keys.Close()
+	l.maintenance.Close()
+}
+
+// All returns the instances in the order of their IDs. Each call builds a new list, so keep it until [InstanceList.Changed].
+func (l *InstanceList) All() []Instance {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	keys, maintenance := l.keys.snapshot(), l.maintenance.snapshot()
+	reasons := make(map[string]string, len(maintenance))
+	for _, kv := range maintenance {
+		reasons[string(kv.Key[len(l.maintenance.prefix):])] = string(kv.Value)
+	}
+	list, decoded := make([]Instance, 0, len(keys)), make(map[*mvccpb.KeyValue]Instance, len(keys))
+	for _, kv := range keys {
+		instance, isKnown := l.decoded[kv]
+		if !isKnown {
+			id := string(kv.Key[len(l.keys.prefix):])
+			if checkInstanceID(id) != nil {
+				continue
+			}
+			instance = decodeRecord(id, kv.Value).instance(l.service, id)
+		}
+		decoded[kv] = instance
+		if reason, has := reasons[instance.ID]; has {
+			instance.State, instance.Maintenance = InstanceInMaintenance, reason
+		}
+		if _, isLate := l.late[kv.Lease]; isLate {
+			instance.State = InstanceLate
+		}
+		list = append(list, instance)
+	}
+	l.decoded = decoded
+	return list
+}
+
+// Healthy is like [InstanceList.All], but returns only the instances that can take requests.
+func (l *InstanceList) Healthy() []Instance {
+	return slices.DeleteFunc(l.All(), func(i Instance) bool { return i.State != InstanceHealthy })
+}
+
+// Changed returns a channel that is closed when the list may have changed. Call it before you read, so that you miss no change.
+func (l *InstanceList) Changed() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.changed
+}
+
+// Age returns how old the list may be. While the cluster is reachable, that is a few seconds at most.
+func (l *InstanceList) Age() time.Duration { return max(l.keys.Age(), l.maintenance.Age()) }
+
+func (l *InstanceList) prefix() string { return instancesPrefix + l.service + "/" }
+
+func (l *InstanceList) relay(ctx context.Context, cache *Cache, changed <-chan struct{}) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+		changed = cache.Changed()
+		l.mu.Lock()
+		announce(&l.changed)
+		l.mu.Unlock()
+	}
+}
+
+func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {
+	leases, err := l.client.List(ctx, &tenurepb.ListRequest{KeyPrefix: []byte(l.prefix()), State: tenurepb.State_LATE})
+	late := map[int64]int64{}
+	for _, lease := range leases {
+		// Older servers ignore the filter.
+		if lease.State == tenurepb.State_LATE {
+			late[lease.Id] = math.MaxInt64
+		}
+	}
+	return late, err
+}
+
+func (l *InstanceList) followLate(ctx context.Context) {
+	for ctx.Err() == nil {
+		if err := l.watchLeases(ctx); sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
+			l.client.log.Warn("cannot follow the leases of a service", "service", l.service, "error", err)
+		}
+	}
+}
+
+func (l *InstanceList) watchLeases(ctx context.Context) error {
+	isFirst := true
+	for changes, err := range l.client.WatchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}) {
+		if err != nil {
+			return err
+		} else if !isFirst && !changes.HistoryLost && !changes.Reconnected {
+			l.changeLate(func() { l.noteLeases(changes.Leases) })
+			continue
+		}
+		late, err := l.readLate(ctx)
+		// The copy must have lost the keys of the late leases that have ended.
+		if err := cmp.Or(err, l.keys.refresh(ctx)); err != nil {
+			return err
+		}
+		l.changeLate(func() { l.late = late })
+		isFirst = false
+	}
+	return nil
+}
+
+func (l *InstanceList) noteLeases(leases []*tenurepb.Lease) {
+	for _, lease := range leases {
+		if _, wasLate := l.late[lease.Id]; lease.State == tenurepb.State_LATE {
+			l.late[lease.Id] = math.MaxInt64
+		} else if wasLate && lease.End != nil {
+			l.late[lease.Id] = lease.End.Revision
+		} else {
+			delete(l.late, lease.Id)
+		}
+	}
+}
+
+// changeLate also forgets the ended leases whose keys the copy has lost.
+func (l *InstanceList) changeLate(change func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	change()
+	reached := l.keys.reached()
+	maps.DeleteFunc(l.late, func(_, end int64) bool { return end <= reached })
+	announce(&l.changed)
+}

@@ -1,0 +1,76 @@
+// Adds the cookie to a response, and knows when it is too late for that.
+
+package tenurehttp
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+)
+
+// response keeps the abilities of the writer that it wraps.
+type response struct {
+	http.ResponseWriter
+
+	mu       sync.Mutex
+	hasBegun bool
+	cookie   *http.Cookie
+}
+
+// setCookie returns false if it is too late. With nil, it only asks.
+func (r *response) setCookie(cookie *http.Cookie) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if cookie != nil {
+		r.cookie = cookie
+	}
+	return !r.hasBegun
+}
+
+// begin is called before the header is sent.
+func (r *response) begin() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.hasBegun && r.cookie != nil {
+		http.SetCookie(r.ResponseWriter, r.cookie)
+		// No cache may keep the token.
+		r.Header().Set("Cache-Control", "no-store")
+	}
+	r.hasBegun = true
+}
+
+func (r *response) WriteHeader(status int) {
+	// After an informational status, the header is sent again.
+	if status >= http.StatusOK || status == http.StatusSwitchingProtocols {
+		r.begin()
+	}
+	r.ResponseWriter.WriteHeader(status)
+}
+
+func (r *response) Write(body []byte) (int, error) {
+	r.begin()
+	return r.ResponseWriter.Write(body)
+}
+
+// ReadFrom lets the server use sendfile.
+func (r *response) ReadFrom(body io.Reader) (int64, error) {
+	r.begin()
+	return io.Copy(r.ResponseWriter, body)
+}
+
+func (r *response) Flush() { _ = r.FlushError() }
+
+func (r *response) FlushError() error {
+	r.begin()
+	return http.NewResponseController(r.ResponseWriter).Flush()
+}
+
+func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	r.begin()
+	return http.NewResponseController(r.ResponseWriter).Hijack()
+}
+
+// Unwrap is for http.ResponseController.
+func (r *response) Unwrap() http.ResponseWriter { return r.ResponseWriter }
