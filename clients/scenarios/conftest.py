@@ -21,7 +21,9 @@ SEED = pytest.StashKey[int]()
 
 
 class Start(Protocol):
-    def __call__(self, language: str, *flags: str, endpoints: Sequence[str] = ()) -> Driver: ...
+    def __call__(
+        self, language: str, *flags: str, endpoints: Sequence[str] = (), wrapper: Sequence[str] = ()
+    ) -> Driver: ...
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -103,8 +105,8 @@ def start(pytestconfig: pytest.Config, servers: Servers) -> Iterator[Start]:
     """Starts a driver, by default with the addresses of all members. It must exit cleanly after the test."""
     drivers: list[Driver] = []
 
-    def start(language: str, *flags: str, endpoints: Sequence[str] = ()) -> Driver:
-        command = shlex.split(_commands(pytestconfig)[language])
+    def start(language: str, *flags: str, endpoints: Sequence[str] = (), wrapper: Sequence[str] = ()) -> Driver:
+        command = [*wrapper, *shlex.split(_commands(pytestconfig)[language])]
         command += ["--endpoints", ",".join(endpoints or servers.addresses), *flags]
         drivers.append(Driver(f"{language}-{len(drivers)}", command))
         return drivers[-1]

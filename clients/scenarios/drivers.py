@@ -40,9 +40,9 @@ class Driver:
         self.send(op, **fields)
         return self.error()
 
-    def open(self, ttl_ms: int = 120_000) -> int:
+    def open(self, ttl_ms: int = 120_000, **fields: object) -> int:
         """Opens the session. By default, it outlasts any stall of the machine."""
-        return int(self.call("session", ttl_ms=ttl_ms, holder=self.name)["id"])
+        return int(self.call("session", ttl_ms=ttl_ms, holder=self.name, **fields)["id"])
 
     def send(self, op: str, **fields: object) -> None:
         assert self._child.stdin

@@ -1,4 +1,4 @@
-"""A TCP proxy that can go silent, like a network that drops all packets."""
+"""A TCP proxy that fails like a network or a load balancer."""
 
 import socket
 import threading
@@ -14,10 +14,12 @@ class Proxy:
     def __init__(self, targets: Iterable[str]) -> None:
         self._is_open = threading.Event()
         self._is_open.set()
-        self._listeners = {socket.create_server(("127.0.0.1", free_port())): target for target in targets}
-        self.addresses = [f"127.0.0.1:{listener.getsockname()[1]}" for listener in self._listeners]
-        for listener, target in self._listeners.items():
-            _spawn(self._accept, listener, target)
+        self._is_down = False
+        # The sockets whose data is forwarded.
+        self._sockets: set[socket.socket] = set()
+        self._targets = {free_port(): target for target in targets}
+        self.addresses = [f"127.0.0.1:{port}" for port in self._targets]
+        self._listen("127.0.0.1")
 
     @contextmanager
     def silent(self) -> Iterator[None]:
@@ -28,10 +30,40 @@ class Proxy:
         finally:
             self._is_open.set()
 
+    @contextmanager
+    def down(self) -> Iterator[None]:
+        """All connections are closed, old and new."""
+        self._is_down = True
+        self.cut()
+        try:
+            yield
+        finally:
+            self._is_down = False
+
+    def cut(self) -> None:
+        """Closes all connections. New ones work."""
+        for each in self._sockets.copy():
+            _shut_down(each)
+
+    def forget(self) -> None:
+        """All connections stay open, but their data is dropped. New ones work."""
+        self._sockets.clear()
+
+    def move(self, host: str) -> None:
+        """Closes all connections, and listens on the same ports of another loopback address."""
+        self.close()
+        self._listen(host)
+
     def close(self) -> None:
         for listener in self._listeners:
-            listener.shutdown(socket.SHUT_RDWR)
+            _shut_down(listener)
             listener.close()
+        self.cut()
+
+    def _listen(self, host: str) -> None:
+        self._listeners = {socket.create_server((host, port)): target for port, target in self._targets.items()}
+        for listener, target in self._listeners.items():
+            _spawn(self._accept, listener, target)
 
     def _accept(self, listener: socket.socket, target: str) -> None:
         with suppress(OSError):
@@ -41,19 +73,28 @@ class Proxy:
     def _serve(self, client: socket.socket, target: str) -> None:
         host, port = target.split(":")
         with client, suppress(OSError), socket.create_connection((host, int(port))) as server:
-            back = _spawn(self._copy, server, client)
-            self._copy(client, server)
-            back.join()
+            self._sockets.update((client, server))
+            if not self._is_down:
+                back = _spawn(self._copy, server, client)
+                self._copy(client, server)
+                back.join()
+            self._sockets.difference_update((client, server))
 
     def _copy(self, source: socket.socket, sink: socket.socket) -> None:
         with suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
                 self._is_open.wait()
-                sink.sendall(data)
+                if source in self._sockets:
+                    sink.sendall(data)
         self._is_open.wait()
-        with suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
+        if source in self._sockets:
+            _shut_down(sink)
+
+
+def _shut_down(each: socket.socket) -> None:
+    with suppress(OSError):
+        each.shutdown(socket.SHUT_RDWR)
 
 
 def _spawn(function: Callable[..., None], *arguments: object) -> threading.Thread:

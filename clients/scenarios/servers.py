@@ -54,6 +54,9 @@ class Servers(Cluster):
     def put(self, key: str, value: str) -> None:
         self.post("/v3/kv/put", key=_encode(key), value=_encode(value))
 
+    def delete(self, key: str) -> None:
+        self.post("/v3/kv/deleterange", key=_encode(key))
+
     def get(self, key: str) -> tuple[str | None, int]:
         """The value of a key, and how often it was written."""
         for record in self.post("/v3/kv/range", key=_encode(key)).get("kvs", []):
@@ -70,6 +73,13 @@ class Servers(Cluster):
 
     def wait_for_queue(self, name: str, leases: list[int]) -> None:
         wait_for(f"the queue {leases} for {name}", lambda: self.queue(name) == leases)
+
+    def wait_for_length(self, name: str, length: int) -> None:
+        """For callers that share a session, whose claims can have other leases."""
+        wait_for(f"{length} claims for {name}", lambda: len(self.claims(name)) == length)
+
+    def revision(self) -> int:
+        return int(self.post("/v3/kv/range", key=_encode("any"))["header"]["revision"])
 
     def live(self, ids: list[int]) -> list[Any]:
         return list(self.post("/tenure/v1/leases/list", ids=ids).get("leases", []))

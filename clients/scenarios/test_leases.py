@@ -25,6 +25,31 @@ def test_a_batch_is_kept_alive_and_ends_with_its_parent(servers, start, language
             driver.expect("lease_lost", id=child)
 
 
+def test_a_child_without_a_ttl_learns_of_a_revoke_and_of_a_break(servers, start, languages, name):
+    losses = []
+    for driver in [start(language) for language in languages]:
+        # The parent is not renewed during the test.
+        child = {"ttl_ms": 0, "parent": driver.open(3_600_000)}
+        plain, _ = driver.call("grant", count=2, **child)["ids"]
+        [revoked] = driver.call("grant", count=1, resource=f"{name}-{driver}-revoked", **child)["ids"]
+        [broken] = driver.call("grant", count=1, resource=f"{name}-{driver}-broken", **child)["ids"]
+        servers.revoke(plain)
+        servers.revoke(revoked)
+        servers.tenure("lock", "break", f"{name}-{driver}-broken")
+        losses.append((driver, {plain, revoked, broken}))
+    for driver, ids in losses:
+        for lease in ids:
+            driver.expect("lease_lost", id=lease)
+        assert {event["id"] for event in driver.events("lease_lost")} == ids and not driver.events("lost"), driver
+
+
+def test_a_lease_on_a_resource_learns_of_a_break_before_its_next_renewal(servers, start, language, name):
+    driver = start(language)
+    [lease] = driver.call("grant", count=1, ttl_ms=3_600_000, resource=name)["ids"]
+    servers.tenure("lock", "break", name)
+    driver.expect("lease_lost", id=lease)
+
+
 def test_a_lease_on_a_resource_and_a_lock_exclude_each_other(servers, start, language, name):
     owner, locker = start(language), start(language)
     owner.open()
@@ -68,3 +93,23 @@ def test_a_cache_follows_changes_and_fails_instead_of_getting_too_old(servers, s
         for cache in caches:
             assert cache.error() == "unavailable", cache
     wait_for("the change after the outage", lambda: all_return("third"))
+
+
+def test_a_strict_cache_never_returns_an_overwritten_value(servers, start, new_proxy, languages, name):
+    proxy, key = new_proxy(), f"{name}/key"
+    servers.tenure("cache", "allow", f"{name}/")
+    caches = [start(language, endpoints=proxy.addresses) for language in languages]
+    for cache in caches:
+        cache.call("cache", prefix=f"{name}/", strict=True)
+    for value in map(str, range(20)):
+        servers.put(key, value)
+        for cache in caches:
+            assert cache.call("cached", key=key)["value"] == value, cache
+
+    with proxy.silent():
+        servers.put(key, "unseen")
+        for cache in caches:
+            cache.send("cached", key=key)
+    for cache in caches:
+        reply = cache.reply()
+        assert reply.get("value") == "unseen" or reply.get("kind") == "unavailable", cache

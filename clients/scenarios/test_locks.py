@@ -1,5 +1,7 @@
 """Locks and elections while nothing fails."""
 
+from waiting import wait_for
+
 
 def test_waiters_get_the_lock_in_the_order_of_their_arrival(servers, start, languages, name):
     drivers = [start(language) for language in languages * 2]
@@ -16,6 +18,67 @@ def test_waiters_get_the_lock_in_the_order_of_their_arrival(servers, start, lang
         driver.call("unlock", name=name)
     servers.wait_for_queue(name, [])
     assert servers.get(f"{name}-last") == (drivers[-1].name, len(drivers))
+
+
+def test_waiters_that_share_a_session_keep_their_places(servers, start, language, name):
+    shared, other = start(language), start(language)
+    shared.open()
+    other.open()
+    shared.call("lock", name=name)
+    waiters = [shared, other, shared]
+    for length, waiter in enumerate(waiters, 2):
+        waiter.call("enqueue", name=name)
+        servers.wait_for_length(name, length)
+    claims = servers.claims(name)[1:]
+
+    shared.call("unlock", name=name)
+    for waiter, claim in zip(waiters, claims, strict=True):
+        waiter.expect("locked", token=int(claim["create_revision"]))
+        waiter.call("put", name=name, key=f"{name}-key", value="guarded")
+        waiter.call("unlock", name=name)
+    servers.wait_for_queue(name, [])
+    children = [int(claim["lease"]) for claim in claims[::2]]
+    wait_for("the end of the children", lambda: not servers.live(children))
+
+
+def test_readers_share_a_lock_and_do_not_overtake_a_writer(servers, start, languages, name):
+    readers, writers, late = ([start(language) for language in languages] for _ in range(3))
+    leases = [driver.open() for driver in readers + writers + late]
+    for reader in readers:
+        reader.call("lock", name=name, shared=True)
+    for count, driver in enumerate(writers + late, len(readers) + 1):
+        driver.send("lock", name=name, shared=driver in late)
+        servers.wait_for_queue(name, leases[:count])
+
+    for reader in readers:
+        assert all(driver.is_waiting() for driver in writers + late)
+        reader.call("unlock", name=name)
+    for writer in writers:
+        writer.ok()
+        assert all(driver.is_waiting() for driver in late)
+        writer.call("unlock", name=name)
+    for reader in late:
+        reader.ok()
+
+
+def test_a_semaphore_has_as_many_holders_as_permits(servers, start, languages, name):
+    holders, waiters = ([start(language) for language in languages] for _ in range(2))
+    permits = 2 * len(holders)
+    for holder in holders:
+        holder.open()
+        # Callers that share a session have a permit each.
+        holder.call("lock", name=name, permits=permits)
+        holder.call("lock", name=name, permits=permits)
+    for length, waiter in enumerate(waiters, permits + 1):
+        waiter.open()
+        assert waiter.fails("lock", name=name, permits=permits + 1) in ("invalid", "other"), waiter
+        waiter.send("lock", name=name, permits=permits)
+        servers.wait_for_length(name, length)
+
+    for place, holder in enumerate(holders):
+        assert all(waiter.is_waiting() for waiter in waiters[place:])
+        holder.call("unlock", name=name)
+        waiters[place].ok()
 
 
 def test_a_timeout_leaves_no_claim(servers, start, language, name):
@@ -71,6 +134,19 @@ def test_a_broken_lock_is_lost_but_its_session_is_not(servers, start, language, 
     assert not holder.events("lost")
 
 
+def test_the_release_of_a_lock_that_was_just_broken_reports_the_loss(servers, start, language, name):
+    holder = start(language)
+    # The release races with the event of the deletion.
+    for _ in range(10):
+        lease = holder.open()
+        holder.call("lock", name=name)
+        with holder.paused():
+            servers.delete(f"{name}/{lease:x}")
+            holder.send("unlock", name=name)
+        assert holder.error() == "lost"
+        holder.call("close")
+
+
 def test_closing_a_session_releases_its_locks(servers, start, language, name):
     driver = start(language)
     lease = driver.open()
@@ -100,6 +176,21 @@ def test_all_observers_see_each_leader_of_an_election(servers, start, languages,
     for observer in observers:
         seen = [event["value"] for event in observer.events("leader") if event["value"]]
         assert seen == [candidate.name for candidate in candidates], observer
+
+
+def test_waiters_yield_to_a_chosen_successor(servers, start, languages, language, name):
+    leader, *others, successor = candidates = [start(each) for each in [language, *languages, language]]
+    leases = [candidate.open() for candidate in candidates]
+    for count, candidate in enumerate(candidates, 1):
+        candidate.send("campaign", name=name, value=candidate.name)
+        servers.wait_for_queue(name, leases[:count])
+    leader.ok()
+
+    leader.call("choose", name=name, value=successor.name)
+    leader.call("resign", name=name)
+    successor.ok()
+    servers.wait_for_length(name, len(others) + 1)
+    assert all(other.is_waiting() for other in others)
 
 
 def test_wrong_arguments_are_invalid(start, language):

@@ -1,4 +1,8 @@
-"""TLS, and a user who may use only one prefix."""
+"""TLS, passwords, and a user who may use only one prefix."""
+
+import shutil
+import urllib.request
+from dataclasses import replace
 
 import pytest
 
@@ -35,6 +39,11 @@ def log_in(start, language, certificates):
     return lambda password: start(language, *flags, password)
 
 
+def leads(member):
+    with urllib.request.urlopen(f"{member.metrics_url}/metrics", timeout=60) as response:
+        return b"\netcd_server_is_leader 1" in response.read()
+
+
 def test_a_limited_user_can_use_only_its_prefix(log_in, name):
     holder, waiter, lock = log_in("secret"), log_in("secret"), f"shop/{name}"
     holder.open()
@@ -52,3 +61,59 @@ def test_a_limited_user_can_use_only_its_prefix(log_in, name):
 
 def test_a_wrong_password_is_refused(log_in):
     assert log_in("wrong").fails("session", ttl_ms=60_000, holder="nobody") == "permission"
+
+
+def test_a_hung_member_stalls_no_handover_of_users_with_passwords(servers, start, languages, certificates, name):
+    flags = ["--cacert", str(certificates / "ca.pem"), "--user", "alice", "--password", "secret"]
+    holder, *waiters = drivers = [start(language, *flags) for language in languages * 2]
+    lock = f"shop/{name}"
+    for driver in drivers:
+        driver.open()
+    holder.call("lock", name=lock)
+
+    def pass_on(**limit):
+        nonlocal holder
+        waiter = waiters.pop(0)
+        waiter.send("lock", name=lock, **limit)
+        holder.call("unlock", name=lock)
+        waiter.ok()
+        waiters.append(holder)
+        holder = waiter
+
+    # A leader that hangs would also delay the calls by an election.
+    with servers.failure("hangs", next(member for member in servers.members if not leads(member))):
+        # Each driver finds a member that answers.
+        for driver in drivers:
+            driver.call("cache", prefix=f"{lock}-cache/", max_age_ms=60_000)
+        # A login at the hung member would take the whole request timeout, which is at least 5 s.
+        for _ in range(4 * len(drivers)):
+            pass_on(timeout_ms=4500)
+
+
+def test_new_connections_use_renewed_certificate_files(program, processes, certificates, start, languages, tmp_path):
+    """The member starts to trust another CA, so it refuses the old certificate."""
+    authorities = [tmp_path / "old", tmp_path / "new"]
+    for directory in authorities:
+        run("tenure", "cert", "init", f"--dir={directory}")
+        run("tenure", "cert", "client", "shop", f"--dir={directory}")
+    trusted, cert, key = files = [tmp_path / file for file in ("ca.pem", "shop.pem", "shop.key")]
+    flags = [f"--cert-file={certificates}/all.pem", f"--key-file={certificates}/all.key"]
+    flags += ["--client-cert-auth", f"--trusted-ca-file={trusted}"]
+    [member] = members(1)
+    member = replace(member, client_url=f"https://{member.address}")
+    server = Servers(processes, program, [member], flags)
+    identity = ["--cacert", str(certificates / "ca.pem"), "--cert", str(cert), "--key", str(key)]
+
+    def restart_with(directory):
+        server.stop()
+        for file in files:
+            shutil.copy(directory / file.name, file)
+        server.start()
+
+    restart_with(authorities[0])
+    drivers = [start(language, *identity, endpoints=server.addresses) for language in languages]
+    for driver in drivers:
+        driver.open()
+    restart_with(authorities[1])
+    for driver in drivers:
+        driver.call("lock", name=driver.name)
