@@ -9,6 +9,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,6 +129,10 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	}
 	if config.DialTimeout == 0 {
 		config.DialTimeout = 5 * time.Second
+	}
+	if config.DialKeepAliveTime == 0 {
+		// Without pings, etcd's client would keep its own connections when they go silent.
+		config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, cmp.Or(config.DialKeepAliveTimeout, 10*time.Second)
 	}
 	// With windows of a fixed size, gRPC does not send a ping after each response to measure the bandwidth.
 	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(4 << 20), grpc.WithStaticConnWindowSize(16 << 20)}

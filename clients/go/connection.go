@@ -63,6 +63,12 @@ func (m *member) suspect() {
 	m.renewals.suspect()
 }
 
+// reconnect ends the pause after a failed attempt to connect. gRPC would wait for up to two minutes.
+func (m *member) reconnect() {
+	m.conn.Load().ResetConnectBackoff()
+	m.renewals.conn.Load().ResetConnectBackoff()
+}
+
 func (m *member) close() {
 	m.link.close()
 	m.renewals.close()
@@ -113,10 +119,9 @@ func (l *link) suspect() {
 	}
 	go func() {
 		defer l.isSuspected.Store(false)
-		// gRPC would wait for up to two minutes before it connects again.
-		l.conn.Load().ResetConnectBackoff()
 		l.replaceIfSilent()
-		sleep(l.client.ctx, 4*retryPause)
+		// During an outage, each check opens a connection.
+		sleep(l.client.ctx, silenceMax)
 	}()
 }
 

@@ -133,6 +133,7 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 			failed()
 			m.suspect()
 			sleep(ctx, min(pause, p.headStart))
+			m.reconnect()
 		}
 	}
 	first, _ := c.member()

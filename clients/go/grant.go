@@ -258,7 +258,8 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 	spec.Keys = nil
 	ttl := millis(granted.GetTtlMs())
 	l := &Lease{client: c, id: LeaseID(granted.GetId()), cluster: cluster, spec: spec, risk: make(chan struct{}), slowest: ttl / delaysPerTTL}
-	l.terms, l.next = terms{cluster: cluster, ttl: ttl, secret: spec.Secret}, appointment{lease: l, index: -1}
+	l.terms = terms{cluster: cluster, ttl: ttl, secret: spec.Secret, adapts: spec.Adapt != TTLRange{}}
+	l.next = appointment{lease: l, index: -1}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	for _, claimed := range granted.GetClaims() {
 		if string(claimed.Resource) == spec.Resource {

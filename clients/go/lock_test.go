@@ -4,11 +4,9 @@ package tenure_test
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"os"
 	"os/exec"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -177,28 +175,4 @@ func TestAHolderLearnsWhyItsLockWasBroken(t *testing.T) {
 		"lock", "break", "a", "--reason", "it hangs").Run())
 	c.lost(lock.Context(), tenure.ClaimDeleted)
 	equal(t, must(lock.BreakReason(ctx))(t), "it hangs")
-}
-
-// BenchmarkUncontended locks and unlocks with both libraries in turn, so that the load of the machine affects both equally.
-func BenchmarkUncontended(b *testing.B) {
-	c, client, ctx := start(b, 1)
-	session := c.session(client)
-	mutex := concurrency.NewMutex(must(concurrency.NewSession(client.Etcd()))(b), "b")
-	var ours, theirs []time.Duration
-	for b.Loop() {
-		began := time.Now()
-		lock, err := session.Lock(ctx, "a")
-		if err == nil {
-			err = lock.Unlock(ctx)
-		}
-		between := time.Now()
-		if err := errors.Join(err, mutex.Lock(ctx), mutex.Unlock(ctx)); err != nil {
-			b.Fatal(err)
-		}
-		ours, theirs = append(ours, between.Sub(began)), append(theirs, time.Since(between))
-	}
-	for name, times := range map[string][]time.Duration{"tenure": ours, "concurrency": theirs} {
-		slices.Sort(times)
-		b.ReportMetric(float64(times[len(times)/2].Microseconds()), name+"-median-µs")
-	}
 }

@@ -32,6 +32,7 @@ type terms struct {
 	secret  string
 	// setsTTL stays set after the first change of the TTL, because a member that hung can apply an older change at any time.
 	setsTTL bool
+	adapts  bool
 }
 
 // appointment is the next renewal of a lease. It takes place at due, or from early on together with others.
@@ -188,7 +189,7 @@ func (k *keeper) renew(leases []*Lease, t terms, span time.Duration) {
 		ids[i] = int64(l.id)
 	}
 	timeout := min(max(span/2, t.ttl/3, 100*time.Millisecond), 5*time.Second)
-	if adapt := leases[0].spec.Adapt; adapt != (TTLRange{}) {
+	if t.adapts {
 		// The TTL grows only if the slow answer is awaited.
 		timeout = max(timeout, span)
 	}

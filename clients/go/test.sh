@@ -7,6 +7,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 export TENURE_BIN="${TENURE_BIN:-${CARGO_TARGET_DIR:-$PWD/../../target}/debug/tenure}"
 # With the same flags as scripts/compat.sh, Go reuses what it has compiled.
 export GOFLAGS="${GOFLAGS:-} -trimpath"
+# The tests choose their own servers.
+unset TENURE_ENDPOINTS
 
 gofmt -l . | awk '{ print $0 ": error: run gofmt" } END { exit NR > 0 }'
 go vet ./...
@@ -19,4 +21,4 @@ diff -ru tenurepb "$generated/tenurepb" || { echo "error: run clients/go/generat
 # The test of the guide installs the library from this machine's downloads. It needs more go.mod files than a build does.
 go mod graph >/dev/null
 # `go vet` has checked more than `go test` would, which would analyze all dependencies again.
-../../scripts/isolated.sh go test -race -vet=off -count 1 -parallel 4 "$@" .
+../../scripts/isolated.sh go test -race -vet=off -count 1 -parallel 4 "$@" ./...

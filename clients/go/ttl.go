@@ -75,7 +75,7 @@ func (l *Lease) SetTTL(ctx context.Context, ttl time.Duration) error {
 
 // adapt chooses the TTL for the next renewal, after one was answered. The caller has the mutex.
 func (l *Lease) adapt(answered time.Duration) {
-	if l.spec.Adapt == (TTLRange{}) {
+	if !l.terms.adapts {
 		return
 	}
 	l.slowest = max(answered-l.renewingSince, l.slowest-l.slowest/8)

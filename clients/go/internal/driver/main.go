@@ -6,8 +6,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -23,6 +21,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 
 	tenure "github.com/tenure/tenure/clients/go"
 	"github.com/tenure/tenure/clients/go/tenurepb"
@@ -31,11 +30,14 @@ import (
 type command struct {
 	Op, Name, Key, Value, Holder, Resource, Prefix string
 
-	Count     int
-	Parent    tenure.LeaseID
-	TTLMs     int64  `json:"ttl_ms"`
-	TimeoutMs *int64 `json:"timeout_ms"`
-	MaxAgeMs  int64  `json:"max_age_ms"`
+	Count          int
+	Permits        *int
+	Shared, Strict bool
+	ID, Parent     tenure.LeaseID
+	GraceMs        int64  `json:"grace_ms"`
+	TTLMs          int64  `json:"ttl_ms"`
+	TimeoutMs      *int64 `json:"timeout_ms"`
+	MaxAgeMs       int64  `json:"max_age_ms"`
 }
 
 type fields = map[string]any
@@ -45,8 +47,11 @@ type driver struct {
 	client  *tenure.Client
 	session *tenure.Session
 	cache   *tenure.Cache
-	locks   map[string][]*tenure.Lock
 	leading map[string]*tenure.Leadership
+	leases  map[tenure.LeaseID]*tenure.Lease
+
+	mu    sync.Mutex
+	locks map[string][]*tenure.Lock
 }
 
 var (
@@ -56,6 +61,7 @@ var (
 
 func main() {
 	d := driver{config: configure(), locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}}
+	d.leases = map[tenure.LeaseID]*tenure.Lease{}
 	// The end of stdin ends the driver even while a command waits. The scenarios send far fewer commands at once.
 	commands := make(chan command, 1024)
 	go func() {
@@ -78,15 +84,19 @@ func main() {
 
 func configure() clientv3.Config {
 	endpoints := flag.String("endpoints", "", "HOST:PORT, comma-separated")
-	cacert := flag.String("cacert", "", "use TLS, and trust the CA in this file")
+	var files tenure.TLSFiles
+	flag.StringVar(&files.CA, "cacert", "", "use TLS, and trust the CA in this file")
+	flag.StringVar(&files.Cert, "cert", "", "the client's certificate")
+	flag.StringVar(&files.Key, "key", "", "the key of that certificate")
 	user, password := flag.String("user", "", "log in as this user"), flag.String("password", "", "password of the user")
 	flag.Parse()
 	config := clientv3.Config{Endpoints: strings.Split(*endpoints, ","), Username: *user, Password: *password, Logger: zap.NewNop()}
-	if *cacert != "" {
-		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
-		if pem, err := os.ReadFile(*cacert); err != nil || !config.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			log.Fatalf("cannot read a certificate from %s: %v", *cacert, err)
+	if files.CA != "" {
+		option, err := files.DialOption()
+		if err != nil {
+			log.Fatal(err)
 		}
+		config.DialOptions = []grpc.DialOption{option}
 	}
 	return config
 }
@@ -99,17 +109,16 @@ func (d *driver) run(c command) (reply fields, err error) {
 	}
 	switch c.Op {
 	case "session":
-		session, err := d.client.NewSession(ctx, tenure.WithTTL(millis(c.TTLMs)), tenure.WithHolder(c.Holder))
-		if err != nil {
-			return nil, err
-		}
-		d.session = session
-		go reportSession(session)
-		return fields{"id": session.ID()}, nil
+		return d.use(d.client.NewSession(ctx, tenure.WithTTL(millis(c.TTLMs)), tenure.WithHolder(c.Holder), tenure.WithGrace(millis(c.GraceMs))))
+	case "recover":
+		return d.use(d.session.Recover(ctx))
 	case "close":
 		return nil, d.session.Close()
 	case "lock":
-		return d.lock(c)
+		return d.lock(d.session, c)
+	case "enqueue":
+		go d.enqueue(d.session, c)
+		return nil, nil
 	case "reenter", "unlock", "held", "put":
 		return d.useLock(c)
 	case "campaign":
@@ -117,6 +126,8 @@ func (d *driver) run(c command) (reply fields, err error) {
 			return nil, err
 		}
 		return fields{"token": d.leading[c.Name].Token()}, nil
+	case "choose":
+		return nil, d.leading[c.Name].ChooseNext(ctx, c.Value)
 	case "resign":
 		return nil, d.leading[c.Name].Resign(ctx)
 	case "observe":
@@ -132,6 +143,21 @@ func (d *driver) run(c command) (reply fields, err error) {
 		return nil, nil
 	case "grant":
 		return d.grant(c)
+	case "revoke":
+		return nil, d.leases[c.ID].Revoke(ctx, "")
+	case "burst":
+		var reads sync.WaitGroup
+		for range c.Count {
+			reads.Go(func() { _, _ = d.client.Get(ctx, c.Key) })
+		}
+		reads.Wait()
+		return nil, nil
+	case "watch":
+		read, err := d.client.Get(ctx, c.Prefix)
+		if err == nil {
+			go watch(d.client, c.Prefix, read.Header.Revision)
+		}
+		return nil, err
 	case "cache":
 		d.cache, err = d.client.NewCache(ctx, c.Prefix, millis(c.MaxAgeMs))
 		return nil, err
@@ -148,20 +174,53 @@ func (d *driver) run(c command) (reply fields, err error) {
 	return nil, fmt.Errorf("unknown command %q", c.Op)
 }
 
-func (d *driver) lock(c command) (_ fields, err error) {
-	var lock *tenure.Lock
-	if c.TimeoutMs == nil {
-		lock, err = d.session.Lock(ctx, c.Name)
-	} else if *c.TimeoutMs == 0 {
-		lock, err = d.session.TryLock(ctx, c.Name)
-	} else {
-		limited, cancel := context.WithTimeout(ctx, millis(*c.TimeoutMs))
-		defer cancel()
-		lock, err = d.session.Lock(limited, c.Name)
-	}
+func (d *driver) use(session *tenure.Session, err error) (fields, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.session = session
+	go reportSession(session)
+	return fields{"id": session.ID()}, nil
+}
+
+func (d *driver) enqueue(session *tenure.Session, c command) {
+	event, err := d.lock(session, c)
+	if err != nil {
+		event = fields{"message": err.Error()}
+	}
+	event["name"] = c.Name
+	emit("locked", event)
+}
+
+func acquire(session *tenure.Session, c command) (*tenure.Lock, error) {
+	ctx, isTry := ctx, c.TimeoutMs != nil && *c.TimeoutMs == 0
+	if c.TimeoutMs != nil && !isTry {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, millis(*c.TimeoutMs))
+		defer cancel()
+	}
+	switch {
+	case c.Permits != nil && isTry:
+		return session.TryAcquire(ctx, c.Name, *c.Permits)
+	case c.Permits != nil:
+		return session.Acquire(ctx, c.Name, *c.Permits)
+	case c.Shared && isTry:
+		return session.TryLockShared(ctx, c.Name)
+	case c.Shared:
+		return session.LockShared(ctx, c.Name)
+	case isTry:
+		return session.TryLock(ctx, c.Name)
+	}
+	return session.Lock(ctx, c.Name)
+}
+
+func (d *driver) lock(session *tenure.Session, c command) (fields, error) {
+	lock, err := acquire(session, c)
+	if err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.locks[c.Name] = append(d.locks[c.Name], lock)
 	context.AfterFunc(lock.Context(), func() {
 		if lost, _ := errors.AsType[*tenure.LostError](lock.Err()); lost.Loss != tenure.Released || lost.Lock == "" {
@@ -172,6 +231,8 @@ func (d *driver) lock(c command) (_ fields, err error) {
 }
 
 func (d *driver) useLock(c command) (fields, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	stack := d.locks[c.Name]
 	if len(stack) == 0 {
 		return nil, fmt.Errorf("the driver has no lock %q", c.Name)
@@ -208,23 +269,25 @@ func (d *driver) grant(c command) (_ fields, err error) {
 	}
 	ids := []tenure.LeaseID{}
 	for _, lease := range leases {
-		ids = append(ids, lease.ID())
+		ids, d.leases[lease.ID()] = append(ids, lease.ID()), lease
 		context.AfterFunc(lease.Context(), func() { emit("lease_lost", fields{"id": lease.ID()}) })
 	}
 	return fields{"ids": ids}, nil
 }
 
-func reportSession(session *tenure.Session) {
-	for session.Err() == nil {
-		select {
-		case <-session.Context().Done():
-		case <-session.Risk():
-			emit("risk", nil)
-			for session.State() == tenure.AtRisk {
-				time.Sleep(10 * time.Millisecond)
-			}
+func watch(client *tenure.Client, prefix string, after int64) {
+	for event, err := range client.WatchPrefix(ctx, prefix, after) {
+		if err != nil {
+			emit("change", fields{"message": err.Error()})
+		} else if event.Type == clientv3.EventTypePut {
+			emit("change", fields{"key": string(event.Kv.Key), "value": string(event.Kv.Value)})
 		}
 	}
+}
+
+func reportSession(session *tenure.Session) {
+	session.OnRisk(func() { emit("risk", nil) })
+	<-session.Context().Done()
 	if lost, _ := errors.AsType[*tenure.LostError](session.Err()); lost.Loss == tenure.DeadlinePassed {
 		emit("lost", fields{"cause": "deadline", "reason": ""})
 		return
