@@ -1,5 +1,6 @@
 """Real servers on free ports, and clients for them."""
 
+import logging
 import os
 import signal
 import subprocess
@@ -90,8 +91,9 @@ def server(tmp_path_factory):
 
 @pytest.fixture
 def client(server, caplog, monkeypatch):
-    monkeypatch.setattr("tenure._core.COURTESY", PATIENCE)
+    monkeypatch.setattr("tenure._locks.COURTESY", PATIENCE)
     with server.client() as client:
         client.delete("", prefix=True)
         yield client
-    assert not caplog.get_records("call") + caplog.records
+    records = caplog.get_records("call") + caplog.records
+    assert not [record for record in records if record.name != "tenure" or record.levelno > logging.WARNING]

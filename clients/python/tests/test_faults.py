@@ -50,11 +50,11 @@ def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
 @pytest.mark.parametrize(("count", "ttl", "interval"), [(1, 4.5, 1.5), (2, 4.5, 0.6), (2, 3, 0.2), (2, 60, 20)])
 def test_renewals_leave_time_for_a_failover(monkeypatch, count, ttl, interval):
     with tenure.Client([free_address() for _ in range(count)]) as client:
-        renewer = client._core._renewer
+        renewer = client._core.leases.renewer
         with monkeypatch.context() as patch:
-            patch.setattr(client._runner.loop, "call_later", lambda *_: None)
-            renewer._schedule([SimpleNamespace(cluster_id=1)], 100, ttl)
-        ((_, due),) = renewer._due
+            patch.setattr(client._runner.loop, "call_at", lambda *_: None)
+            renewer._schedule([SimpleNamespace()], 100, ttl)
+        (due,) = renewer._due
         assert 0.84 * interval < due - 100 < 1.001 * interval
 
 
@@ -69,8 +69,8 @@ def test_an_unreachable_cluster_is_named():
 def test_a_write_without_an_answer_is_not_repeated(client, monkeypatch):
     call = Member.call
 
-    async def lose_answer(member, method, request, kind):
-        response = await call(member, method, request, kind)
+    async def lose_answer(member, method, request, kind, **options):
+        response = await call(member, method, request, kind, **options)
         if request.success and request.success[0].HasField("request_put"):
             raise tenure.Unavailable("lost")
         return response
@@ -108,9 +108,9 @@ def test_a_read_without_an_answer_does_not_hide_that_the_lock_was_broken(client,
             raise tenure.Unavailable("no answer")
         return await call(*arguments)
 
-    async def read_and_delete(claim, token):
+    async def read_and_delete(claim, *arguments):
         await claim._send(claim._guarded([]))
-        return await delete(claim, token)
+        return await delete(claim, *arguments)
 
     monkeypatch.setattr(Claim, "_watch_key", lambda *_: asyncio.sleep(0))
     lock = client.session(600).lock("a")

@@ -5,7 +5,7 @@ from conftest import python
 
 OPEN = """
 import os, sys, tenure
-tenure._core.COURTESY = 60
+tenure._locks.COURTESY = 60
 client = tenure.Client(sys.argv[1], timeout=60)
 session = client.session(600)
 """
@@ -15,7 +15,6 @@ session = client.session(600)
     "code",
     [
         "lock, watch, cache = session.lock('a'), client.watch('k'), client.cache('c')",
-        # Without an open stream, grpcio needs a new thread for the revoke.
         "client.grant(tenure.LeaseSpec(600, resource='a'))",
     ],
 )
@@ -43,7 +42,7 @@ def test_a_forked_child_leaves_the_session_of_its_parent_alone(client, server):
 with client, session, session.lock("a") as lock:
     if os.fork() == 0:
         assert lock.state is tenure.State.LOST and session.loss.cause is tenure.Cause.FORKED
-        for call in lock.check, lock.release, session.close, lambda: session.lock("b"), lambda: client.get("a"):
+        for call in lock.check, lock.release, session.close, lambda: session.lock("b"), lambda: client.revoke([session]):
             try:
                 call()
             except tenure.Forked:
@@ -52,24 +51,40 @@ with client, session, session.lock("a") as lock:
     assert os.wait()[1] == 0
     lock.put("k", "still held")
 """
-    assert python(OPEN + code, *server.addresses, GRPC_VERBOSITY="error") == "refused\n" * 5
+    assert python(OPEN + code, *server.addresses) == "refused\n" * 5
     assert client.get("k").value == b"still held"
 
 
-@pytest.mark.parametrize("support", ["0", "1"])
-@pytest.mark.parametrize("before", ["", "client.close()"])
-def test_a_forked_child_is_refused_a_client_that_could_hang(server, support, before):
+@pytest.mark.parametrize("own", ["client", "tenure.Client(sys.argv[1], timeout=60)"])
+def test_a_forked_child_uses_the_client_and_its_caches_and_ends_only_its_own_sessions(client, server, own):
     code = f"""
-{before}
+held, cache = session.lock("parent"), client.cache("k", max_age=600)
+if os.fork() == 0:
+    {own}.lock("child", ttl=600).put("k", "child")
+    print(cache.get("k").value)
+    sys.exit()
+assert os.wait()[1] == 0
+print(client.leader("child"))
+held.put("k", "parent")
+"""
+    assert python(OPEN + code, *server.addresses) == "b'child'\nNone\n"
+
+
+def test_an_unused_client_has_no_thread_and_a_closed_one_stays_closed_in_a_child():
+    code = """
+import os, threading, tenure
+client = tenure.Client("127.0.0.1:1")
+print(threading.active_count(), flush=True)
+client.close()
 if os.fork() == 0:
     try:
-        tenure.Client(sys.argv[1])
-    except tenure.Forked as error:
-        print("spawn" in str(error), flush=True)
-    os._exit(0)
-assert os.wait()[1] == 0
+        client.get("k")
+    except tenure.Closed:
+        print("closed")
+else:
+    os.wait()
 """
-    assert python(OPEN + code, *server.addresses, GRPC_ENABLE_FORK_SUPPORT=support, GRPC_VERBOSITY="error") == "True\n"
+    assert python(code) == "1\nclosed\n"
 
 
 def test_workers_that_are_forked_first_open_their_own_clients(client, server):
@@ -117,22 +132,27 @@ import signal
 client.put("k", "v")
 cache = client.cache("k", max_age=600)
 signal.signal(signal.SIGUSR1, lambda *_: print(cache.get("k").value))
-with cache._mirror._guard:
-    signal.raise_signal(signal.SIGUSR1)
-"""
-    assert python(OPEN + code, *server.addresses) == "b'v'\n"
-
-
-def test_a_signal_handler_makes_a_call_at_any_point_of_another_call(client, server):
-    code = """
-import signal
-revisions = []
-signal.signal(signal.SIGUSR1, lambda *_: revisions.append(client.put("k", "handler")))
 def interrupt(frame, event, argument):
     signal.raise_signal(signal.SIGUSR1)
     return interrupt
 sys.settrace(interrupt)
-client.put("k", "program")
+cache.get_prefix("k")
+sys.settrace(None)
+"""
+    assert set(python(OPEN + code, *server.addresses).split()) == {"b'v'"}
+
+
+@pytest.mark.parametrize("call", ["client.put('k', 'program')", "session.state", "with session: pass"])
+def test_a_signal_handler_makes_a_call_at_any_point_of_another_call(client, server, call):
+    code = f"""
+import signal
+revisions, other = [], client.lock("a", ttl=600)
+signal.signal(signal.SIGUSR1, lambda *_: revisions.append(other.put("k", "handler")))
+def interrupt(frame, event, argument):
+    signal.raise_signal(signal.SIGUSR1)
+    return interrupt
+sys.settrace(interrupt)
+{call}
 sys.settrace(None)
 print(len(revisions) > 10)
 """

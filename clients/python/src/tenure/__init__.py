@@ -1,11 +1,12 @@
 """Sessions, locks, elections and caches on a Tenure cluster: `Client` for threads, and `aio.Client` for asyncio."""
 
 from . import aio
-from ._core import LeaseSpec
 from ._hold import State
 from ._kv import Compare, Delete, Get, KeyValue, Operation, Put, TxnResult
-from ._member import Tls
-from ._threads import Cache, Client, Leadership, Lock, Session, Watch
+from ._lease_table import ClaimInfo, LeaseChanges, LeaseInfo, LeaseState
+from ._spec import LeaseSpec
+from ._threads import Cache, Client, Leadership, LeaseWatch, Lock, Session, Watch
+from ._tls import Tls
 from ._watch import Event
 from .errors import (
     Cause,
@@ -31,6 +32,7 @@ from .errors import (
 __all__ = [
     "Cache",
     "Cause",
+    "ClaimInfo",
     "Client",
     "Closed",
     "Compacted",
@@ -42,9 +44,13 @@ __all__ = [
     "InvalidArgument",
     "KeyValue",
     "Leadership",
+    "LeaseChanges",
+    "LeaseInfo",
     "LeaseLost",
     "LeaseNotFound",
     "LeaseSpec",
+    "LeaseState",
+    "LeaseWatch",
     "Lock",
     "LockLost",
     "LockTimeout",

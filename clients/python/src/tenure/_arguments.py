@@ -57,6 +57,15 @@ def number(what: str, value: int, least: int = 0) -> int:
     return value
 
 
+def lease_id(value: int) -> int:
+    return number("lease (the `id` of a session)", value, -(2**63))
+
+
+def function(value: object) -> None:
+    if not callable(value):
+        raise InvalidArgument(f"expected a function, not {type(value).__name__}. Pass it without calling it.")
+
+
 def span(start: Text, prefix: bool) -> tuple[bytes, bytes]:
     """The key and the range end for one key or for a prefix."""
     if not prefix:

@@ -5,15 +5,17 @@ Otherwise, the loser could write with the token of its successor.
 """
 
 import asyncio
+import contextlib
 import inspect
 import threading
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from ._claim import timeout_at
 from ._clock import now
-from ._core import Core, Entry
-
-_PACKAGE = __name__.rpartition(".")[0] + "."
+from ._core import Core
+from ._interrupts import Guard, caller
+from ._locks import Entry
 
 
 @dataclass(frozen=True)
@@ -45,13 +47,11 @@ class Place:
 
     @staticmethod
     def current() -> "Place":
-        frame = inspect.currentframe()
-        while frame and frame.f_globals.get("__name__", "").startswith(_PACKAGE):
-            frame = frame.f_back
-        caller = frame and (id(frame), frame.f_code)
+        frame = caller()
+        calling = frame and (id(frame), frame.f_code)
         while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
             frame = frame.f_back
-        return Place(Owner.current(), caller, frame and (id(frame), frame.f_code))
+        return Place(Owner.current(), calling, frame and (id(frame), frame.f_code))
 
     def find_start(self, starts: Sequence["Place"]) -> int:
         """The index of the block that ends here. `starts` has the oldest block first."""
@@ -78,6 +78,7 @@ class Block:
     start: Place
     # Nested blocks share the turn, each until it has ended.
     has_turn: bool = True
+    guard: Guard = field(default_factory=Guard)
 
 
 class Blocks:
@@ -86,7 +87,7 @@ class Blocks:
     def __init__(self, core: Core, entry: Entry) -> None:
         self._core = core
         self._latest = entry
-        self._again, self._timeout = entry.again, entry.timeout
+        self._again, self._timeout = entry.again, entry.claim.request.timeout
         # The first block takes its turn from this list. If it waited for the loop, a cancellation could leave the lock held.
         self._first = [entry]
         self._turn = asyncio.Semaphore(0)
@@ -122,6 +123,12 @@ class Blocks:
                 "block the event loop. Use `async with` and a lock of `tenure.aio.Client`."
             )
 
+    async def enter(self, start: Place) -> Block:
+        """In the loop, no signal handler can interrupt these steps."""
+        block = self.adopt(start) or await self.acquire(start)
+        self.push(block)
+        return block
+
     async def acquire(self, start: Place) -> Block:
         outer = self._innermost
         if outer and outer.start.owner.includes(start.owner):
@@ -133,12 +140,12 @@ class Blocks:
                 raise
             return Block(entry, start)
         end = now() + self._timeout
-        async with self._latest.claim.timeout_at(end):
+        async with timeout_at(self._latest.claim.request, end):
             await self._turn.acquire()
         self._share_count = 1
         try:
             # Reports a loss that happened before the first block.
-            await self._core.release(self._latest)
+            await self._core.locks.release(self._latest)
             return Block(await self._again(max(0, end - now())), start)
         except BaseException:
             self._leave_turn()
@@ -160,13 +167,19 @@ class Blocks:
         if not blocks:
             return None
         block = blocks[Place.current().find_start([block.start for block in blocks])]
-        self._open.remove(block)
+        self._forget(block)
         return block
+
+    def _forget(self, block: Block) -> None:
+        with contextlib.suppress(ValueError):
+            self._open.remove(block)
 
     async def end(self, block: Block) -> None:
         """Raises if the lock was lost during the block. It is safe to repeat."""
+        block.guard.dismiss()
+        self._forget(block)
         try:
-            await self._core.release(block.entry)
+            await self._core.locks.release(block.entry)
         finally:
             if block.has_turn:
                 block.has_turn = False

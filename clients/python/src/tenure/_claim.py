@@ -2,177 +2,174 @@
 
 import asyncio
 import contextlib
-import re
-import weakref
+import logging
 from collections.abc import AsyncIterator, Sequence
 
-from . import _arguments as arguments
 from . import _kv as kv
+from . import _queue as queue
 from ._clock import now
 from ._cluster import HEAD_START, PAUSE, TXN, check_cluster
 from ._hold import Hold
+from ._lease import Lease
+from ._log import log
 from ._member import Member
+from ._queue import Request
 from ._reasons import NotSent
-from ._renewer import Lease
-from ._runner import first, ignore, within
+from ._runner import outcome, within
 from ._watch import Watches
 from ._wire import etcd
-from .errors import Cause, LeaseNotFound, LockLost, LockTimeout, Loss, TenureError, Unavailable
+from .errors import Cause, InvalidArgument, LockLost, LockTimeout, Loss, PermissionDenied, TenureError, Unavailable
 
-# A session has one key for each name, so its callers take turns.
-_TURNS: "weakref.WeakValueDictionary[tuple[Lease, bytes], Turn]" = weakref.WeakValueDictionary()
-
-
-class Turn(asyncio.Lock):
-    is_swept = False
-    # Callers that hold the lock or wait for it. Others take the turn only to delete the key.
-    contender_count = 0
+Attempt = asyncio.Task[etcd.TxnResponse]
 
 
-def is_in_queue(name: bytes, claim: etcd.KeyValue) -> bool:
-    """Keys of locks with longer names are below the name too."""
-    rest = claim.key[len(name) + 1 :]
-    if re.fullmatch(rb"(read|write)/\d{19}", rest):
+class PassedOver(Exception):
+    """The holder has chosen a later claim as its successor."""
+
+
+def is_open(attempt: Attempt) -> bool:
+    """Whether it has no answer. A member that hangs may apply it at any time."""
+    if not attempt.done() or attempt.cancelled():
         return True
-    return b"/" not in rest and b"\0" not in rest and not (claim.lease == 0 and claim.value.isdigit())
+    return isinstance(attempt.exception(), Unavailable) and not isinstance(attempt.exception(), NotSent)
 
 
-def by_age(name: bytes, order: str, limit: int, before: int = 1) -> etcd.RangeRequest:
-    key, end = arguments.span(name + b"/", prefix=True)
-    return etcd.RangeRequest(
-        key=key, range_end=end, sort_target="CREATE", sort_order=order, limit=limit, max_create_revision=before - 1
-    )
+@contextlib.asynccontextmanager
+async def timeout_at(request: Request, end: float) -> AsyncIterator[None]:
+    try:
+        async with within(end - now()):
+            yield
+    except TimeoutError:
+        raise timed_out(request) from None
+
+
+def timed_out(request: Request) -> LockTimeout:
+    return LockTimeout(f"{request.title} was not free in time. `tenure lock who` shows its holder.")
 
 
 class Claim(Hold):
-    def __init__(self, watches: Watches, lease: Lease, name: bytes) -> None:
+    def __init__(self, watches: Watches, lease: Lease, request: Request) -> None:
         super().__init__(lease)
         self.lease = lease
-        self.name = name
-        self.key = b"%s/%x" % (name, lease.id)
+        self.request = request
+        self.key = kv.claim_key(request.name, lease.id)
         self.token = 0
-        self.holder_count = 0
+        # The attempts to create the key.
+        self.entries: list[Attempt] = []
         self._watches = watches
         self._cluster = watches.cluster
-        self._turn = _TURNS.setdefault((lease, name), Turn())
-        # Writes that were sent and not answered. A member that hangs may apply them at any time.
-        self._stray_count = 0
+        self._entering: asyncio.Task[bool] | None = None
+        self._is_first = False
 
     def error(self, loss: Loss) -> LockLost:
-        return LockLost(f"the lock {self.name.decode(errors='replace')!r}", loss)
+        return LockLost(self.request.title, loss)
 
     def _gone(self) -> LockLost:
+        if not self.loss():
+            log(logging.WARNING, "lost %s: its key was deleted", self.request.title)
         self.end(Loss(Cause.UNCLAIMED))
         return self.error(self.ended or Loss(Cause.UNCLAIMED))
 
-    async def break_reason(self) -> str:
-        """Empty if none was given, or after a minute."""
-        request = etcd.RangeRequest(key=b"%s\0broken %d" % (self.name, self.token))
-        found = await self._cluster.read(request)
-        return found.kvs[0].value.decode(errors="replace") if found.kvs else ""
+    async def enter(self) -> None:
+        """Creates the key. This goes on after a cancellation, so that its outcome is known."""
+        self._entering = self._cluster.runner.try_later(self._enter())
+        self._is_first = await outcome(self._entering)
 
-    async def acquire(self, value: bytes, timeout: float) -> None:
-        """Waits until this claim holds the lock. After any error or a cancellation, it leaves the queue."""
-        end = now() + timeout
-        has_turn = False
-        turn_end = end if self._turn.contender_count else max(end, now() + self._cluster.timeout)
-        self._turn.contender_count += 1
-
-        async def queue() -> None:
-            nonlocal has_turn
-            async with self.timeout_at(turn_end):
-                has_turn = await self._turn.acquire()
-            revision = await self._queue(value, end)
-            self._cluster.runner.spawn(self._watch_key(revision))
-
-        async def fail_on_loss() -> None:
-            raise self.error(await self.lost())
-
-        try:
-            if not self.loss():
-                await first(queue(), fail_on_loss())
-            if loss := self.loss():
-                raise self.error(loss)
-        except BaseException as error:
-            if not has_turn:
-                self._turn.contender_count -= 1
-            else:
-                leaving = self.leave()
-                if isinstance(error, LockTimeout):
-                    await asyncio.wait([leaving], timeout=self._cluster.timeout)
-            if isinstance(error, LeaseNotFound):
-                self.lease.end(Loss(Cause.ENDED))
-                raise self.error(Loss(Cause.ENDED)) from None
-            raise
-
-    @contextlib.asynccontextmanager
-    async def timeout_at(self, end: float) -> AsyncIterator[None]:
-        try:
-            async with within(end - now()):
-                yield
-        except TimeoutError:
-            name = self.name.decode(errors="replace")
-            raise LockTimeout(f"the lock {name!r} was not free in time. `tenure lock who` shows its holder.") from None
-
-    async def _queue(self, value: bytes, end: float) -> int:
-        """Returns a revision at which this claim held the lock."""
+    async def _enter(self) -> bool:
+        """Returns whether the key is known to be the first one."""
+        put = kv.Put(self.key, self.request.value, lease=self.lease.id)
+        txn = kv.txn([kv.Compare.create_revision(self.key, "==", 0)], [put], [kv.Get(self.key)])
+        txn.success.add(request_range=queue.by_age(self.request.name, "ASCEND", 1))
         while True:
-            try:
-                if not self.token and await self._enter(value):
-                    return self.token
-                ahead, revision = await self._ahead()
-                if ahead is None:
-                    return revision
-                async with self.timeout_at(end):
-                    await self._watches.changed([(ahead, b""), (self.key, b"")], revision)
-            except Unavailable:
-                if now() >= end:
-                    raise
+            response = await self._send(txn, self.entries)
+            if response.succeeded:
+                self.token = response.header.revision
+                return response.responses[1].response_range.kvs[0].key == self.key
+            (existing,) = response.responses[0].response_range.kvs
+            if existing.value == self.request.value and existing.lease == self.lease.id:
+                self.token = existing.create_revision
+                return False
+            await self._delete(existing.create_revision)
 
-    async def _enter(self, value: bytes) -> bool:
-        """Creates the key. Returns whether it is known to be the first one."""
-        put, strays = kv.Put(self.key, value, lease=self.lease.id), self._stray_count
-        request = kv.txn([kv.Compare.create_revision(self.key, "==", 0)], [put], [kv.Get(self.key)])
-        request.success.add(request_range=by_age(self.name, "ASCEND", 1))
-        try:
-            response = await self._send(request)
-        finally:
-            # Attempts that lost the race are cancelled, but still counted.
-            if self._stray_count > strays and not self._turn.is_swept:
-                self._turn.is_swept = True
-                self._cluster.runner.spawn(self._sweep())
-        if response.succeeded:
-            self.token = response.header.revision
-            return response.responses[1].response_range.kvs[0].key == self.key
-        (existing,) = response.responses[0].response_range.kvs
-        if existing.value == value and existing.lease == self.lease.id:
-            self.token = existing.create_revision
-            return False
-        await self._delete(existing.create_revision)
-        return await self._enter(value)
+    async def wait(self, end: float) -> None:
+        """Waits until this claim holds the lock, and then watches it."""
+        revision, has_waited = self.token, False
+        while not self._is_first:
+            keys, revision = await self._obstacles()
+            if not keys:
+                break
+            has_waited, name = True, self.request.name
+            # One range with the number of permits would need permissions for other names, such as `NAME-2`.
+            spans = [queue.below(name), (name, b"")] if self.request.permits else [(keys[0], b""), (self.key, b"")]
+            async with timeout_at(self.request, end):
+                await self._watches.changed(spans, revision, {*keys, self.key, name})
+        self.bind(self._cluster.runner.spawn(self._watch_key(revision)))
+        if has_waited and self.request.permits:
+            # Waiters of older versions watch for this write. The permit does not depend on it.
+            touch = kv.Put(self.key, queue.PERMITTED, keep_lease=True)
+            self._cluster.runner.try_later(self._if_there([touch._wire]))
 
-    async def _ahead(self) -> tuple[bytes | None, int]:
-        """The key that this claim waits for. One key is enough to read, unless it belongs to another lock."""
-        for limit in 1, 0:
-            read = etcd.RequestOp(request_range=by_age(self.name, "DESCEND", limit, before=self.token))
-            response = await self._if_there([read])
-            keys = response.responses[0].response_range.kvs
-            ahead = next((claim.key for claim in keys if is_in_queue(self.name, claim)), None)
+    async def _obstacles(self) -> tuple[list[bytes], int]:
+        """The keys that this claim waits for, and the revision of the read."""
+        request = self.request
+        # An exclusive claim needs only the key before it, unless that belongs to another lock.
+        for limit in (1, 0) if request.is_exclusive else (0,):
+            response = await self._read_ahead(limit)
+            keys, *setting = (step.response_range.kvs for step in response.responses)
+            ahead = [claim for claim in keys if queue.is_in_queue(request.name, claim)]
             if ahead or not keys:
                 break
-        return ahead, response.header.revision
+        number = queue.number(setting[0]) if setting else 0
+        if ahead and request.is_exclusive and number > self.token:
+            raise PassedOver
+        return queue.obstacles(request, ahead, number or 1), response.header.revision
+
+    async def _read_ahead(self, limit: int) -> etcd.TxnResponse:
+        name = self.request.name
+        ahead = etcd.RequestOp(request_range=queue.by_age(name, "DESCEND", limit, before=self.token))
+        if self.request.permits:
+            return await self._if_there([ahead, kv.Get(name)._wire])
+        if self.request.is_exclusive:
+            # A user who may only use the keys below the name cannot yield to a successor.
+            with contextlib.suppress(PermissionDenied):
+                return await self._if_there([ahead, kv.Get(queue.key_of_chosen(name))._wire])
+        return await self._if_there([ahead])
 
     async def _watch_key(self, revision: int) -> None:
-        async def watch() -> None:
-            nonlocal revision
-            while not self.loss():
-                try:
-                    await self._watches.changed([(self.key, b"")], revision)
-                    revision = (await self._if_there([])).header.revision
-                except TenureError:
-                    await asyncio.sleep(PAUSE)
+        while not self.loss():
+            try:
+                await self._watches.changed([(self.key, b"")], revision)
+                revision = (await self._if_there([])).header.revision
+            except TenureError:
+                await asyncio.sleep(PAUSE)
 
-        await first(watch(), self.lost())
+    async def choose_next(self, value: bytes) -> None:
+        """Tells the waiters before the candidate to queue again, so that tokens still increase from holder to holder."""
+        name, told = self.request.name, 0
+        while True:
+            response = await self._if_there([etcd.RequestOp(request_range=queue.by_age(name, "ASCEND", 0))])
+            claims = response.responses[0].response_range.kvs
+            waiting = [c for c in claims if c.create_revision > self.token and queue.is_in_queue(name, c)]
+            chosen = next((claim.create_revision for claim in waiting if claim.value == value), 0)
+            if not chosen:
+                raise InvalidArgument(f"no candidate for {self.request.title} has the value {value!r}")
+            if chosen == waiting[0].create_revision:
+                await self.txn(kv.txn([], [kv.Delete(queue.key_of_chosen(name))]))
+                return
+            if chosen == told:
+                await self._watches.changed([queue.below(name)], response.header.revision)
+                continue
+            # The next waiter watches this claim. When it leaves, the one after it reads the choice, and so on.
+            touch = kv.Put(self.key, b"", keep_lease=True)
+            touch._wire.request_put.ignore_value = True
+            await self.txn(kv.txn([], [kv.Put(queue.key_of_chosen(name), str(chosen), lease=self.lease.id), touch]))
+            told = chosen
+
+    async def break_reason(self) -> str:
+        """Empty if none was given, or after a minute."""
+        request = etcd.RangeRequest(key=b"%s\0broken %d" % (self.request.name, self.token))
+        found = await self._cluster.read(request, self._cluster.for_leases)
+        return found.kvs[0].value.decode(errors="replace") if found.kvs else ""
 
     def _guarded(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnRequest:
         return etcd.TxnRequest(compare=[kv.Compare.create_revision(self.key, "==", self.token)._wire], success=steps)
@@ -192,65 +189,53 @@ class Claim(Hold):
             raise self._gone()
         return kv.result(response.responses[0].response_txn, response.header.revision)
 
-    async def _send(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
-        """Sends a transaction that is safe to repeat."""
-        writes = int(not kv.only_reads(request))
+    async def _send(self, request: etcd.TxnRequest, attempts: list[Attempt] | None = None) -> etcd.TxnResponse:
+        """Sends a transaction that is safe to repeat. The attempts that it adds to the list are never cancelled."""
 
         async def attempt(member: Member) -> etcd.TxnResponse:
-            self._stray_count += writes
-            try:
+            if attempts is None:
                 response = await member.call(TXN, request, etcd.TxnResponse)
-            except TenureError as error:
-                if isinstance(error, NotSent) or not isinstance(error, Unavailable):
-                    self._stray_count -= writes
-                raise
-            self._stray_count -= writes
-            check_cluster(member, response.header.cluster_id, self.lease.cluster_id)
+            else:
+                if attempts is self.entries and (loss := self.loss()):
+                    raise self.error(loss)
+                await member.prepare(member.calls)
+                attempts.append(self._cluster.runner.try_later(member.call(TXN, request, etcd.TxnResponse)))
+                response = await outcome(attempts[-1])
+            check_cluster(member, response.header.cluster_id, self.lease.terms.cluster_id)
             return response
 
-        return await self._cluster.race(attempt, min(HEAD_START, self.ttl / 10), self._cluster.timeout)
+        return await self._cluster.ask(attempt, self._cluster.for_leases, min(HEAD_START, self.ttl / 10))
 
-    def leave(self) -> asyncio.Task[bool]:
-        """Starts to delete the key. The task returns false if someone else has deleted it."""
-        self.end(Loss(Cause.RELEASED))
-        self._turn.contender_count -= 1
-        task = self._cluster.runner.spawn(self._leave())
-        task.add_done_callback(ignore)
-        return task
+    async def entered(self) -> None:
+        """Waits until `enter` has ended. A deletion that overtakes it would find nothing."""
+        if self._entering:
+            await asyncio.wait([self._entering])
 
-    async def _leave(self) -> bool:
-        strays = self._stray_count
-        try:
-            while True:
-                try:
-                    return await self._delete(self.token) or self._stray_count > strays
-                except Unavailable:
-                    if self.lease.loss():
-                        return True
-        finally:
-            self._turn.release()
+    async def delete(self) -> bool:
+        """Tries for as long as the lease lasts. Returns false if someone else has deleted the key."""
+        attempts: list[Attempt] = []
+        while self.entries:
+            try:
+                return await self._delete(self.token, attempts) or any(map(_may_have_deleted, attempts))
+            except Unavailable:
+                if self.lease.loss():
+                    break
+        return True
 
-    async def _delete(self, token: int) -> bool:
-        """A deletion always names a token. If it arrives late, it then cannot delete a later claim of the session."""
+    async def sweep(self) -> int:
+        """Deletes the key, whatever its token. Returns a revision from which on it must be watched."""
+        revision = (await self._send(etcd.TxnRequest())).header.revision
+        await self._delete(0)
+        return revision
+
+    async def _delete(self, token: int, attempts: list[Attempt] | None = None) -> bool:
         if not token:
             found = (await self._send(kv.txn([], [kv.Get(self.key)]))).responses[0].response_range.kvs
             if not found:
                 return False
             token = found[0].create_revision
-        request = kv.txn([kv.Compare.create_revision(self.key, "==", token)], [kv.Delete(self.key)])
-        return (await self._send(request)).succeeded
+        return (await self._send(kv.deletion(self.key, token), attempts)).succeeded
 
-    async def _sweep(self) -> None:
-        """Deletes the key whenever no caller wants it, because an unanswered request can still create it."""
 
-        async def sweep() -> None:
-            while True:
-                try:
-                    async with self._turn:
-                        revision = (await self._send(etcd.TxnRequest())).header.revision
-                        await self._delete(0)
-                    await self._watches.changed([(self.key, b"")], revision)
-                except TenureError:
-                    await asyncio.sleep(10 * PAUSE)
-
-        await first(sweep(), self.lease.lost())
+def _may_have_deleted(attempt: Attempt) -> bool:
+    return is_open(attempt) or (not attempt.exception() and attempt.result().succeeded)

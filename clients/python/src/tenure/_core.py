@@ -1,365 +1,169 @@
 """The one implementation behind the clients for threads and for asyncio. Its coroutines run in the client's loop."""
 
-import asyncio
-import atexit
 import contextlib
+import functools
 import os
-import secrets
 import socket
-import threading
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
 
 from . import _arguments as arguments
 from . import _kv as kv
+from . import _locks, _spec
 from ._arguments import Text
-from ._claim import Claim, by_age, is_in_queue
-from ._clock import now
-from ._cluster import HEAD_START, TXN, Cluster, check_cluster
-from ._hold import Hold
-from ._member import Member, Tls, connect
-from ._reasons import of_refusal
-from ._renewer import BATCH_MAX, Lease, Renewer
-from ._runner import Runner, Work, check_forks, ignore
+from ._cache import Mirror
+from ._cluster import TXN, Cluster
+from ._endpoint import Endpoint
+from ._lease import Lease
+from ._lease_table import list_all
+from ._leases import Leases, Wish
+from ._lines import Lines
+from ._locks import Locks
+from ._member import Member
+from ._runner import Runner
+from ._spec import HasLease, LeaseSpec
+from ._strict import Right
+from ._supervisor import Supervisor
 from ._watch import Watches
 from ._wire import etcd
 from ._wire import leases as wire
-from .errors import (
-    Cause,
-    InvalidArgument,
-    LeaseLost,
-    LeaseNotFound,
-    Loss,
-    TenureError,
-    Unavailable,
-)
-
-# How long the end of a client waits for its revokes, and a loss for its cause. Neither is necessary for safety.
-COURTESY = 2.0
-# A grant of this many bytes is below the server's default limit for requests.
-GRANT_BYTES_MAX = 1_000_000
-
-_CAUSES = {
-    wire.End.NOT_RENEWED: Cause.EXPIRED,
-    wire.End.REVOKED_BY_CLIENT: Cause.REVOKED,
-    wire.End.PARENT_ENDED: Cause.PARENT_ENDED,
-    wire.End.LIFETIME_OVER: Cause.LIFETIME_OVER,
-}
-
-
-class HasLease(Protocol):
-    """A session of either client."""
-
-    _core: "Core"
-
-    @property
-    def _lease(self) -> Lease: ...
+from .errors import InvalidArgument, PermissionDenied, Refused, TenureError, Unavailable
 
 
 @dataclass(frozen=True)
-class LeaseSpec:
-    """Describes a lease. All times are in seconds.
-
-    ttl: at least 0.1. With None, a child needs no renewals, and ends with its parent.
-    holder: a name for people. The default is PID@HOST.
-    parent: a session that this one cannot outlive.
-    keys: written with the grant, and deleted when the lease ends.
-    resource: the lease holds this resource, or is refused with `ResourceHeld`.
-    grace: how long the keys stay after the TTL has run out.
-    lifetime: the lease ends after this time, even if it is renewed.
-    """
-
-    ttl: float | None = 10
-    holder: str | None = None
-    parent: HasLease | None = None
-    keys: Mapping[str, Text] | Mapping[bytes, Text] = field(default_factory=dict[str, Text])
-    resource: Text | None = None
-    grace: float = 0
-    lifetime: float | None = None
-
-
-def _new_lease(spec: LeaseSpec, holder: str) -> wire.NewLease:
-    if spec.ttl is None and spec.parent is None:
-        raise InvalidArgument("only a lease with a parent can do without a ttl")
-    if not isinstance(spec.holder, str | None) or not isinstance(spec.keys, Mapping):
-        raise InvalidArgument("holder must be a str, and keys a dict")
-    return wire.NewLease(
-        # With an ID from the client, the grant is safe to repeat.
-        id=secrets.randbits(63) or 1,
-        ttl_ms=0 if spec.ttl is None else arguments.milliseconds("ttl", spec.ttl, 0.1),
-        holder=holder if spec.holder is None else spec.holder,
-        parent=spec.parent._lease.id if spec.parent else 0,
-        keys=[wire.KeyValue(key=arguments.key(k), value=arguments.data("a value", v)) for k, v in spec.keys.items()],
-        resource=b"" if spec.resource is None else arguments.name(spec.resource),
-        only_if_free=spec.resource is not None,
-        grace_ms=arguments.milliseconds("grace", spec.grace),
-        lifetime_ms=0 if spec.lifetime is None else arguments.milliseconds("lifetime", spec.lifetime, 0.1),
-    )
-
-
-class Entry(Hold):
-    """One holder of a claim. Re-entry adds another one, and the last one leaves the queue."""
-
-    def __init__(self, claim: Claim, owns_lease: bool, again: Callable[[float], Work["Entry"]], timeout: float) -> None:
-        super().__init__(claim)
-        self.claim = claim
-        self.owns_lease = owns_lease
-        # Repeats the call that made this entry, with the time that is left of its timeout.
-        self.again = again
-        self.timeout = timeout
-        self.is_released = False
-        claim.holder_count += 1
-
-    def check(self) -> None:
-        if loss := self.loss():
-            raise self.claim.error(loss)
-
-    async def reenter(self) -> "Entry":
-        self.check()
-        return Entry(self.claim, self.owns_lease, lambda _: self.reenter(), self.timeout)
-
-    async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
-        self.check()
-        return await self.claim.txn(request)
-
-    async def proclaim(self, value: Text) -> None:
-        await self.txn(kv.txn([], [kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)]))
+class Settings:
+    endpoints: Sequence[Endpoint]
+    login: tuple[str, str] | None = field(repr=False)
+    timeout: float
 
 
 class Core:
-    def __init__(
-        self, endpoints: str | Sequence[str], tls: Tls | None, user: str | None, password: str | None, timeout: float
-    ) -> None:
-        if isinstance(endpoints, str):
-            endpoints = [endpoint.strip() for endpoint in endpoints.split(",")]
-        if not isinstance(endpoints, Sequence) or not endpoints or not all(isinstance(e, str) for e in endpoints):
-            raise InvalidArgument("endpoints must be a string like 'db-1:2379,db-2:2379', or a list of such addresses")
-        if not isinstance(tls, Tls | None):
-            raise InvalidArgument("tls must be like tenure.Tls(ca='ca.pem')")
-        login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
-        if login is None and (user, password) != (None, None):
-            raise InvalidArgument("pass both `user` and `password` as strings, or neither")
-        arguments.milliseconds("timeout", timeout, 0.001)
-        check_forks()
-        channels = {endpoint: connect(endpoint, tls) for endpoint in endpoints}
+    """The part of a client that belongs to one process."""
+
+    def __init__(self, settings: Settings) -> None:
         self.runner = Runner()
-        members = [Member(self.runner, endpoint, channel, login, timeout) for endpoint, channel in channels.items()]
-        self.cluster = Cluster(self.runner, members, timeout)
-        self.watches = Watches(self.cluster)
-        self._renewer = Renewer(self.cluster)
-        self._holder = f"{os.getpid()}@{socket.gethostname()}"
-        # Leases that may exist, but that nobody holds: their grant or their revoke has no answer yet.
-        self._unsettled: set[int] = set()
-        atexit.register(self.close)
+        members = [Member(self.runner, endpoint, settings.login, settings.timeout) for endpoint in settings.endpoints]
+        self.cluster = Cluster(self.runner, members, settings.timeout)
+        self.watches = Watches(Supervisor(self.cluster))
+        self.leases = Leases(self.watches)
+        self.locks = Locks(self.watches, self.leases)
+        self.holder = f"{os.getpid()}@{socket.gethostname()}"
+        self._confirmations = Lines(self.cluster, "/tenure.v1.Caches/Confirm", wire.ConfirmResponse)
 
     def close(self) -> None:
-        """Revokes all sessions, and ends all threads. Does nothing in a forked process."""
-        if self.runner.is_inside:
-            threading.Thread(target=self.close, name="tenure-close", daemon=False).start()
-        elif not self.runner.is_forked:
-            self.runner.stop(self._revoke_all)
-            for member in self.cluster.members:
-                member.channel.close()
-            atexit.unregister(self.close)
-
-    async def _revoke_all(self) -> None:
-        for lease in self._renewer.leases.values():
-            lease.end(Loss(Cause.RELEASED, "the client was closed"))
-        with contextlib.suppress(TenureError, TimeoutError):
-            async with asyncio.timeout(COURTESY):
-                await self._revoke([*self._renewer.leases, *self._unsettled], "the client was closed")
+        """Revokes all sessions, and ends the thread."""
+        self.runner.stop(lambda: self.leases.close(_locks.COURTESY), self.cluster.close)
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
-        if kv.only_reads(request):
-            response = await self.cluster.call(TXN, request, etcd.TxnResponse)
-        else:
-            response = await self.cluster.write(request)
+        response = await self._send(request)
         return kv.result(response, response.header.revision)
 
-    async def grant(self, specs: Iterable[LeaseSpec]) -> list[Lease | TenureError]:
-        batches: list[list[tuple[LeaseSpec, wire.NewLease]]] = []
-        size = 0
-        for spec in specs:
-            if not isinstance(spec, LeaseSpec):
-                raise InvalidArgument(f"a lease is described by a LeaseSpec, not by {type(spec).__name__}")
-            if spec.parent is not None and (loss := self.lease_of(spec.parent).loss()):
-                raise LeaseLost("the parent", loss)
-            new = _new_lease(spec, self._holder)
-            weight = max(new.ByteSize() + 4, max(1, len(new.keys) + bool(new.resource)) * GRANT_BYTES_MAX // BATCH_MAX)
-            if not batches or size + weight > GRANT_BYTES_MAX:
-                batches.append([])
-                size = 0
-            batches[-1].append((spec, new))
-            size += weight
-        results: list[Lease | TenureError] = []
-        ids: list[int] = []
+    async def _send(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
+        if kv.only_reads(request):
+            return await self.cluster.call(TXN, request, etcd.TxnResponse)
+        return await self.cluster.write(request)
 
-        async def undo(granting: asyncio.Task[None]) -> None:
-            # A revoke that overtakes the grant would find nothing.
-            await asyncio.wait([granting])
-            await self._revoke(self._give_up(results) + ids[len(results) :], "the grant was given up")
-            self._unsettled.difference_update(ids)
+    async def txn_on(self, lease: Lease, request: etcd.TxnRequest) -> kv.TxnResult:
+        """Runs a transaction only if the lease is active."""
+        lease.check()
+        guard, steps = kv.Compare.lease_active(lease.id)._wire, [etcd.RequestOp(request_txn=request)]
+        response = await self._send(etcd.TxnRequest(compare=[guard], success=steps))
+        if response.succeeded:
+            return kv.result(response.responses[0].response_txn, response.header.revision)
+        await self.leases.confirm(lease)
+        lease.check()
+        raise Refused(f"{lease.name} was not active, or the server is too old for transactions on a lease")
 
-        async def grant(batch: list[tuple[LeaseSpec, wire.NewLease]]) -> None:
-            results.extend(await self._grant(batch))
+    async def put(self, key: Text, value: Text, lease: int, ttl: float | None) -> int:
+        if ttl is None:
+            return (await self.txn(kv.txn([], [kv.Put(key, value, lease=lease)]))).revision
+        if lease:
+            raise InvalidArgument("a key has either a lease or a ttl. Pass only one of both.")
+        new = _spec.new_lease(LeaseSpec(ttl, keys={arguments.key(key): value}), self.holder)
+        return (await self.leases.grant_unheld(new))[1]
 
-        for batch in batches:
-            ids += (new.id for _, new in batch)
-            self._unsettled.update(ids)
-            granting = self.runner.spawn(grant(batch))
-            granting.add_done_callback(ignore)
-            try:
-                await asyncio.wait([granting])
-                granting.result()
-            except BaseException:
-                self.runner.spawn(undo(granting)).add_done_callback(ignore)
-                raise
-        self._unsettled.difference_update(ids)
-        return results
+    def wish(self, spec: LeaseSpec) -> Wish:
+        new = _spec.new_lease(spec, self.holder)
+        return Wish(new, None if spec.parent is None else self.lease_of(spec.parent), _spec.adaptation(spec))
+
+    def wishes(self, spec: LeaseSpec) -> Callable[[], Wish]:
+        """For work that may need several leases, one after another. It checks the arguments at once."""
+        self.wish(spec)
+        return functools.partial(self.wish, spec)
 
     def lease_of(self, session: HasLease) -> Lease:
-        owner = getattr(session, "_core", None)
-        if owner is self:
+        runner = getattr(session, "_runner", None)
+        if runner is self.runner and hasattr(session, "_lease"):
             return session._lease
-        if isinstance(owner, Core) and owner.runner.is_forked:
-            owner.runner.check()
+        if isinstance(runner, Runner) and runner.is_forked:
+            runner.check()
         raise InvalidArgument(f"{session!r} must be a session of this client")
 
-    def _give_up(self, results: Sequence[Lease | TenureError]) -> list[int]:
-        """Stops the renewals, and returns the IDs to revoke."""
-        leases = [lease for lease in results if isinstance(lease, Lease)]
-        for lease in leases:
-            lease.end(Loss(Cause.RELEASED))
-            self._renewer.leases.pop(lease.id, None)
-            self._unsettled.add(lease.id)
-        return [lease.id for lease in leases]
-
-    async def _grant(self, batch: list[tuple[LeaseSpec, wire.NewLease]]) -> list[Lease | TenureError]:
-        request = wire.GrantRequest(leases=[new for _, new in batch])
-
-        async def attempt(member: Member) -> tuple[float, wire.GrantResponse]:
-            await member.metadata()
-            return now(), await member.call("/tenure.v1.Leases/Grant", request, wire.GrantResponse)
-
-        sent_at, response = await self.cluster.race(attempt, HEAD_START, self.cluster.timeout)
-        results: list[Lease | TenureError] = []
-        for (spec, _), result in zip(batch, response.results, strict=True):
-            if result.HasField("refusal"):
-                results.append(of_refusal(result.refusal))
-            elif result.lease.state == wire.STATE_UNSPECIFIED:
-                results.append(LeaseNotFound("the lease ended before its grant was answered. Use a longer ttl."))
-            else:
-                lease = Lease(
-                    result.lease, response.header.cluster_id, sent_at, spec.parent._lease if spec.parent else None
-                )
-                self._renewer.add(lease, sent_at, result.lease.remaining_ms / 1000)
-                results.append(lease)
-        return results
+    async def grant(self, specs: Iterable[LeaseSpec]) -> list[Lease | TenureError]:
+        return await self.leases.grant(list(map(self.wish, specs)))
 
     async def session(self, spec: LeaseSpec) -> Lease:
-        (result,) = await self.grant([spec])
-        if isinstance(result, TenureError):
-            raise result
-        return result
+        return await self.leases.hold(self.wish(spec))
+
+    async def set_ttl(self, lease: Lease, ttl: float) -> None:
+        ttl_ms = arguments.milliseconds("ttl", ttl, _spec.TTL_MIN)
+        _check_has_ttl(lease)
+        lease.check()
+        await self.leases.renewer.renew_now(lease, ttl_ms)
+        lease.check()
+
+    async def detach(self, lease: Lease) -> int:
+        _check_has_ttl(lease)
+        lease.check()
+        lease.is_detached = True
+        self.leases.let_go(lease, "the lease was detached")
+        return lease.id
 
     async def revoke(self, results: Sequence[Lease | TenureError], reason: str = "") -> None:
-        """Stops the renewals at once. The revoke goes on even if the caller is cancelled."""
-        if not isinstance(reason, str) or len(reason.encode()) > 256:
-            raise InvalidArgument("a reason must be a str of at most 256 bytes")
-        leases = [lease for lease in results if isinstance(lease, Lease)]
-        self._give_up(leases)
-        for cluster_id in {lease.cluster_id for lease in leases}:
-            ids = [lease.id for lease in leases if lease.cluster_id == cluster_id]
-            task = self.runner.spawn(self._revoke(ids, reason, cluster_id))
-            task.add_done_callback(ignore)
-            await asyncio.wait([task])
-            task.result()
+        await self.leases.revoke([lease for lease in results if isinstance(lease, Lease)], reason)
 
     async def end(self, lease: Lease, reason: str = "") -> None:
-        """Revokes a lease if the cluster answers. Otherwise, it expires."""
-        with contextlib.suppress(Unavailable):
-            await self.revoke([lease], reason)
-
-    async def _revoke(self, ids: list[int], reason: str, cluster_id: int | None = None) -> None:
-        async def attempt(member: Member) -> None:
-            for at in range(0, len(ids), BATCH_MAX):
-                request = wire.RevokeRequest(ids=ids[at : at + BATCH_MAX], reason=reason)
-                found = (await member.call("/tenure.v1.Leases/Revoke", request, wire.RevokeResponse)).header.cluster_id
-                check_cluster(member, found, cluster_id or found)
-
-        try:
-            await self.cluster.race(attempt, HEAD_START, self.cluster.timeout)
-        finally:
-            self._unsettled.difference_update(ids)
-
-    async def explain(self, hold: Hold, lease: Lease) -> Loss | None:
-        """The loss, with the cause that the cluster has recorded if it answers soon."""
-        loss = hold.loss()
-        if loss and loss.cause in (Cause.ENDED, Cause.UNCLAIMED, Cause.UNANSWERED):
-            with contextlib.suppress(TenureError, TimeoutError):
-                async with asyncio.timeout(COURTESY):
-                    request = wire.ListRequest(ids=[lease.id], ended=True)
-                    for ended in (await self.cluster.call("/tenure.v1.Leases/List", request, wire.ListResponse)).leases:
-                        return Loss(_CAUSES.get(ended.end.cause, Cause.ENDED), ended.end.reason or loss.detail)
-                    if isinstance(hold, Entry) and loss.cause is Cause.UNCLAIMED:
-                        return Loss(loss.cause, await hold.claim.break_reason())
-        return loss
-
-    async def lock(self, lease: Lease, name: Text, value: Text, timeout: float | None) -> Entry:
-        claim = Claim(self.watches, lease, arguments.name(name))
-        candidate, patience = arguments.candidate(value), arguments.timeout(timeout)
-        await claim.acquire(candidate, patience)
-        return Entry(claim, False, lambda left: self.lock(lease, name, value, left), patience)
-
-    async def lock_alone(self, name: Text, spec: LeaseSpec, timeout: float | None) -> Entry:
-        """Takes a lock with a lease of its own."""
-        encoded, patience = arguments.name(name), arguments.timeout(timeout)
-        claim = Claim(self.watches, await self.session(spec), encoded)
-        try:
-            await claim.acquire(b"", patience)
-        except BaseException:
-            self.runner.spawn(self.end(claim.lease)).add_done_callback(ignore)
-            raise
-        return Entry(claim, True, lambda left: self.lock_alone(name, spec, left), patience)
-
-    async def release(self, entry: Entry) -> None:
-        """Raises if the lock was lost before. If no member answers, the deletion goes on in the background."""
-        if entry.is_released:
-            return
-        claim, was_lost = entry.claim, entry.loss() is not None
-        entry.is_released = True
-        entry.end(Loss(Cause.RELEASED))
-        claim.holder_count -= 1
-        try:
-            if claim.holder_count == 0:
-                leaving = claim.leave()
-                await asyncio.wait([leaving], timeout=COURTESY if was_lost else self.cluster.timeout)
-                if not was_lost and leaving.done() and not leaving.result():
-                    was_lost, entry.ended = True, Loss(Cause.UNCLAIMED)
-            loss = await self.explain(entry, claim.lease) if was_lost else None
-        finally:
-            if entry.owns_lease and claim.holder_count == 0:
-                self.runner.spawn(self.end(claim.lease)).add_done_callback(ignore)
-        if loss:
-            raise claim.error(loss)
-
-    async def leader(self, name: Text) -> tuple[kv.KeyValue | None, int]:
-        """The first claim, and the revision of the read."""
-        encoded = arguments.name(name)
-        for limit in 1, 0:
-            response = await self.cluster.read(by_age(encoded, "ASCEND", limit))
-            leader = next((kv.key_value(claim) for claim in response.kvs if is_in_queue(encoded, claim)), None)
-            if leader or not response.kvs:
-                break
-        return leader, response.header.revision
-
-    async def next_leader(self, name: Text, known: kv.KeyValue | None) -> kv.KeyValue | None:
-        """Waits until the leader or its value differs from the known one."""
-        everyone = arguments.span(arguments.name(name) + b"/", prefix=True)
-        while True:
+        """Revokes a lease. If no member answers, that goes on in the background."""
+        if not lease.is_detached:
             with contextlib.suppress(Unavailable):
-                leader, revision = await self.leader(name)
-                if leader != known:
-                    return leader
-                await self.watches.changed([(leader.key, b"") if leader else everyone], revision)
+                await self.leases.revoke([lease], reason)
+
+    async def grant_unheld(self, new: wire.NewLease) -> int:
+        """Grants a lease that this client neither renews nor revokes by itself."""
+        return (await self.leases.grant_unheld(new))[0]
+
+    async def renew_unheld(self, lease_id: int, ttl_ms: int = 0) -> bool:
+        """Renews a lease once. Returns false if it has ended."""
+        request = wire.KeepAliveRequest(ids=[lease_id], ttl_ms=ttl_ms)
+        async with self.cluster.for_keys:
+            timeout = self.cluster.timeout
+            _, response = await self.leases.renewer.lines.ask(request, 0, timeout, timeout)
+        if response.refused:
+            raise PermissionDenied(f"the user may not renew the lease {lease_id:016x}")
+        return all(lease.state != wire.STATE_UNSPECIFIED for lease in response.exceptions)
+
+    async def revoke_unheld(self, ids: Sequence[int], reason: str = "") -> None:
+        await self.leases.revoker.send(ids, reason, is_own=False)
+
+    async def list_leases(self, request: wire.ListRequest) -> list[wire.Lease]:
+        return await list_all(self.cluster, request)
+
+    def mirror(self, prefix: Text, max_age: float, strict: bool) -> Mirror:
+        if not strict:
+            return Mirror(self.watches, prefix, max_age)
+        if not (encoded := arguments.data("a prefix", prefix)):
+            raise InvalidArgument("a strict cache needs a prefix that is not empty")
+
+        def wish() -> Wish:
+            return Wish(wire.NewLease(holder=self.holder, holder_only=True, cache_prefix=encoded))
+
+        return Mirror(self.watches, prefix, max_age, Right(self.leases, self._confirmations, wish))
+
+    async def allow_caches(self, prefix: Text) -> None:
+        request = wire.AllowRequest(prefix=arguments.data("a prefix", prefix))
+        await self.cluster.call("/tenure.v1.Caches/Allow", request, wire.AllowResponse)
+
+
+def _check_has_ttl(lease: Lease) -> None:
+    if not lease.granted_ttl:
+        raise InvalidArgument(f"{lease.name} has no ttl. It ends with its parent.")

@@ -1,36 +1,93 @@
 """The parts of the public objects that never wait. They are the same for threads and for asyncio."""
 
+import atexit
 import math
-from collections.abc import Sequence
+import os
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol, TypeVar
 
 from . import _arguments as arguments
+from . import _callbacks as callbacks
+from . import _endpoint as endpoint
+from ._arguments import Text
 from ._blocks import Blocks
 from ._cache import Mirror
 from ._clock import now
-from ._core import Core, Entry
-from ._hold import GUARD, Hold, State
-from ._member import Tls
-from ._renewer import Lease
-from ._runner import Work, within
-from .errors import Cause, LeaseLost, Loss
+from ._core import Core, Settings
+from ._fill import Filler
+from ._hold import Hold, State
+from ._interrupts import Statement
+from ._lease import Lease
+from ._locks import Entry
+from ._runner import Runner, Work, closed, within
+from ._tls import Tls
+from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss
+
+_T = TypeVar("_T")
+
+
+class Source(Protocol[_T]):
+    """A watch of keys or of leases."""
+
+    async def next(self) -> _T: ...
+
+    async def unread(self, item: _T, /) -> None: ...
+
+    def stop(self) -> None: ...
 
 
 class ClientBase:
     def __init__(
         self,
-        endpoints: str | Sequence[str] = "127.0.0.1:2379",
+        endpoints: str | Sequence[str] | None = None,
         *,
         tls: Tls | None = None,
         user: str | None = None,
         password: str | None = None,
         timeout: float = 5,
     ) -> None:
-        """Connects with the first call. `timeout` is how many seconds a call tries to reach the cluster."""
-        self._core = Core(endpoints, tls, user, password, timeout)
-        self._runner = self._core.runner
+        """Starts its thread and connects with the first call.
+
+        The default for `endpoints` is the variable TENURE_ENDPOINTS, or else 127.0.0.1:2379. `timeout` is how many
+        seconds a call tries to reach the cluster.
+        """
+        login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
+        if login is None and (user, password) != (None, None):
+            raise InvalidArgument("pass both `user` and `password` as strings, or neither")
+        arguments.milliseconds("timeout", timeout, 0.001)
+        self._settings = Settings(endpoint.parse(endpoints, tls), login, timeout)
+        # By process ID. A forked process keeps those of its ancestors, because their finalizers would use shared sockets.
+        self._cores: dict[int, Core] = {}
+        self._is_closed = False
+        atexit.register(self._close)
+
+    @property
+    def _core(self) -> Core:
+        if core := self._cores.get(os.getpid()):
+            return core
+        if self._is_closed:
+            raise closed()
+        new = Core(self._settings)
+        if (core := self._cores.setdefault(os.getpid(), new)) is not new or self._is_closed:
+            new.close()
+        return core
+
+    @property
+    def _runner(self) -> Runner:
+        return self._core.runner
+
+    def _close(self) -> None:
+        self._is_closed = True
+        if core := self._cores.get(os.getpid()):
+            core.close()
+        # A finalizer in the client's thread cannot wait for the end.
+        if not core or core.runner.has_ended:
+            atexit.unregister(self._close)
 
 
 class Held:
+    _launcher: Callable[[], callbacks.Launch]
+
     def __init__(self, core: Core) -> None:
         self._core = core
         self._runner = core.runner
@@ -58,6 +115,25 @@ class Held:
         """Why it is lost, as far as the client knows without asking. `explain` asks the cluster."""
         return self._hold.loss()
 
+    def on_at_risk(self, callback: Callable[[], object]) -> None:
+        """Calls a function each time that it gets at risk. It runs as for `on_lost`."""
+        self._check_callback(callback)
+        launch = type(self)._launcher()
+        self._runner.detach(lambda hold: callbacks.report_risks(hold, callback, launch), self._hold)
+
+    def on_lost(self, callback: Callable[[Loss], object]) -> None:
+        """Calls a function once when it is lost, or at once if it already is. Giving it up is no loss.
+
+        The function gets a thread or a greenlet of its own. With `aio.Client`, it gets a task, and may be async.
+        """
+        self._check_callback(callback)
+        launch = type(self)._launcher()
+        self._runner.detach(lambda hold: callbacks.report_loss(hold, callback, launch), self._hold)
+
+    def _check_callback(self, callback: object) -> None:
+        arguments.function(callback)
+        self._runner.check()
+
     def _wait(self, until_lost: bool, timeout: float | None) -> Work[bool]:
         return _wait(self._hold, until_lost, timeout)
 
@@ -76,8 +152,8 @@ class SessionBase(Held):
     def __init__(self, core: Core, lease: Lease) -> None:
         super().__init__(core)
         self._own = lease
-        # None once the last `with` block has ended.
-        self._block_count: int | None = 0
+        self._blocks: list[Statement] = []
+        self._has_ended_blocks = False
 
     @property
     def _hold(self) -> Hold:
@@ -87,23 +163,33 @@ class SessionBase(Held):
     def _lease(self) -> Lease:
         return self._own
 
-    def _start_block(self) -> None:
-        with GUARD:
-            self.check()
-            if self._block_count is None:
-                raise LeaseLost(f"the lease {self.id:016x}", Loss(Cause.RELEASED))
-            self._block_count += 1
+    def _check_can_start_block(self) -> None:
+        self.check()
+        if self._has_ended_blocks:
+            raise LeaseLost(self._own.name, Loss(Cause.RELEASED))
 
-    def _end_block(self) -> bool:
-        """Returns whether it was the last one."""
-        with GUARD:
-            self._block_count = (self._block_count or 1) - 1 or None
-            return self._block_count is None
+    def _end_block(self, statement: Statement | None) -> bool:
+        """Returns whether it was the last one. Without a statement, it ends a block that has none."""
+        statement = statement or next((block for block in self._blocks.copy() if not block.exit()), None)
+        if statement in self._blocks:
+            self._blocks.remove(statement)
+        self._has_ended_blocks |= not self._blocks
+        return not self._blocks
 
     @property
     def id(self) -> int:
         """The ID of the lease."""
         return self._lease.id
+
+    @property
+    def ttl(self) -> float | None:
+        """The current TTL in seconds. None for a child that has none."""
+        return self._lease.granted_ttl or None
+
+    @property
+    def secret(self) -> str | None:
+        """What other clients need to renew a holder-only lease. All such leases of a client have the same secret."""
+        return self._lease.terms.secret or None
 
     @property
     def token(self) -> int | None:
@@ -114,8 +200,7 @@ class SessionBase(Held):
         """Raises `LeaseLost` if the session is lost."""
         if self._runner.is_forked:
             self._runner.check()
-        if loss := self.loss:
-            raise LeaseLost(f"the lease {self.id:016x}", loss)
+        self._lease.check()
 
     def __repr__(self) -> str:
         return f"<Session {self.id:016x}, {self.state.value}>"
@@ -136,7 +221,7 @@ class LockBase(Held):
 
     @property
     def _lease(self) -> Lease:
-        return self._entry.claim.lease
+        return self._entry.acquisition.session
 
     @property
     def token(self) -> int:
@@ -158,17 +243,55 @@ class LockBase(Held):
         return f"<{type(self).__name__} {self.key!r}, token {self.token}, {self.state.value}>"
 
 
+class Copy(NamedTuple):
+    """The part of a cache that belongs to one process."""
+
+    runner: Runner
+    mirror: Mirror
+    filler: Filler
+
+
 class CacheBase:
-    def __init__(self, core: Core, mirror: Mirror) -> None:
-        self._runner = core.runner
-        self._mirror = mirror
+    def __init__(self, client: ClientBase, prefix: Text, max_age: float, strict: bool) -> None:
+        self._copies: dict[int, Copy] = {}
+        self._client = client
+        self._options = prefix, max_age, strict
+        self._is_closed = False
+
+    @property
+    def _copy(self) -> Copy:
+        """In a forked process, it is empty until the first read."""
+        if copy := self._copies.get(os.getpid()):
+            return copy
+        if self._is_closed:
+            raise Closed("the cache is closed")
+        core = self._client._core
+        mirror = core.mirror(*self._options)
+        return self._copies.setdefault(os.getpid(), Copy(core.runner, mirror, Filler(core.leases, mirror)))
+
+    @property
+    def _mirror(self) -> Mirror:
+        return self._copy.mirror
+
+    def _stop_reads(self) -> Copy | None:
+        """Returns the copy to close, if there is one."""
+        copy, was_closed, self._is_closed = self._copies.get(os.getpid()), self._is_closed, True
+        if copy:
+            copy.mirror.is_closed = True
+        return copy if copy and copy.runner.is_usable and not was_closed else None
+
+    def __del__(self) -> None:
+        if copy := self._copies.get(os.getpid()):
+            copy.runner.post(copy.mirror.stop)
 
     @property
     def age(self) -> float:
         """The cache has all changes that were acknowledged more than this many seconds ago."""
-        return math.inf if self._runner.is_forked else now() - self._mirror.confirmed_at
+        copy = self._copies.get(os.getpid())
+        return now() - copy.mirror.confirmed_at if copy else math.inf
 
     @property
     def revision(self) -> int:
         """The revision that the cache has reached."""
-        return self._mirror.revision
+        copy = self._copies.get(os.getpid())
+        return copy.mirror.revision if copy else 0

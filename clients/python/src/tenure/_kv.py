@@ -51,6 +51,12 @@ class Compare:
     def mod_revision(key: Text, operator: Operator, revision: int) -> "Compare":
         return Compare(key, operator, "MOD", mod_revision=arguments.number("a revision", revision))
 
+    @staticmethod
+    def lease_active(lease: int, at_least: float = 0) -> "Compare":
+        """The lease with this ID is active, and has more than `at_least` seconds left. Never holds on etcd."""
+        key = b"\0lease/%016x" % (arguments.lease_id(lease) % 2**64)
+        return Compare.version(key, ">", arguments.milliseconds("at_least", at_least))
+
 
 class Operation:
     """A step of a transaction: `Get`, `Put` or `Delete`."""
@@ -69,11 +75,14 @@ class Get(Operation):
 
 
 class Put(Operation):
-    """Writes a key. With the ID of a session as `lease`, the key is deleted when the session ends."""
+    """Writes a key. With the ID of a session as `lease`, the key is deleted when the session ends.
 
-    def __init__(self, key: Text, value: Text, *, lease: int = 0) -> None:
-        lease = arguments.number("lease (the `id` of a session)", lease, -(2**63))
-        put = etcd.PutRequest(key=arguments.key(key), value=arguments.data("a value", value), lease=lease)
+    With `keep_lease`, the key must exist, and stays on its lease.
+    """
+
+    def __init__(self, key: Text, value: Text, *, lease: int = 0, keep_lease: bool = False) -> None:
+        put = etcd.PutRequest(key=arguments.key(key), value=arguments.data("a value", value))
+        put.lease, put.ignore_lease = arguments.lease_id(lease), bool(keep_lease)
         self._wire = etcd.RequestOp(request_put=put)
 
 
@@ -106,6 +115,15 @@ def txn(when: Sequence[Compare], then: Sequence[Operation], otherwise: Sequence[
         success=[operation._wire for operation in then],
         failure=[operation._wire for operation in otherwise],
     )
+
+
+def claim_key(name: bytes, lease: int) -> bytes:
+    return b"%s/%x" % (name, lease)
+
+
+def deletion(key: bytes, token: int) -> etcd.TxnRequest:
+    """The deletion of a claim always names its token. If it arrives late, it then cannot delete a later claim."""
+    return txn([Compare.create_revision(key, "==", token)], [Delete(key)])
 
 
 def only_reads(request: etcd.TxnRequest) -> bool:

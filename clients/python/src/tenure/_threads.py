@@ -1,27 +1,51 @@
 """The client for threads. Each method waits for the implementation in `_core`. All objects may be shared between threads."""
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Self, TypeVar
+import contextlib
+import functools
+import inspect
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Generic, ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
+from . import _callbacks, _grace, _lease_table, _queue, _watch
 from . import _kv as kv
-from . import _watch
 from ._arguments import Text
-from ._blocks import Place
+from ._blocks import Block, Place
 from ._cache import Mirror
-from ._core import Entry, LeaseSpec
-from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
+from ._core import Core
+from ._fill import Mark
+from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, Source
+from ._interrupts import Exit, Guard, Statement, is_for_with
 from ._kv import Compare, KeyValue, Operation, TxnResult
-from ._runner import Runner, Undo
-from .errors import Closed, LockLost, Loss, TenureError
+from ._lease import Lease
+from ._lease_table import LeaseChanges, LeaseInfo
+from ._locks import Entry
+from ._log import LOGGER
+from ._queue import Request
+from ._runner import Runner, Undo, Work
+from ._spec import TTL_MIN, LeaseSpec
+from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
 _T = TypeVar("_T")
+_P = ParamSpec("_P")
+_W = TypeVar("_W", bound="_Waits")
+
+
+def _open(core: Core, work: Work[_T], undo: Undo[_T], kind: Callable[[Core, _T], _W]) -> _W:
+    """Waits for a lock or a lease. One that is meant for a `with` block is given up if that block never starts."""
+
+    def wrap(result: _T) -> _W:
+        handle = kind(core, result)
+        if is_for_with():
+            handle._unentered = Guard()
+            handle._unentered.arm(handle, lambda: core.runner.detach(undo, result))
+        return handle
+
+    return core.runner.open(work, undo, wrap)
 
 
 class _Closing:
-    """Closes at the end of a `with` block, unless a forked process gets there."""
-
-    _runner: Runner
+    """Closes at the end of a `with` block."""
 
     def close(self) -> None:
         raise NotImplementedError
@@ -30,11 +54,17 @@ class _Closing:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._runner.is_usable:
-            self.close()
+        self.close()
 
 
 class _Waits(Held):
+    _launcher = staticmethod(_callbacks.in_threads)
+    _unentered = Guard()
+
+    def _check_callback(self, callback: object) -> None:
+        _check_is_plain(callback)
+        super()._check_callback(callback)
+
     def wait_at_risk(self, timeout: float | None = None) -> bool:
         """Waits until it is at risk or lost. Returns false after the timeout."""
         return self._waited(False, timeout)
@@ -51,7 +81,7 @@ class _Waits(Held):
 
     def explain(self) -> Loss | None:
         """Like `loss`, but asks the cluster for up to 2 s whether the lease expired or was revoked, and why."""
-        return self._runner.block(self._core.explain(self._hold, self._lease))
+        return self._runner.block(self._core.locks.explain(self._hold, self._lease))
 
 
 class Lock(LockBase, _Waits):
@@ -85,33 +115,34 @@ class Lock(LockBase, _Waits):
 
     def reenter(self) -> "Lock":
         """Takes the lock once more. It is free when all have released it."""
-        return Lock(self._core, self._runner.block(self._entry.reenter(), self._core.release))
+        return _open(self._core, self._entry.reenter(), self._core.locks.release, Lock)
 
     def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
         entry = self._entry
-        self._give_up(entry, self._core.release, entry)
+        self._give_up(entry, self._core.locks.release, entry)
 
     def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
-        if self._runner.is_inside:
-            self._runner.detach(end, what)
-            return
         try:
-            self._runner.block(end(what))
+            self._runner.insist(end, what)
         except Closed:
             if not entry.is_released:
                 entry.check()
-        except KeyboardInterrupt:
-            self._runner.detach(end, what)
-            raise
 
     def __enter__(self) -> Self:
-        blocks, start = self._blocks, Place.current()
+        runner, blocks, statement, start = self._runner, self._blocks, Statement.entering(self), Place.current()
         blocks.check_thread_can_wait(start.owner)
-        blocks.push(blocks.adopt(start) or self._runner.block(blocks.acquire(start), blocks.end))
+
+        def guard(block: Block) -> None:
+            block.guard = statement
+            statement.at_end(lambda: runner.detach(blocks.end, block))
+            self._unentered.dismiss()
+
+        runner.open(blocks.enter(start), blocks.end, guard)
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    @Exit
+    def __exit__(self, kind: type[BaseException] | None, *_: object, statement: Statement | None = None) -> None:
         block = self._blocks.pop()
         try:
             if self._runner.is_forked:
@@ -133,51 +164,89 @@ class Leadership(Lock):
         """Changes the value that observers see."""
         self._runner.block(self._entry.proclaim(value))
 
+    def choose_next(self, value: Text) -> None:
+        """Makes the waiting candidate with this value the next leader. Returns when it is first in the queue."""
+        self._runner.block(self._entry.choose_next(value))
+
     def resign(self) -> None:
         self.release()
 
 
-class Session(SessionBase, _Waits, _Closing):
+class Session(SessionBase, _Waits):
     """A lease that renews itself until it is closed or lost. The last block closes it, and later ones raise `LeaseLost`."""
 
     def __enter__(self) -> Self:
-        self._start_block()
+        statement = Statement.entering(self)
+        self._check_can_start_block()
+
+        def end() -> None:
+            if self._end_block(statement):
+                self._runner.detach(self._core.end, self._lease)
+
+        statement.at_end(end)
+        self._blocks.append(statement)
+        self._unentered.dismiss()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        if self._end_block():
-            super().__exit__()
+    @Exit
+    def __exit__(self, *_: object, statement: Statement | None = None) -> None:
+        if self._end_block(statement if statement in self._blocks else None) and self._runner.is_usable:
+            self.close()
+        if statement:
+            statement.dismiss()
 
-    def lock(self, name: Text, *, timeout: float | None = None) -> Lock:
-        """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock."""
-        return Lock(
-            self._core, self._runner.block(self._core.lock(self._lease, name, b"", timeout), self._core.release)
-        )
+    def lock(
+        self, name: Text, *, timeout: float | None = None, shared: bool = False, permits: int | None = None
+    ) -> Lock:
+        """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock.
+
+        A `shared` lock is held together with other shared ones. With `permits`, it is a semaphore for that many holders,
+        and all callers must pass the same number. All callers get the lock in order, even if they share a session.
+        """
+        locks, request = self._core.locks, Request.of(name, timeout, shared=shared, permits=permits)
+        return _open(self._core, locks.take(self._lease, request), locks.release, Lock)
 
     def campaign(self, name: Text, value: Text, *, timeout: float | None = None) -> Leadership:
         """Waits until this session leads the election."""
-        entry = self._runner.block(self._core.lock(self._lease, name, value, timeout), self._core.release)
-        return Leadership(self._core, entry)
+        locks, request = self._core.locks, Request.of(name, timeout, value=value)
+        return _open(self._core, locks.take(self._lease, request), locks.release, Leadership)
+
+    def txn(
+        self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
+    ) -> TxnResult:
+        """Runs a transaction only if the lease is still active in the cluster. Otherwise, raises `LeaseLost`."""
+        return self._runner.block(self._core.txn_on(self._lease, kv.txn(when, then, otherwise)))
+
+    def set_ttl(self, ttl: float) -> None:
+        """Renews the lease with another TTL, which then no longer adapts. It keeps the time that it already has."""
+        self._runner.block(self._core.set_ttl(self._lease, ttl))
+
+    def recover(self) -> "Session":
+        """Waits until the session is lost, and gets its lease back in the grace period. Returns a new session for it.
+
+        Its keys are still there, but its locks and its resource stay lost. Raises `LeaseLost` if the lease has ended.
+        """
+        return _open(self._core, _grace.recover(self._core.leases, self._lease), self._core.end, Session)
+
+    def detach(self) -> int:
+        """Stops the renewals, and returns the ID. The lease and its keys outlive the program, and expire after the TTL."""
+        return self._runner.block(self._core.detach(self._lease))
 
     def close(self, reason: str = "") -> None:
-        """Revokes the lease with its keys, locks and children. If no member answers, the lease expires."""
-        if self._runner.is_inside:
-            self._runner.detach(lambda lease: self._core.end(lease, reason), self._lease)
-        elif self._runner.is_usable or self._runner.is_forked:
-            self._runner.block(self._core.end(self._lease, reason))
+        """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background."""
+        if self._runner.is_usable or self._runner.is_forked:
+            self._runner.insist(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class Watch(_Closing):
-    """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
-
-    def __init__(self, runner: Runner, watch: _watch.Watch) -> None:
+class _Iterator(_Closing, Generic[_T]):
+    def __init__(self, runner: Runner, source: Source[_T]) -> None:
         self._runner = runner
-        self._watch = watch
+        self._watch = source
 
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> _watch.Event:
+    def __next__(self) -> _T:
         try:
             return self._runner.block(self._watch.next(), self._watch.unread)
         except Closed:
@@ -189,10 +258,18 @@ class Watch(_Closing):
     __del__ = close
 
 
+class Watch(_Iterator[_watch.Event]):
+    """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
+
+
+class LeaseWatch(_Iterator[LeaseChanges]):
+    """An iterator of changes of leases. It resumes after failures, and ends when it is closed."""
+
+
 class Cache(CacheBase, _Closing):
     """A copy of the keys with a prefix. If it is too old, a read asks the cluster first, or raises `Unavailable`.
 
-    Each cache has a stream of its own, which costs two threads.
+    A forked process loads a copy of its own with its first read.
     """
 
     def get(self, key: Text) -> KeyValue | None:
@@ -201,32 +278,53 @@ class Cache(CacheBase, _Closing):
     def get_prefix(self, prefix: Text) -> list[KeyValue]:
         return self._fresh().get_prefix(self._mirror.inside(prefix))
 
+    def get_or_fill(self, key: Text, compute: Callable[[], Text], *, ttl: float) -> bytes:
+        """The value of a key. If it is missing, one caller in the cluster computes it, and stores it for `ttl` seconds.
+
+        The others wait. If `compute` raises, the next caller computes. If the key is written or deleted meanwhile, the
+        result may be out of date, and is discarded.
+        """
+        _check_is_plain(compute)
+        (runner, mirror, filler), ttl_ms = self._copy, arguments.milliseconds("ttl", ttl, TTL_MIN)
+        if cached := self.get(key):
+            return cached.value
+        while True:
+            found: bytes | Mark = b""
+            try:
+                found = runner.block(filler.value_or_mark(mirror.inside(key)), filler.unmark)
+                value = found if isinstance(found, bytes) else runner.block(filler.store(found, compute(), ttl_ms))
+            finally:
+                runner.detach(filler.unmark, found)
+            if value is not None:
+                return value
+
     def _fresh(self) -> Mirror:
-        if not self._mirror.is_fresh():
+        if not (mirror := self._mirror).is_fresh():
             self.refresh()
-        return self._mirror
+        return mirror
 
     def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""
-        self._runner.block(self._mirror.refresh())
+        self._copy.runner.block(self._mirror.refresh())
 
     def close(self) -> None:
-        self._runner.detach(Mirror.close, self._mirror)
-        self._mirror.is_closed = True
+        if copy := self._stop_reads():
+            with contextlib.suppress(Closed):
+                copy.runner.insist(Mirror.close, copy.mirror)
 
 
 class Client(ClientBase, _Closing):
     """A connection to a cluster. Keys and values are bytes, or strings that are stored as UTF-8. Times are in seconds.
 
-    `timeout` limits how long a call tries to reach the cluster. A lock call without a timeout of its own keeps waiting
-    unless its session is lost. A timeout, a cancellation or Ctrl-C removes a waiter from the queue.
+    `timeout` limits how long a call tries to reach the cluster. A lock call tries until its own timeout. A timeout, a
+    cancellation or an exception from a signal handler removes a waiter from the queue.
 
     `close()` and a normal exit of the process revoke all sessions, and wait at most 2 s for that. A `__del__` method
     may call `release` and `close`. Other calls raise `RuntimeError` if the garbage collector runs it in the client's
     own thread.
 
-    A forked child never uses, renews or revokes the sessions of its parent. They appear as lost, and calls raise
-    `Forked`. The child cannot open a client either, because grpcio may hang there.
+    A forked process can use the client and its caches, and gets connections of its own. It never uses, renews or revokes
+    the sessions and locks of its parent. They appear as lost, and their calls raise `Forked`.
     """
 
     def get(self, key: Text, *, revision: int = 0) -> KeyValue | None:
@@ -235,9 +333,12 @@ class Client(ClientBase, _Closing):
     def get_prefix(self, prefix: Text, *, limit: int = 0, revision: int = 0) -> list[KeyValue]:
         return self.txn(then=[kv.Get(prefix, prefix=True, limit=limit, revision=revision)]).reads[0]
 
-    def put(self, key: Text, value: Text, *, lease: int = 0) -> int:
-        """Returns the revision. With the ID of a session as `lease`, the key ends with the session."""
-        return self.txn(then=[kv.Put(key, value, lease=lease)]).revision
+    def put(self, key: Text, value: Text, *, lease: int = 0, ttl: float | None = None) -> int:
+        """Returns the revision.
+
+        With the ID of a session as `lease`, the key ends with the session. With `ttl`, it outlives the program, and expires.
+        """
+        return self._runner.block(self._core.put(key, value, lease, ttl))
 
     def delete(self, key: Text, *, prefix: bool = False) -> int:
         """Returns the number of deleted keys."""
@@ -253,35 +354,146 @@ class Client(ClientBase, _Closing):
         """Reports all changes after this call, or from a revision on."""
         start = arguments.number("start_revision", start_revision)
         watch = _watch.Watch(self._core.watches, arguments.span(key, prefix), start)
-        return Watch(self._runner, self._runner.block(watch.open(), _watch.Watch.close))
+        return self._runner.open(watch.open(), _watch.Watch.close, functools.partial(Watch, self._runner))
 
-    def cache(self, prefix: Text, *, max_age: float = 10) -> Cache:
-        return Cache(self._core, self._runner.block(Mirror(self._core.watches, prefix, max_age).open(), Mirror.close))
+    def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Cache:
+        """A `strict` cache returns no older value once a write is acknowledged. The prefix must allow that."""
+        cache = Cache(self, prefix, max_age, strict)
+        self._runner.block(cache._mirror.open(), Mirror.close)
+        return cache
+
+    def allow_caches(self, prefix: Text) -> None:
+        """Allows strict caches of a prefix. Each of them can delay writes to it by a few seconds."""
+        self._runner.block(self._core.allow_caches(prefix))
 
     def session(self, ttl: float = 10, *, holder: str | None = None) -> Session:
         return self.grant(LeaseSpec(ttl, holder))
 
     def grant(self, spec: LeaseSpec) -> Session:
-        """Opens a session with a parent, keys, a resource, a grace period or a lifetime."""
-        return Session(self._core, self._runner.block(self._core.session(spec), self._core.end))
+        """Opens a session with a parent, keys, a resource, or another option of `LeaseSpec`."""
+        return _open(self._core, self._core.session(spec), self._core.end, Session)
 
     def grant_many(self, specs: Iterable[LeaseSpec]) -> list[Session | TenureError]:
         """Opens up to 10,000 sessions for each request. Returns a session or its refusal for each, in order."""
-        results = self._runner.block(self._core.grant(list(specs)), self._core.revoke)
-        return [result if isinstance(result, TenureError) else Session(self._core, result) for result in results]
+        core = self._core
+
+        def wrap(results: list[Lease | TenureError]) -> list[Session | TenureError]:
+            return [result if isinstance(result, TenureError) else Session(core, result) for result in results]
+
+        return core.runner.open(core.grant(list(specs)), core.revoke, wrap)
 
     def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
-        """Closes many sessions at once."""
-        self._runner.block(self._core.revoke(list(map(self._core.lease_of, sessions)), reason))
+        """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
+        core = self._core
+        core.runner.insist(lambda leases: core.revoke(leases, reason), list(map(core.lease_of, sessions)))
 
-    def lock(self, name: Text, *, ttl: float = 10, holder: str | None = None, timeout: float | None = None) -> Lock:
-        """Takes a lock with a session of its own, which ends with the lock."""
-        entry = self._runner.block(self._core.lock_alone(name, LeaseSpec(ttl, holder), timeout), self._core.release)
-        return Lock(self._core, entry)
+    def leases(
+        self,
+        *,
+        ids: Iterable[int] | None = None,
+        holder: str = "",
+        resource: Text = "",
+        key_prefix: Text = "",
+        parent: int = 0,
+        ended: bool = False,
+        keys: bool = False,
+    ) -> list[LeaseInfo]:
+        """The live leases of all holders that meet all conditions, or those that have `ended` recently.
+
+        `resource` lists the queue of a lock in order, and `parent` the tree below a lease. `keys` adds their keys.
+        """
+        request = _lease_table.list_request(ids, holder, resource, key_prefix, parent, ended, keys)
+        return list(map(_lease_table.info, self._runner.block(self._core.list_leases(request))))
+
+    def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> LeaseWatch:
+        """Reports leases that are granted, get their resource, are late or end after this call."""
+        watch = _lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
+        return self._runner.open(watch.open(), type(watch).close, functools.partial(LeaseWatch, self._runner))
+
+    def lock(
+        self,
+        name: Text,
+        *,
+        ttl: float = 10,
+        holder: str | None = None,
+        timeout: float | None = None,
+        shared: bool = False,
+        permits: int | None = None,
+    ) -> Lock:
+        """Like `Session.lock`, with a session of its own that ends with the lock.
+
+        It waits through outages. Without a timeout, it raises `Unavailable` only if this client has never had an answer.
+        """
+        core, request = self._core, Request.of(name, timeout, shared=shared, permits=permits)
+        return _open(
+            core, core.locks.take_alone(core.wishes(LeaseSpec(ttl, holder)), request), core.locks.release, Lock
+        )
+
+    def locked(
+        self,
+        name: Text | Callable[..., Text],
+        *,
+        ttl: float = 10,
+        holder: str | None = None,
+        timeout: float | None = None,
+        shared: bool = False,
+        permits: int | None = None,
+    ) -> Callable[[Callable[_P, _T]], Callable[_P, _T]]:
+        """A decorator that runs each call in a `with` block of `lock`. A call from within that block waits for itself.
+
+        `name` can be a function that gets the arguments of the call, and returns the name.
+        """
+
+        def decorate(function: Callable[_P, _T]) -> Callable[_P, _T]:
+            _check_is_plain(function)
+
+            @functools.wraps(function)
+            def call(*positional: _P.args, **named: _P.kwargs) -> _T:
+                chosen = name(*positional, **named) if callable(name) else name
+                with self.lock(chosen, ttl=ttl, holder=holder, timeout=timeout, shared=shared, permits=permits):
+                    return function(*positional, **named)
+
+            return call
+
+        return decorate
+
+    def resize(self, name: Text, permits: int) -> None:
+        """Changes the number of permits of a semaphore. Holders keep theirs until they release them."""
+        self.put(arguments.name(name), str(arguments.number("permits", permits, 1)))
+
+    def lead(
+        self,
+        name: Text,
+        work: Callable[[Leadership], object],
+        *,
+        value: Text = "",
+        ttl: float = 10,
+        holder: str | None = None,
+    ) -> None:
+        """Runs `work` whenever this process leads the election. After a loss, it campaigns again with a new session.
+
+        The leadership counts as lost once a third of the TTL is left. `work` must then return, so it should loop on
+        `while not leadership.wait_lost(1)`, or write only through the leadership.
+
+        Returns if `work` returns while it still leads, or if the client is closed. Passes on other errors than losses.
+        """
+        _check_is_plain(work)
+        core, request = self._core, Request.of(name, None, value=value)
+        wishes = core.wishes(LeaseSpec(ttl, holder))
+        with contextlib.suppress(Closed):
+            while True:
+                try:
+                    with _open(
+                        core, core.locks.campaign(wishes, request), core.locks.release, Leadership
+                    ) as leadership:
+                        work(leadership)
+                    return
+                except LeaseLost as error:
+                    LOGGER.warning("%s. Campaigning again.", error)
 
     def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""
-        return self._runner.block(self._core.leader(name))[0]
+        return self._runner.block(_queue.leader(self._core.cluster, arguments.name(name)))[0]
 
     def observe(self, name: Text) -> Iterator[KeyValue | None]:
         """Yields the current leader or None, and then each change. It may skip states that last only a moment."""
@@ -289,10 +501,18 @@ class Client(ClientBase, _Closing):
         while True:
             yield leader
             try:
-                leader = self._runner.block(self._core.next_leader(name, leader))
+                leader = self._runner.block(_queue.next_leader(self._core.watches, arguments.name(name), leader))
             except Closed:
                 return
 
     def close(self) -> None:
-        """Revokes all sessions of this client. This also happens when the program exits."""
-        self._core.close()
+        """Revokes all sessions of this client in this process. This also happens when the program exits."""
+        self._close()
+
+
+def _check_is_plain(function: object) -> None:
+    """The body of other functions would run later, or never."""
+    arguments.function(function)
+    kinds = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+    if any(is_kind(function) for is_kind in kinds):
+        raise InvalidArgument(f"{function!r} must not be a generator or async. Async functions need tenure.aio.Client.")

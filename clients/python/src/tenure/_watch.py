@@ -3,25 +3,27 @@
 import asyncio
 import itertools
 from collections import deque
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 
-import grpc
-
 from ._clock import now
-from ._cluster import PAUSE, Cluster
+from ._cluster import PAUSE
+from ._http2 import Code, Status
 from ._kv import KeyValue, key_value
-from ._member import Member, Metadata, Stream
+from ._member import Stream
 from ._reasons import StaleLogin
-from ._runner import first
+from ._runner import Shared
+from ._supervisor import Supervisor
 from ._wire import etcd
 from .errors import Closed, Compacted, TenureError, Unavailable
 
-# How often the member of the stream must prove that it works. One that hangs keeps the stream open.
-PROBE_INTERVAL = 0.5
 # A watch with more unread responses leaves the stream, and resumes when they have been read.
 BACKLOG_MAX = 256
+# How often quiet watches ask how far they have got. Otherwise, they could not resume after a compaction.
+PROGRESS_INTERVAL = 1.0
 
-Inbox = asyncio.Queue[etcd.WatchResponse | TenureError]
+Span = tuple[bytes, bytes]
+_Receiver = Callable[[etcd.WatchResponse | TenureError], None]
 
 
 @dataclass(frozen=True)
@@ -33,51 +35,69 @@ class Event:
 
 
 class _Feed:
-    """A stream with the inboxes of its watches."""
+    """A stream with the receivers of its watches. Each gets responses, and at last an error."""
 
-    def __init__(self, member: Member, metadata: Metadata) -> None:
-        self.member = member
-        self.inboxes: dict[int, Inbox] = {}
+    stream: Stream[etcd.WatchResponse]
+
+    def __init__(self) -> None:
+        self._receivers: dict[int, _Receiver] = {}
+        self._want_progress: set[int] = set()
         self._ids = itertools.count(1)
         # The server confirms new watches in order. A refusal has no ID.
         self._unconfirmed: deque[int] = deque()
-        self.stream = Stream(member, "/etcdserverpb.Watch/Watch", etcd.WatchResponse, metadata, self._receive)
+        self._used_at = self._asked_at = now()
 
-    def add(self, request: etcd.WatchCreateRequest, inbox: Inbox) -> int:
-        request.watch_id = next(self._ids)
-        self.inboxes[request.watch_id] = inbox
-        self._unconfirmed.append(request.watch_id)
+    def add(self, span: Span, start: int, receiver: _Receiver, *, wants_progress: bool) -> int:
+        watch_id = next(self._ids)
+        if not self.stream.is_open:
+            receiver(Unavailable("the stream was closed"))
+            return watch_id
+        self._receivers[watch_id] = receiver
+        self._unconfirmed.append(watch_id)
+        if wants_progress:
+            self._want_progress.add(watch_id)
+        request = etcd.WatchCreateRequest(key=span[0], range_end=span[1], start_revision=start, watch_id=watch_id)
         self.stream.send(etcd.WatchRequest(create_request=request))
-        return request.watch_id
+        return watch_id
 
     def remove(self, watch_id: int, error: TenureError) -> None:
-        if inbox := self.inboxes.pop(watch_id, None):
-            inbox.put_nowait(error)
+        if receiver := self._receivers.pop(watch_id, None):
+            self._want_progress.discard(watch_id)
+            self._used_at = now()
             self.stream.send(etcd.WatchRequest(cancel_request=etcd.WatchCancelRequest(watch_id=watch_id)))
+            receiver(error)
 
-    def _receive(self, response: etcd.WatchResponse | TenureError) -> None:
+    def request_progress(self) -> None:
+        self._asked_at = now()
+        self.stream.send(etcd.WatchRequest(progress_request=etcd.WatchProgressRequest()))
+
+    def tick(self) -> None:
+        if not self._receivers and now() > self._used_at + PROGRESS_INTERVAL:
+            self.stream.close()
+        elif self._want_progress and now() > self._asked_at + PROGRESS_INTERVAL:
+            self.request_progress()
+
+    def receive(self, response: etcd.WatchResponse | TenureError) -> None:
         if isinstance(response, TenureError):
-            for watch_id in list(self.inboxes):
+            for watch_id in list(self._receivers):
                 self.remove(watch_id, response)
             return
         if response.created:
-            targets = [self._unconfirmed.popleft()]
+            targets = [self._unconfirmed.popleft()] if self._unconfirmed else []
         elif response.watch_id == -1:
-            targets = list(self.inboxes.keys() - self._unconfirmed)
+            targets = list(self._want_progress.difference(self._unconfirmed))
         else:
             targets = [response.watch_id]
         for watch_id in targets:
-            if watch_id not in self.inboxes:
+            if watch_id not in self._receivers:
                 continue
             if response.canceled or response.compact_revision:
                 self._cancel(watch_id, response)
-            elif self.inboxes[watch_id].qsize() >= BACKLOG_MAX:
-                self.remove(watch_id, Unavailable("the watch is read too slowly"))
             else:
-                self.inboxes[watch_id].put_nowait(response)
+                self._receivers[watch_id](response)
 
     def _cancel(self, watch_id: int, response: etcd.WatchResponse) -> None:
-        error = self.member.error(grpc.StatusCode.ABORTED, response.cancel_reason)
+        error = self.stream.error(Status(Code.ABORTED, response.cancel_reason))
         if revision := response.compact_revision:
             error = Compacted(f"the history before revision {revision} is compacted. Read the keys and watch again.")
         if isinstance(error, StaleLogin):
@@ -86,61 +106,65 @@ class _Feed:
 
 
 class Watches:
-    """Keeps the shared stream on a member that works."""
+    """Opens the shared stream when a watch needs it. It closes soon after the last one."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, supervisor: Supervisor) -> None:
+        self.supervisor = supervisor
+        self.cluster = supervisor.cluster
         self._feed: _Feed | None = None
+        self._opening = Shared(self.cluster.runner, self._open)
+
+    def apart(self) -> "Watches":
+        """Another stream. A stream reports no progress while any of its watches starts at a future revision."""
+        return Watches(self.supervisor)
 
     async def feed(self) -> _Feed:
-        if self._feed is None or not self._feed.stream.is_open:
-            await self.cluster.probe()
-            member = self.cluster.current
-            metadata = await member.metadata()
-            if self._feed is None or not self._feed.stream.is_open:
-                self._feed = _Feed(member, metadata)
-                if len(self.cluster.members) > 1:
-                    self.cluster.runner.spawn(self._supervise(self._feed))
-        return self._feed
+        return self._feed if self._feed and self._feed.stream.is_open else await self._opening.result()
 
-    def close(self) -> None:
-        if self._feed:
-            self._feed.stream.close()
+    async def _open(self) -> _Feed:
+        feed = _Feed()
+        feed.stream = await self.supervisor.open(
+            "/etcdserverpb.Watch/Watch", etcd.WatchResponse, feed.receive, feed.tick
+        )
+        self._feed = feed
+        return feed
 
-    async def _supervise(self, feed: _Feed) -> None:
-        while feed.stream.is_open and feed.member is self.cluster.current:
-            await asyncio.sleep(PROBE_INTERVAL)
-            if feed.inboxes and feed.member is self.cluster.current:
-                try:
-                    await self.cluster.probe()
-                except TenureError:
-                    continue
-        feed.stream.close()
+    async def changed(self, spans: Sequence[Span], revision: int, keys: Container[bytes] | None = None) -> None:
+        """Returns when a key in one of the ranges may have changed after the revision. With `keys`, only they count."""
+        done: asyncio.Future[TenureError | None] = self.cluster.runner.loop.create_future()
 
-    async def changed(self, spans: list[tuple[bytes, bytes]], revision: int) -> None:
-        """Returns when a key in one of the ranges may have changed after the revision."""
+        def receive(response: etcd.WatchResponse | TenureError) -> None:
+            if done.done():
+                return
+            if isinstance(response, TenureError):
+                done.set_result(response)
+            elif any(keys is None or event.kv.key in keys for event in response.events):
+                done.set_result(None)
 
-        async def one(span: tuple[bytes, bytes]) -> None:
-            watch = Watch(self, span, revision + 1)
+        try:
+            feed = await self.feed()
+            ids = [feed.add(span, revision + 1, receive, wants_progress=False) for span in spans]
             try:
-                while not await watch.advance():
-                    pass
-            except Compacted:
-                pass
+                error = await done
             finally:
-                watch.stop()
-
-        await first(*map(one, spans))
+                for watch_id in ids:
+                    feed.remove(watch_id, _closed())
+            if error:
+                raise error
+        except (Unavailable, Compacted):
+            await asyncio.sleep(PAUSE)
 
 
 class Watch:
-    def __init__(self, watches: Watches, span: tuple[bytes, bytes], start: int) -> None:
+    def __init__(self, watches: Watches, span: Span, start: int) -> None:
         # All earlier events have been returned. 0: the watch starts when the server confirms it.
         self.next_revision = start
         self._watches = watches
         self._span = span
         self._place: tuple[_Feed, int] | None = None
-        self._inbox: Inbox = asyncio.Queue()
+        self._inbox: asyncio.Queue[etcd.WatchResponse | TenureError] = asyncio.Queue()
+        # The last response in the inbox, if it only reports progress.
+        self._progress: etcd.WatchResponse | None = None
         self._events: deque[Event] = deque()
         self._is_stopped = False
         self._reader = asyncio.Lock()
@@ -150,39 +174,56 @@ class Watch:
         try:
             await self._watches.feed()
             async with asyncio.timeout(self._watches.cluster.timeout):
-                await self.advance()
+                response = await self._next_response()
         except BaseException as error:
             self.stop()
             if isinstance(error, TimeoutError):
                 raise Unavailable("no member confirmed the watch in time. Check `tenure status`.") from None
             raise
+        self._note(response)
+        if self.next_revision > response.header.revision + 1:
+            self._watches = self._watches.apart()
+            self._leave(Unavailable("the watch starts in the future"))
         return self
 
     async def advance(self) -> list[Event]:
         """Waits for the next response, which may have no events. Outlasts outages of any length."""
+        return self._note(await self._next_response())
+
+    async def _next_response(self) -> etcd.WatchResponse:
         while not self._is_stopped:
             began = now()
             try:
-                return self._note(await self._receive())
+                return await self._receive()
             except Unavailable:
                 await asyncio.sleep(began + PAUSE - now())
-        raise Closed("the watch is closed")
+        raise _closed()
 
     async def _receive(self) -> etcd.WatchResponse:
         if self._place is None:
             feed = await self._watches.feed()
             if self._is_stopped:
-                raise Closed("the watch is closed")
-            key, end = self._span
-            request = etcd.WatchCreateRequest(
-                key=key, range_end=end, start_revision=self.next_revision, progress_notify=True
-            )
-            self._place = feed, feed.add(request, self._inbox)
+                raise _closed()
+            self._place = feed, feed.add(self._span, self.next_revision, self._take, wants_progress=True)
         response = await self._inbox.get()
+        if response is self._progress:
+            self._progress = None
         if isinstance(response, TenureError):
             self._place = None
             raise response
         return response
+
+    def _take(self, response: etcd.WatchResponse | TenureError) -> None:
+        if isinstance(response, TenureError) or response.created or response.events:
+            self._progress = None
+            self._inbox.put_nowait(response)
+            if self._inbox.qsize() > BACKLOG_MAX:
+                self._leave(Unavailable("the watch is read too slowly"))
+        elif self._progress:
+            self._progress.CopyFrom(response)
+        else:
+            self._progress = etcd.WatchResponse(header=response.header)
+            self._inbox.put_nowait(self._progress)
 
     def _note(self, response: etcd.WatchResponse) -> list[Event]:
         if response.events:
@@ -203,14 +244,21 @@ class Watch:
 
     def request_progress(self) -> None:
         if self._place:
-            self._place[0].stream.send(etcd.WatchRequest(progress_request=etcd.WatchProgressRequest()))
+            self._place[0].request_progress()
+
+    def _leave(self, error: TenureError) -> None:
+        if self._place:
+            feed, watch_id = self._place
+            feed.remove(watch_id, error)
 
     def stop(self) -> None:
         self._is_stopped = True
         self._events.clear()
-        if self._place:
-            feed, watch_id = self._place
-            feed.remove(watch_id, Closed("the watch is closed"))
+        self._leave(_closed())
 
     async def close(self) -> None:
         self.stop()
+
+
+def _closed() -> Closed:
+    return Closed("the watch is closed")

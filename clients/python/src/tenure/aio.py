@@ -5,26 +5,36 @@ Renewals run in a thread of their own, so they go on while the program's loop is
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Sequence
+import functools
+import inspect
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Generic, ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
+from . import _callbacks, _grace, _lease_table, _queue, _watch
 from . import _kv as kv
-from . import _watch
 from ._arguments import Text
 from ._blocks import Block, Place
 from ._cache import Mirror
-from ._core import Core, Entry, LeaseSpec
-from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase
+from ._core import Core
+from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, Source
+from ._interrupts import Statement
 from ._kv import Compare, KeyValue, Operation, TxnResult
+from ._lease_table import LeaseChanges, LeaseInfo
+from ._locks import Entry
+from ._log import LOGGER
+from ._queue import Request
 from ._runner import Runner, Undo, Work
-from .errors import Closed, LockLost, Loss, TenureError
+from ._spec import TTL_MIN, LeaseSpec
+from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
-__all__ = ["Cache", "Client", "Leadership", "Lock", "Opening", "Session", "Watch"]
+__all__ = ["Cache", "Client", "Leadership", "LeaseWatch", "Lock", "Opening", "Session", "Watch"]
 
 _T = TypeVar("_T")
+_P = ParamSpec("_P")
+_L = TypeVar("_L", bound="Lock")
 _C = TypeVar("_C", bound=AbstractAsyncContextManager[object, None])
 
 
@@ -76,10 +86,12 @@ def _open(
     return Opening(work(), work if repeats else None)
 
 
-class _Closing:
-    """Closes at the end of an `async with` block, unless a forked process gets there."""
+def _take(core: Core, start: Callable[[], Work[Entry]], kind: type[_L]) -> Opening[_L]:
+    return _open(core.runner, start, core.locks.release, lambda entry: kind(core, entry))
 
-    _runner: Runner
+
+class _Closing:
+    """Closes at the end of an `async with` block."""
 
     async def close(self) -> None:
         raise NotImplementedError
@@ -88,11 +100,12 @@ class _Closing:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if self._runner.is_usable:
-            await self.close()
+        await self.close()
 
 
 class _Waits(Held):
+    _launcher = staticmethod(_callbacks.in_tasks)
+
     async def wait_at_risk(self, timeout: float | None = None) -> bool:
         """Waits until it is at risk or lost. Returns false after the timeout."""
         return await self._waited(False, timeout)
@@ -109,7 +122,7 @@ class _Waits(Held):
 
     async def explain(self) -> Loss | None:
         """Like `loss`, but asks the cluster for up to 2 s whether the lease expired or was revoked, and why."""
-        return await self._runner.wait(self._core.explain(self._hold, self._lease))
+        return await self._runner.wait(self._core.locks.explain(self._hold, self._lease))
 
 
 class Lock(LockBase, _Waits):
@@ -134,22 +147,19 @@ class Lock(LockBase, _Waits):
 
     def reenter(self) -> "Opening[Lock]":
         """Takes the lock once more. It is free when all have released it."""
-        return _open(self._runner, self._entry.reenter, self._core.release, lambda entry: Lock(self._core, entry))
+        return _take(self._core, self._entry.reenter, Lock)
 
     async def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
         entry = self._entry
-        await self._give_up(entry, self._core.release, entry)
+        await self._give_up(entry, self._core.locks.release, entry)
 
     async def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
         try:
-            await self._runner.wait(end(what))
+            await self._runner.insist_async(end, what)
         except Closed:
             if not entry.is_released:
                 entry.check()
-        except asyncio.CancelledError:
-            self._runner.detach(end, what)
-            raise
 
     async def __aenter__(self) -> Self:
         blocks, start = self._blocks, Place.current()
@@ -194,54 +204,76 @@ class Leadership(Lock):
         """Changes the value that observers see."""
         await self._runner.wait(self._entry.proclaim(value))
 
+    async def choose_next(self, value: Text) -> None:
+        """Makes the waiting candidate with this value the next leader. Returns when it is first in the queue."""
+        await self._runner.wait(self._entry.choose_next(value))
+
     async def resign(self) -> None:
         await self.release()
 
 
-class Session(SessionBase, _Waits, _Closing):
+class Session(SessionBase, _Waits):
     """A lease that renews itself until it is closed or lost. The last block closes it, and later ones raise `LeaseLost`."""
 
     async def __aenter__(self) -> Self:
-        self._start_block()
+        self._check_can_start_block()
+        self._blocks.append(Statement())
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if self._end_block():
-            await super().__aexit__()
+        if self._end_block(None) and self._runner.is_usable:
+            await self.close()
 
-    def lock(self, name: Text, *, timeout: float | None = None) -> Opening[Lock]:
-        """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock."""
-        core, lease = self._core, self._lease
-        return _open(self._runner, lambda: core.lock(lease, name, b"", timeout), core.release, lambda e: Lock(core, e))
+    def lock(
+        self, name: Text, *, timeout: float | None = None, shared: bool = False, permits: int | None = None
+    ) -> Opening[Lock]:
+        """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock.
+
+        A `shared` lock is held together with other shared ones. With `permits`, it is a semaphore for that many holders.
+        """
+        return self._take(lambda: Request.of(name, timeout, shared=shared, permits=permits), Lock)
 
     def campaign(self, name: Text, value: Text, *, timeout: float | None = None) -> Opening[Leadership]:
         """Waits until this session leads the election."""
-        core, lease = self._core, self._lease
-        return _open(
-            self._runner, lambda: core.lock(lease, name, value, timeout), core.release, lambda e: Leadership(core, e)
-        )
+        return self._take(lambda: Request.of(name, timeout, value=value), Leadership)
+
+    def _take(self, request: Callable[[], Request], kind: type[_L]) -> Opening[_L]:
+        return _take(self._core, lambda: self._core.locks.take(self._lease, request()), kind)
+
+    async def txn(
+        self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
+    ) -> TxnResult:
+        """Runs a transaction only if the lease is still active in the cluster. Otherwise, raises `LeaseLost`."""
+        return await self._runner.wait(self._core.txn_on(self._lease, kv.txn(when, then, otherwise)))
+
+    async def set_ttl(self, ttl: float) -> None:
+        """Renews the lease with another TTL, which then no longer adapts. It keeps the time that it already has."""
+        await self._runner.wait(self._core.set_ttl(self._lease, ttl))
+
+    def recover(self) -> "Opening[Session]":
+        """Waits until the session is lost, and gets its lease back in the grace period. Its locks stay lost."""
+        core, start = self._core, functools.partial(_grace.recover, self._core.leases, self._lease)
+        return _open(self._runner, start, core.end, functools.partial(Session, core), repeats=False)
+
+    async def detach(self) -> int:
+        """Stops the renewals, and returns the ID. The lease and its keys outlive the program, and expire after the TTL."""
+        return await self._runner.wait(self._core.detach(self._lease))
 
     async def close(self, reason: str = "") -> None:
-        """Revokes the lease with its keys, locks and children. If no member answers, the lease expires."""
+        """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background."""
         if self._runner.is_usable or self._runner.is_forked:
-            try:
-                await self._runner.wait(self._core.end(self._lease, reason))
-            except asyncio.CancelledError:
-                self._runner.detach(self._core.end, self._lease)
-                raise
+            await self._runner.insist_async(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class Watch(_Closing):
-    """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
-
-    def __init__(self, runner: Runner, watch: _watch.Watch) -> None:
+class _Iterator(_Closing, Generic[_T]):
+    def __init__(self, runner: Runner, source: Source[_T]) -> None:
         self._runner = runner
-        self._watch = watch
+        self._watch = source
 
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> _watch.Event:
+    async def __anext__(self) -> _T:
         try:
             return await self._runner.wait(self._watch.next(), self._watch.unread)
         except Closed:
@@ -254,6 +286,14 @@ class Watch(_Closing):
         self._runner.post(self._watch.stop)
 
 
+class Watch(_Iterator[_watch.Event]):
+    """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
+
+
+class LeaseWatch(_Iterator[LeaseChanges]):
+    """An iterator of changes of leases. It resumes after failures, and ends when it is closed."""
+
+
 class Cache(CacheBase, _Closing):
     """A copy of the keys with a prefix. If it is too old, a read asks the cluster first, or raises `Unavailable`."""
 
@@ -263,18 +303,35 @@ class Cache(CacheBase, _Closing):
     async def get_prefix(self, prefix: Text) -> list[KeyValue]:
         return (await self._fresh()).get_prefix(self._mirror.inside(prefix))
 
+    async def get_or_fill(self, key: Text, compute: Callable[[], Awaitable[Text]], *, ttl: float) -> bytes:
+        """The value of a key. If it is missing, one caller in the cluster computes it, and stores it for `ttl` seconds."""
+        arguments.function(compute)
+        (runner, mirror, filler), ttl_ms = self._copy, arguments.milliseconds("ttl", ttl, TTL_MIN)
+        if cached := await self.get(key):
+            return cached.value
+        while True:
+            found = await runner.wait(filler.value_or_mark(mirror.inside(key)), filler.unmark)
+            if isinstance(found, bytes):
+                return found
+            try:
+                if (value := await runner.wait(filler.store(found, await compute(), ttl_ms))) is not None:
+                    return value
+            finally:
+                runner.detach(filler.unmark, found)
+
     async def _fresh(self) -> Mirror:
-        if not self._mirror.is_fresh():
+        if not (mirror := self._mirror).is_fresh():
             await self.refresh()
-        return self._mirror
+        return mirror
 
     async def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""
-        await self._runner.wait(self._mirror.refresh())
+        await self._copy.runner.wait(self._mirror.refresh())
 
     async def close(self) -> None:
-        self._runner.detach(Mirror.close, self._mirror)
-        self._mirror.is_closed = True
+        if copy := self._stop_reads():
+            with contextlib.suppress(Closed):
+                await copy.runner.insist_async(Mirror.close, copy.mirror)
 
 
 class Client(ClientBase, _Closing):
@@ -286,9 +343,9 @@ class Client(ClientBase, _Closing):
     async def get_prefix(self, prefix: Text, *, limit: int = 0, revision: int = 0) -> list[KeyValue]:
         return (await self.txn(then=[kv.Get(prefix, prefix=True, limit=limit, revision=revision)])).reads[0]
 
-    async def put(self, key: Text, value: Text, *, lease: int = 0) -> int:
-        """Returns the revision. With the ID of a session as `lease`, the key ends with the session."""
-        return (await self.txn(then=[kv.Put(key, value, lease=lease)])).revision
+    async def put(self, key: Text, value: Text, *, lease: int = 0, ttl: float | None = None) -> int:
+        """Returns the revision. The key ends with the session whose ID is `lease`, or expires after `ttl`."""
+        return await self._runner.wait(self._core.put(key, value, lease, ttl))
 
     async def delete(self, key: Text, *, prefix: bool = False) -> int:
         """Returns the number of deleted keys."""
@@ -308,15 +365,20 @@ class Client(ClientBase, _Closing):
             self._runner, watch.open, _watch.Watch.close, lambda watch: Watch(self._runner, watch), repeats=False
         )
 
-    def cache(self, prefix: Text, *, max_age: float = 10) -> Opening[Cache]:
-        mirror = Mirror(self._core.watches, prefix, max_age)
-        return _open(self._runner, mirror.open, Mirror.close, lambda mirror: Cache(self._core, mirror), repeats=False)
+    def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Opening[Cache]:
+        """A `strict` cache returns no older value once a write is acknowledged. The prefix must allow that."""
+        cache = Cache(self, prefix, max_age, strict)
+        return _open(self._runner, cache._mirror.open, Mirror.close, lambda _: cache, repeats=False)
+
+    async def allow_caches(self, prefix: Text) -> None:
+        """Allows strict caches of a prefix. Each of them can delay writes to it by a few seconds."""
+        await self._runner.wait(self._core.allow_caches(prefix))
 
     def session(self, ttl: float = 10, *, holder: str | None = None) -> Opening[Session]:
         return self.grant(LeaseSpec(ttl, holder))
 
     def grant(self, spec: LeaseSpec) -> Opening[Session]:
-        """Opens a session with a parent, keys, a resource, a grace period or a lifetime."""
+        """Opens a session with a parent, keys, a resource, or another option of `LeaseSpec`."""
         core = self._core
         return _open(self._runner, lambda: core.session(spec), core.end, lambda lease: Session(core, lease))
 
@@ -326,19 +388,110 @@ class Client(ClientBase, _Closing):
         return [result if isinstance(result, TenureError) else Session(self._core, result) for result in results]
 
     async def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
-        """Closes many sessions at once."""
-        await self._runner.wait(self._core.revoke(list(map(self._core.lease_of, sessions)), reason))
+        """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
+        core = self._core
+        await core.runner.insist_async(lambda leases: core.revoke(leases, reason), list(map(core.lease_of, sessions)))
+
+    async def leases(
+        self,
+        *,
+        ids: Iterable[int] | None = None,
+        holder: str = "",
+        resource: Text = "",
+        key_prefix: Text = "",
+        parent: int = 0,
+        ended: bool = False,
+        keys: bool = False,
+    ) -> list[LeaseInfo]:
+        """The live leases of all holders that meet all conditions, or those that have `ended` recently."""
+        request = _lease_table.list_request(ids, holder, resource, key_prefix, parent, ended, keys)
+        return list(map(_lease_table.info, await self._runner.wait(self._core.list_leases(request))))
+
+    def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> Opening[LeaseWatch]:
+        """Reports leases that are granted, get their resource, are late or end after it has opened."""
+        watch = _lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
+        wrap = functools.partial(LeaseWatch, self._runner)
+        return _open(self._runner, watch.open, type(watch).close, wrap, repeats=False)
 
     def lock(
-        self, name: Text, *, ttl: float = 10, holder: str | None = None, timeout: float | None = None
+        self,
+        name: Text,
+        *,
+        ttl: float = 10,
+        holder: str | None = None,
+        timeout: float | None = None,
+        shared: bool = False,
+        permits: int | None = None,
     ) -> Opening[Lock]:
-        """Takes a lock with a session of its own, which ends with the lock."""
-        core, spec = self._core, LeaseSpec(ttl, holder)
-        return _open(self._runner, lambda: core.lock_alone(name, spec, timeout), core.release, lambda e: Lock(core, e))
+        """Like `Session.lock`, with a session of its own that ends with the lock."""
+        core = self._core
+
+        def start() -> Work[Entry]:
+            request = Request.of(name, timeout, shared=shared, permits=permits)
+            return core.locks.take_alone(core.wishes(LeaseSpec(ttl, holder)), request)
+
+        return _take(core, start, Lock)
+
+    def locked(
+        self,
+        name: Text | Callable[..., Text],
+        *,
+        ttl: float = 10,
+        holder: str | None = None,
+        timeout: float | None = None,
+        shared: bool = False,
+        permits: int | None = None,
+    ) -> Callable[[Callable[_P, Awaitable[_T]]], Callable[_P, Coroutine[Any, Any, _T]]]:
+        """A decorator that runs each call in an `async with` block of `lock`. `name` can be a function of the arguments."""
+
+        def decorate(function: Callable[_P, Awaitable[_T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
+            if not inspect.iscoroutinefunction(function):
+                raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
+            run: Callable[_P, Awaitable[_T]] = function
+
+            @functools.wraps(run)
+            async def call(*positional: _P.args, **named: _P.kwargs) -> _T:
+                chosen = name(*positional, **named) if callable(name) else name
+                async with self.lock(chosen, ttl=ttl, holder=holder, timeout=timeout, shared=shared, permits=permits):
+                    return await run(*positional, **named)
+
+            return call
+
+        return decorate
+
+    async def resize(self, name: Text, permits: int) -> None:
+        """Changes the number of permits of a semaphore. Holders keep theirs until they release them."""
+        await self.put(arguments.name(name), str(arguments.number("permits", permits, 1)))
+
+    async def lead(
+        self,
+        name: Text,
+        work: Callable[[Leadership], Awaitable[object]],
+        *,
+        value: Text = "",
+        ttl: float = 10,
+        holder: str | None = None,
+    ) -> None:
+        """Runs `work` whenever this process leads the election. After a loss, it campaigns again with a new session.
+
+        `work` is cancelled once a third of the TTL is left. This returns if `work` returns while it still leads, or if
+        the client is closed. It passes on other errors than losses.
+        """
+        arguments.function(work)
+        core, request = self._core, Request.of(name, None, value=value)
+        campaign = functools.partial(core.locks.campaign, core.wishes(LeaseSpec(ttl, holder)), request)
+        with contextlib.suppress(Closed):
+            while True:
+                try:
+                    async with _take(core, campaign, Leadership) as leadership:
+                        await work(leadership)
+                    return
+                except LeaseLost as error:
+                    LOGGER.warning("%s. Campaigning again.", error)
 
     async def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""
-        return (await self._runner.wait(self._core.leader(name)))[0]
+        return (await self._runner.wait(_queue.leader(self._core.cluster, arguments.name(name))))[0]
 
     async def observe(self, name: Text) -> AsyncIterator[KeyValue | None]:
         """Yields the current leader or None, and then each change. It may skip states that last only a moment."""
@@ -346,10 +499,10 @@ class Client(ClientBase, _Closing):
         while True:
             yield leader
             try:
-                leader = await self._runner.wait(self._core.next_leader(name, leader))
+                leader = await self._runner.wait(_queue.next_leader(self._core.watches, arguments.name(name), leader))
             except Closed:
                 return
 
     async def close(self) -> None:
-        """Revokes all sessions of this client. This also happens when the program exits."""
-        await asyncio.to_thread(self._core.close)
+        """Revokes all sessions of this client in this process. This also happens when the program exits."""
+        await asyncio.to_thread(self._close)
