@@ -18,6 +18,8 @@ const (
 	fillerTTL = 5 * time.Second
 )
 
+type fillFunc = func(context.Context) ([]byte, error)
+
 func isFillMark(kv *mvccpb.KeyValue) bool { return kv != nil && string(kv.Value) == fillMark }
 
 // GetOrFill returns the value of a key. If the key does not exist, one caller in the whole cluster runs fill, and stores the result for the
@@ -48,7 +50,7 @@ func (c *Cache) GetOrFill(ctx context.Context, key string, ttl time.Duration, fi
 	}
 }
 
-func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, error) {
+func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, fill fillFunc) ([]byte, error) {
 	for {
 		changed := c.Changed()
 		switch kv, err := c.getOrMark(ctx, key); {
@@ -74,7 +76,7 @@ func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, 
 }
 
 // fill stores nothing if another caller fills the key, or has changed it.
-func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, bool, error) {
+func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fillFunc) (value []byte, isStored bool, err error) {
 	client := c.client
 	filler, err := client.Grant(ctx, Spec{TTL: fillerTTL, Holder: "cache", Forget: true})
 	if err != nil {
@@ -89,8 +91,7 @@ func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fu
 		return nil, false, c.refresh(ctx)
 	}
 
-	value, err := fill(ctx)
-	if err != nil {
+	if value, err = fill(ctx); err != nil {
 		return nil, false, err
 	} else if string(value) == fillMark {
 		return nil, false, invalid("the value %q is reserved", fillMark)

@@ -75,8 +75,9 @@ func (c *Client) Register(service Service) (*Registration, error) {
 
 	r := &Registration{service: service, problem: errNotListedYet}
 	r.reported, r.stopped, r.updated = make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
-	// Other readers refuse null for tags and metadata.
-	value := record{Address: service.Address, Port: uint16(service.Port), Tags: append([]string{}, service.Tags...), Meta: map[string]string{}}
+	value := record{Address: service.Address, Port: uint16(service.Port)}
+	// Readers refuse null for tags and metadata.
+	value.Tags, value.Meta = append([]string{}, service.Tags...), map[string]string{}
 	maps.Copy(value.Meta, service.Meta)
 	if r.wanted = new(value.withHealth(Passing, "")); service.ReportWithin > 0 {
 		r.wanted = new(value.withHealth(Critical, "no report yet"))

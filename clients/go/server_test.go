@@ -95,6 +95,29 @@ func (c *cluster) session(client *tenure.Client) *tenure.Session {
 	return must(client.NewSession(c.ctx, tenure.WithTTL(time.Minute)))(c)
 }
 
+// run returns the output of the program tenure, which shows what the code in Rust reads and writes.
+func (c *cluster) run(args ...string) string {
+	c.Helper()
+	var stderr strings.Builder
+	command := c.command(args...)
+	command.Stderr = &stderr
+	output, err := command.Output()
+	if err != nil {
+		c.Fatalf("tenure %v: %v: %s", args, err, &stderr)
+	}
+	return strings.TrimSpace(string(output))
+}
+
+func (c *cluster) command(args ...string) *exec.Cmd {
+	flags := []string{"--endpoints", strings.Join(c.endpoints, ","), "--command-timeout", patience.String()}
+	return exec.CommandContext(c.ctx, os.Getenv("TENURE_BIN"), append(flags, args...)...)
+}
+
+// fillStore needs a small quota.
+func (c *cluster) fillStore(client *tenure.Client) {
+	c.until("the store is full", func() bool { return errOf(client.Etcd().Put(c.ctx, "big", strings.Repeat("x", 100_000))) != nil })
+}
+
 // hang returns when the member no longer answers.
 func (c *cluster) hang(member int) {
 	ok(c, c.members[member].Signal(syscall.SIGSTOP))

@@ -52,7 +52,9 @@ func Sessions(store *tenure.WebSessions, options Options) (func(http.Handler) ht
 	options.SameSite, options.Logger = cmp.Or(options.SameSite, http.SameSiteLaxMode), cmp.Or(options.Logger, slog.Default())
 	if options.OnError == nil {
 		options.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
-			options.Logger.ErrorContext(r.Context(), "cannot read a web session", "error", err)
+			if !errors.Is(r.Context().Err(), context.Canceled) {
+				options.Logger.ErrorContext(r.Context(), "cannot read a web session", "error", err)
+			}
 			http.Error(w, "Sessions are unavailable. Try again later.", http.StatusServiceUnavailable)
 		}
 	}

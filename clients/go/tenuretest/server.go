@@ -25,7 +25,7 @@ import (
 // patience is generous, because machines that run tests are often busy.
 const patience = time.Minute
 
-// supervisor kills the server and deletes its data when its standard input ends. The system closes that pipe however the test process ends.
+// supervisor kills the server and deletes its data when its standard input ends. That also happens if the test process is killed.
 const supervisor = `trap '' HUP INT QUIT TERM; dir=$1; shift; "$@" </dev/null & exec 2>/dev/null; read -r _; kill -9 $!; wait; rm -rf "$dir"`
 
 // Server is a cluster of one member, on a free port of 127.0.0.1. It starts empty, and never outlives the process that started it.
