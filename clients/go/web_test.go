@@ -124,7 +124,8 @@ func TestWebSessionsHaveLimits(t *testing.T) {
 	}
 	for _, bad := range []tenure.WebContent{
 		{User: strings.Repeat("a", 257)}, {User: "\xff"}, {Idle: time.Millisecond}, {Data: nested(126)},
-		{Data: map[string]any{"k": largest + "<"}}, {Data: map[string]any{"k": make(chan int)}}, {Data: map[string]any{"k": json.Number("1e999")}},
+		{Data: map[string]any{"k": largest + "<"}}, {Data: map[string]any{"k": make(chan int)}},
+		{Data: map[string]any{"k": json.Number("1e999")}},
 	} {
 		_, _, err := store.Create(ctx, bad, 0)
 		fails(t, err, tenure.ErrInvalid)
