@@ -190,7 +190,9 @@ func isExact(number json.Number) bool {
 	float, err := number.Float64()
 	digits := significantDigits(string(number))
 	// Programs write as few digits as possible, or a fixed count of up to 17.
-	hasDigits := func(precision int) bool { return significantDigits(strconv.FormatFloat(float, 'e', precision, 64)) == digits }
+	hasDigits := func(precision int) bool {
+		return significantDigits(strconv.FormatFloat(float, 'e', precision, 64)) == digits
+	}
 	return err == nil && (hasDigits(-1) || hasDigits(min(max(len(digits), 1), 17)-1))
 }
 
