@@ -39,10 +39,15 @@ type Client struct {
 	login    *login
 	dialer   *clientv3.Client
 
+	// tasks goes to a goroutine that waits for work.
+	tasks       chan func()
 	keeper      keeper
 	rollCall    rollCall
 	revocations revocations
 
+	// calls has a value for each call in progress. answers counts the answered ones.
+	calls   chan struct{}
+	answers atomic.Uint64
 	// probedAt is when a watch last checked that its member answers.
 	probedAt atomic.Int64
 
@@ -94,12 +99,13 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 	c.login = &login{Auth: etcd.Auth, client: c}
 	c.dialer = dialerWith(etcd, c.login)
 	c.keeper.client, c.rollCall.client, c.revocations.client = c, c, c
-	c.keeper.wake = make(chan struct{}, 1)
+	c.keeper.wake, c.tasks, c.calls = make(chan struct{}, 1), make(chan func()), make(chan struct{}, callsMax)
 	if _, err := c.connect(); err != nil {
 		c.shutDown()
 		return nil, err
 	}
 	go c.keeper.run()
+	go c.work()
 	stop := context.AfterFunc(etcd.Ctx(), c.shutDown)
 	context.AfterFunc(c.ctx, func() { stop() })
 	return c, nil
@@ -184,6 +190,26 @@ func (c *Client) shutDown() {
 	c.mu.Unlock()
 	for _, l := range leases {
 		l.lose(Released, ErrClosed)
+	}
+}
+
+// spawn runs a task in another goroutine. A new one would have to grow its stack for gRPC, which slows a lock down measurably.
+func (c *Client) spawn(task func()) {
+	select {
+	case c.tasks <- task:
+	default:
+		go task()
+	}
+}
+
+func (c *Client) work() {
+	for {
+		select {
+		case task := <-c.tasks:
+			task()
+		case <-c.ctx.Done():
+			return
+		}
 	}
 }
 

@@ -131,6 +131,30 @@ func TestRenewalsDoNotWaitForOtherCalls(t *testing.T) {
 	ok(t, session.SetTTL(ctx, time.Hour))
 }
 
+func TestABurstOfCallsIsSentInParts(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	var sent atomic.Int32
+	client := c.connect(clientv3.Config{DialOptions: onCall(func(request any) {
+		if _, isRead := request.(*pb.RangeRequest); isRead {
+			sent.Add(1)
+		}
+	})})
+	c.hang(0)
+	var reads []func() (*clientv3.GetResponse, error)
+	for range 300 {
+		reads = append(reads, background(t, func() (*clientv3.GetResponse, error) { return client.Get(ctx, "k") }))
+	}
+	c.until("the first part is sent", func() bool { return sent.Load() >= 256 })
+	limited, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	fails(t, errOf(client.Get(limited, "k")), context.DeadlineExceeded)
+	equal(t, sent.Load(), 256)
+	c.resume(0)
+	for _, read := range reads {
+		must(read())(t)
+	}
+}
+
 // progressSpy reports the revisions of the responses to requests for progress.
 type progressSpy struct {
 	grpc.ClientStream

@@ -35,14 +35,21 @@ func BenchmarkUncontended(b *testing.B) {
 	}
 	rounds := map[string]func() error{
 		"concurrency": mutex(plain, "b"), "concurrency-tuned": mutex(client.Etcd(), "c"),
-		"tenure": func() error { return must(session.Lock(ctx, "a"))(b).Unlock(ctx) },
+		"tenure": func() error {
+			lock, err := session.Lock(ctx, "a")
+			if err != nil {
+				return err
+			}
+			return lock.Unlock(ctx)
+		},
 	}
 	times := map[string][]time.Duration{}
 	for b.Loop() {
 		for name, round := range rounds {
 			began := time.Now()
-			ok(b, round())
+			err := round()
 			times[name] = append(times[name], time.Since(began))
+			ok(b, err)
 		}
 	}
 	for name, times := range times {

@@ -21,6 +21,8 @@ const (
 	headStart = 300 * time.Millisecond
 	// retryPause is the first pause after an error. For one request, it doubles up to the head start.
 	retryPause = 25 * time.Millisecond
+	// callsMax limits the calls in progress. Thousands of them would keep the goroutines that renew leases from running in time.
+	callsMax = 256
 )
 
 var errOtherCluster = errors.New("the member belongs to another cluster than the lease")
@@ -95,9 +97,54 @@ func (c *Client) usualPace() pace {
 	return pace{headStart: min(headStart, c.timeout/4), timeout: c.timeout, patience: min(c.timeout/2, 2*time.Second)}
 }
 
-// call is race with the usual time limits.
+// call is race with the usual time limits. Its attempts must not use call themselves.
 func call[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (T, error) {
-	return raceAt(ctx, c, c.usualPace(), attempt)
+	return callAt(ctx, c, c.usualPace(), attempt)
+}
+
+// callAt waits until fewer than callsMax calls are in progress. It waits as long as the cluster answers those.
+func callAt[T any](ctx context.Context, c *Client, p pace, attempt attemptFunc[T]) (none T, _ error) {
+	select {
+	case c.calls <- struct{}{}:
+	default:
+		if err := c.awaitTurn(ctx); err != nil {
+			return none, err
+		}
+	}
+	defer func() { <-c.calls }()
+	value, err := raceAt(ctx, c, p, attempt)
+	if !isUnanswered(err) {
+		c.answers.Add(1)
+	}
+	return value, err
+}
+
+func (c *Client) awaitTurn(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	// The caller keeps its place while the timer checks for answers.
+	var check func(answers uint64)
+	check = func(answers uint64) {
+		timer := time.AfterFunc(c.timeout, func() {
+			if latest := c.answers.Load(); latest != answers {
+				check(latest)
+			} else {
+				cancel(c.noAnswer(c.timeout))
+			}
+		})
+		context.AfterFunc(ctx, func() { timer.Stop() })
+	}
+	check(c.answers.Load())
+	select {
+	case c.calls <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (c *Client) noAnswer(timeout time.Duration) error {
+	return fmt.Errorf("%w: no answer from %v within %v", ErrUnavailable, c.etcd.Endpoints(), timeout)
 }
 
 // race returns the first answer to a request that is safe to repeat. It asks the current member, and after the head start or an error
@@ -183,7 +230,7 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 	case outer.Err() != nil:
 		return value, fmt.Errorf("%w: %w: %v", context.Cause(outer), ErrUnavailable, lastErr)
 	case lastErr == nil:
-		return value, fmt.Errorf("%w: no answer from %v within %v", ErrUnavailable, c.etcd.Endpoints(), p.timeout)
+		return value, c.noAnswer(p.timeout)
 	}
 	return value, fmt.Errorf("%w: %v", ErrUnavailable, lastErr)
 }
@@ -203,19 +250,21 @@ func tracked[T any](d *doubt, attempt attemptFunc[T]) attemptFunc[T] {
 		}
 		var value T
 		done := make(chan error, 1)
-		go func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.timeout)
+		detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		m.client.spawn(func() {
 			defer cancel()
 			var err error
-			if value, err = attempt(ctx, m); !isUnanswered(err) {
+			if value, err = attempt(detached, m); !isUnanswered(err) {
 				d.unanswered.Add(-1)
 			}
 			done <- err
-		}()
+		})
 		select {
 		case err := <-done:
 			return value, err
 		case <-ctx.Done():
+			timer := time.AfterFunc(m.client.timeout, cancel)
+			context.AfterFunc(detached, func() { timer.Stop() })
 			return none, ctx.Err()
 		}
 	}

@@ -223,7 +223,7 @@ func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.Ne
 		// A slow grant uses up the TTL, so short leases ask the other members earlier.
 		p.headStart, p.patience = min(p.headStart, ttl/4), min(p.patience, ttl/4)
 	}
-	answer, err := raceAt(ctx, c, p, tracked(d, func(ctx context.Context, m *member) (grantAnswer, error) {
+	answer, err := callAt(ctx, c, p, tracked(d, func(ctx context.Context, m *member) (grantAnswer, error) {
 		// The first renewal must not wait for its connection.
 		m.renewals.conn.Load().Connect()
 		sent := now()

@@ -267,8 +267,7 @@ func (l *Lease) extend(sent, remaining time.Duration) {
 	if l.timer != nil && l.left() == 0 {
 		return
 	}
-	// The server's clock may run 1 % faster.
-	l.deadline = max(l.deadline, sent+remaining-remaining/100-5*time.Millisecond)
+	l.deadline = max(l.deadline, deadlineOf(sent, remaining))
 	l.span, l.lastErr = remaining, nil
 	untilRisk := l.deadline - l.margin - now()
 	if l.timer == nil {

@@ -47,7 +47,8 @@ func (l *login) Authenticate(ctx context.Context, name, password string) (*clien
 	if last := l.last.Load(); last != nil && now()-last.at < tokenAgeMax && ctx.Value(opensStream{}) != nil {
 		return last.response, last.err
 	}
-	response, err := call(ctx, l.client, func(ctx context.Context, m *member) (*pb.AuthenticateResponse, error) {
+	// The call that needs the token may have taken the last turn.
+	response, err := raceAt(ctx, l.client, l.client.usualPace(), func(ctx context.Context, m *member) (*pb.AuthenticateResponse, error) {
 		return pb.NewAuthClient(m).Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password})
 	})
 	result := &loginResult{response: (*clientv3.AuthenticateResponse)(response), at: now()}

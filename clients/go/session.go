@@ -4,9 +4,6 @@ package tenure
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"time"
 )
@@ -50,8 +47,7 @@ func WithHolderOnly() SessionOption { return func(s *Spec) { s.HolderOnly = true
 
 // NewSession grants the lease of a session. The context limits only this call.
 func (c *Client) NewSession(ctx context.Context, options ...SessionOption) (*Session, error) {
-	host, _ := os.Hostname()
-	spec := Spec{TTL: 10 * time.Second, Holder: fmt.Sprintf("%.30s@%.100s", filepath.Base(os.Args[0]), host)}
+	spec := Spec{TTL: 10 * time.Second, Holder: programAtHost()}
 	for _, option := range options {
 		option(&spec)
 	}

@@ -159,7 +159,11 @@ func (d *driver) run(c command) (reply fields, err error) {
 		}
 		return nil, err
 	case "cache":
-		d.cache, err = d.client.NewCache(ctx, c.Prefix, millis(c.MaxAgeMs))
+		if c.Strict {
+			d.cache, err = d.client.NewStrictCache(ctx, c.Prefix, tenure.StrictOptions{})
+		} else {
+			d.cache, err = d.client.NewCache(ctx, c.Prefix, millis(c.MaxAgeMs))
+		}
 		return nil, err
 	case "cached":
 		kv, err := d.cache.Get(ctx, c.Key)
