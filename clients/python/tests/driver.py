@@ -1,6 +1,7 @@
 """Turns the commands of the shared scenarios into calls of the library. See clients/scenarios/README.md."""
 
 import argparse
+import asyncio
 import contextlib
 import json
 import sys
@@ -58,15 +59,19 @@ class Driver:
         self.locks: defaultdict[str, list[tenure.Lock]] = defaultdict(list)
         self.leaderships: dict[str, tenure.Leadership] = {}
 
-    def session(self, ttl_ms: int, holder: str) -> Reply:
-        session = self.current = self.client.session(ttl_ms / 1000, holder=holder)
+    def session(self, ttl_ms: int, holder: str, grace_ms: int = 0) -> Reply:
+        return self.use(self.client.grant(tenure.LeaseSpec(ttl_ms / 1000, holder, grace=grace_ms / 1000)))
+
+    def recover(self) -> Reply:
+        return self.use(self.current.recover())
+
+    def use(self, session: tenure.Session) -> Reply:
+        self.current: tenure.Session = session
         self.leases[session.id] = session
+        session.on_at_risk(lambda: emit("risk"))
 
         def report() -> None:
-            while session.wait_at_risk() and not session.loss:
-                emit("risk")
-                while session.state is tenure.State.AT_RISK:
-                    session.wait_lost(0.05)
+            session.wait_lost()
             # The cause is missing if the cluster is slow to answer.
             while (loss := session.explain()) and loss.cause is Cause.ENDED:
                 time.sleep(0.1)
@@ -80,16 +85,24 @@ class Driver:
     def close(self) -> None:
         self.current.close()
 
-    def lock(self, name: str, timeout_ms: int | None = None) -> Reply:
-        lock = self.current.lock(name, timeout=None if timeout_ms is None else timeout_ms / 1000)
+    def lock(self, name: str, timeout_ms: int | None = None, shared: bool = False, permits: int | None = None) -> Reply:
+        timeout = None if timeout_ms is None else timeout_ms / 1000
+        lock = self.current.lock(name, timeout=timeout, shared=shared, permits=permits)
         self.locks[name].append(lock)
-
-        def report() -> None:
-            if lock.wait_lost() and lock.loss and lock.loss.cause is not Cause.RELEASED:
-                emit("lock_lost", name=name, at_ns=now_ns())
-
-        background(report)
+        lock.on_lost(lambda _: emit("lock_lost", name=name, at_ns=now_ns()))
         return {"token": lock.token}
+
+    def enqueue(self, name: str, **options: Any) -> None:
+        def wait() -> None:
+            try:
+                emit("locked", name=name, **(self.lock(name, **options) or {}))
+            except tenure.TenureError as error:
+                emit("locked", name=name, message=str(error))
+
+        background(wait)
+
+    def choose(self, name: str, value: str) -> None:
+        self.leaderships[name].choose_next(value)
 
     def reenter(self, name: str) -> Reply:
         self.locks[name].append(self.locks[name][-1].reenter())
@@ -140,8 +153,33 @@ class Driver:
         background(report)
         return {"ids": [session.id for session in sessions]}
 
-    def cache(self, prefix: str, max_age_ms: int) -> None:
-        self.copy = self.client.cache(prefix, max_age=max_age_ms / 1000)
+    def revoke(self, id: int) -> None:
+        self.client.revoke([self.leases[id]])
+
+    def burst(self, key: str, count: int) -> None:
+        # As many threads would be too many. This client for asyncio has the same loop and connections.
+        twin = object.__new__(tenure.aio.Client)
+        vars(twin).update(vars(self.client))
+
+        async def read() -> None:
+            await asyncio.gather(*(twin.get(key) for _ in range(count)), return_exceptions=True)
+
+        asyncio.run(read())
+
+    def watch(self, prefix: str) -> None:
+        watch = self.client.watch(prefix, prefix=True)
+
+        def report() -> None:
+            try:
+                for event in watch:
+                    emit("change", key=event.kv.key.decode(), value=event.kv.value.decode())
+            except tenure.TenureError as error:
+                emit("change", message=str(error))
+
+        background(report)
+
+    def cache(self, prefix: str, max_age_ms: int = 10_000, strict: bool = False) -> None:
+        self.copy = self.client.cache(prefix, max_age=max_age_ms / 1000, strict=strict)
 
     def cached(self, key: str) -> Reply:
         found = self.copy.get(key)
@@ -184,10 +222,10 @@ class Driver:
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    for flag in "--endpoints", "--cacert", "--user", "--password":
+    for flag in "--endpoints", "--cacert", "--cert", "--key", "--user", "--password":
         parser.add_argument(flag)
     flags = parser.parse_args()
-    tls = tenure.Tls(flags.cacert) if flags.cacert else None
+    tls = tenure.Tls(flags.cacert, flags.cert, flags.key) if flags.cacert else None
     driver = Driver(tenure.Client(flags.endpoints, tls=tls, user=flags.user, password=flags.password))
     for line in sys.stdin:
         command: dict[str, Any] = json.loads(line)

@@ -34,7 +34,8 @@ def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
 def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
     with Cluster(tmp_path) as cluster, cluster.client() as client:
         cache = client.cache("k", max_age=0.5)
-        session = client.session(3)
+        session, risks = client.session(3), []
+        session.on_at_risk(lambda: risks.append(None))
         cluster.pause()
         assert session.wait_at_risk() and session.remaining <= 1
         assert session.wait_lost() and session.loss.cause is Cause.UNANSWERED
@@ -44,7 +45,7 @@ def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
         client._core.cluster.timeout = 60
         cluster.resume()
         until(lambda: session.explain().cause is Cause.EXPIRED)
-        assert session.state is State.LOST and cache.get("k") is None
+        assert session.state is State.LOST and cache.get("k") is None and len(risks) == 1
 
 
 @pytest.mark.parametrize(("count", "ttl", "interval"), [(1, 4.5, 1.5), (2, 4.5, 0.6), (2, 3, 0.2), (2, 60, 20)])

@@ -1,10 +1,13 @@
 """Sessions, trees, batches and resources."""
 
+import queue
+
 import pytest
 from conftest import until
 
 import tenure
-from tenure import Cause, LeaseSpec, Loss, State
+from tenure import Cause, Compare, LeaseSpec, Loss, Put, State
+from tenure._lease import Adaptation
 from tenure._reasons import of_refusal
 from tenure._wire.leases import Refusal
 
@@ -82,3 +85,101 @@ def test_closing_a_client_revokes_its_sessions(client, server):
         other.get("a")
     with pytest.raises(tenure.LockLost):
         lock.release()
+
+
+def test_only_the_secret_renews_a_holder_only_lease(client, server):
+    session = client.grant(LeaseSpec(60, holder_only=True))
+    assert server.cli("lease", "keepalive", hex(session.id), "--once", check=False).returncode
+    assert len(session.secret) >= 16 and client.session().secret is None
+    session.set_ttl(600)
+    assert session.ttl == 600 and session.remaining > 60 and session.state is State.HELD
+    session.close()
+    assert "released" in server.cli("lease", "explain", hex(session.id)).stdout
+
+
+def test_renewals_keep_a_changed_ttl(client):
+    session = client.session(3)
+    session.set_ttl(4)
+    deadline = session._lease.deadline
+    until(lambda: session._lease.deadline > deadline)
+    assert session.ttl == client.leases(ids=[session.id])[0].ttl == 4
+
+
+def test_a_holder_notices_that_someone_has_shortened_its_ttl(client, server):
+    session = client.session(9)
+    server.cli("lease", "keepalive", hex(session.id), "--once", "--ttl", "8s")
+    until(lambda: session.ttl == 8)
+
+
+def test_an_adaptive_ttl_moves_into_its_limits(client):
+    session = client.grant(LeaseSpec(3, adapt=(20, 30)))
+    until(lambda: session.ttl >= 20)
+    assert client.leases(ids=[session.id])[0].ttl == session.ttl
+
+
+def test_an_adaptive_ttl_shrinks_slowly_and_grows_at_once():
+    adaptation, ttls = Adaptation(2, 30, 12), [12]
+    for _ in range(30):
+        ttls.append(adaptation.next_ttl(ttls[-1], 0.01))
+    assert ttls[1] == 12 and ttls == sorted(ttls, reverse=True) and ttls[-1] < 2.7
+    assert adaptation.next_ttl(ttls[-1], 3) == 18 and adaptation.next_ttl(18, 100) == 30
+
+
+def test_a_transaction_on_a_lease_needs_the_lease(client, server):
+    session = client.session(600)
+    assert session.txn(when=[Compare.lease_active(session.id, 300)], then=[Put("k", "1")]).succeeded
+    assert not client.txn(when=[Compare.lease_active(session.id, 601)]).succeeded
+    server.cli("lease", "revoke", hex(session.id))
+    with pytest.raises(tenure.LeaseLost):
+        session.txn(then=[Put("k", "2")])
+    assert client.get("k").value == b"1" and session.loss
+
+
+def test_keys_with_a_ttl_and_detached_leases_outlive_the_client(client, server):
+    with server.client() as other:
+        assert other.put("long", "v", ttl=600) == client.get("long").mod_revision
+        other.put("short", "v", ttl=0.1)
+        with other.grant(LeaseSpec(600, keys={"detached": ""})) as session:
+            assert session.detach() == session.id and session.loss
+    until(lambda: client.get("short") is None)
+    assert [lease.ttl for lease in client.leases(key_prefix="long")] == [600]
+    assert client.get("detached").lease == session.id
+
+
+def test_leases_are_listed_and_watched(client):
+    with client.watch_leases(key_prefix="w/") as watch:
+        session = client.grant(LeaseSpec(60, "lister", keys={"w/1": ""}, resource="r"))
+        (listed,) = client.leases(holder="lister", keys=True)
+        assert (listed.id, listed.state, listed.end) == (session.id, tenure.LeaseState.ACTIVE, None)
+        assert b"w/1" in listed.keys and listed.claims == [tenure.ClaimInfo(b"r", session.token, 0)]
+        assert [lease.id for lease in next(watch).leases] == [session.id]
+        session.close("done")
+        assert next(watch).leases[0].end == Loss(Cause.REVOKED, "done")
+    assert list(watch) == []
+    assert client.leases(ids=[session.id], ended=True)[0].state is tenure.LeaseState.REVOKED
+
+
+@pytest.mark.parametrize("watches_max", [0, 1000])
+def test_a_child_without_a_ttl_learns_of_its_loss_and_is_removed(client, server, monkeypatch, watches_max):
+    monkeypatch.setattr("tenure._sentry.WATCHES_MAX", watches_max)
+    parent = client.session(600)
+    broken, revoked, kept = client.grant_many(
+        [LeaseSpec(None, parent=parent, resource="r", keys={"k": ""}), *[LeaseSpec(None, parent=parent)] * 2]
+    )
+    server.cli("lock", "break", "r")
+    server.cli("lease", "revoke", hex(revoked.id))
+    assert broken.wait_lost() and revoked.wait_lost() and not kept.loss
+    until(lambda: client.get("k") is None)
+    assert (broken.explain().cause, revoked.explain().cause) == (Cause.UNCLAIMED, Cause.REVOKED)
+
+
+def test_callbacks_report_losses_but_not_releases(client, server, caplog):
+    session, losses = client.session(600), queue.SimpleQueue()
+    with session.lock("a") as released:
+        released.on_lost(losses.put)
+    lock = session.lock("a")
+    # It may call the client.
+    lock.on_lost(lambda loss: losses.put((loss.cause, client.get("k"))))
+    client.delete(lock.key)
+    assert losses.get() == (Cause.UNCLAIMED, None) and losses.empty()
+    until(lambda: "lost the lock 'a'" in caplog.text)

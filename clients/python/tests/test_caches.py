@@ -1,0 +1,105 @@
+"""Strict caches and computed values."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import Cluster, until
+from test_locks import run
+
+import tenure
+
+
+def holders(client):
+    return client.leases(holder=client._core.holder)
+
+
+def test_a_strict_cache_has_each_acknowledged_write(client, server):
+    with pytest.raises(tenure.Refused, match="does not allow strict caches"):
+        client.cache("strict/", strict=True)
+    client.allow_caches("strict/")
+    with server.client() as reader, reader.cache("strict/", strict=True) as cache:
+        for number in range(100):
+            client.put("strict/k", str(number))
+            assert cache.get("strict/k").value == str(number).encode()
+        until(cache._mirror.is_fresh)
+        (lease,) = holders(client)
+        server.cli("lease", "revoke", hex(lease.id))
+        until(lambda: [each.id for each in holders(client)] not in ([], [lease.id]))
+        client.delete("strict/k")
+        assert cache.get("strict/k") is None
+        until(cache._mirror.is_fresh)
+    assert holders(client) == []
+
+
+def test_a_strict_cache_fails_in_an_outage_and_asks_a_full_store(tmp_path):
+    with Cluster(tmp_path, flags=["--quota-backend-bytes=1000000"]) as cluster, cluster.client() as client:
+        client.allow_caches("k")
+        cache = client.cache("k", strict=True)
+        cluster.pause()
+        until(lambda: not cache._mirror.is_fresh())
+        client._core.cluster.timeout = 0.1
+        with pytest.raises(tenure.Unavailable):
+            cache.get("k")
+        client._core.cluster.timeout = 60
+        cluster.resume()
+        client.put("k", "v")
+        with pytest.raises(tenure.StoreFull):
+            until(lambda: not client.put("big", bytes(300_000)))
+        with pytest.raises(tenure.StoreFull):
+            client.put("expiring", "v", ttl=60)
+        late = client.cache("k", strict=True)
+        assert late.get("k").value == b"v"
+        client.delete("k")
+        assert late.get("k") is None and cache.get("k") is None
+
+
+def test_one_caller_computes_a_value(client, server):
+    runs, may_end = [], threading.Event()
+
+    def compute():
+        runs.append(None)
+        may_end.wait()
+        return "page"
+
+    with server.client() as other, ThreadPoolExecutor(8) as pool:
+        caches = [client.cache("p/"), other.cache("p/")] * 4
+        callers = [pool.submit(cache.get_or_fill, "p/1", compute, ttl=600) for cache in caches]
+        until(lambda: runs)
+        assert caches[0].get("p/1") is None
+        may_end.set()
+        assert {caller.result() for caller in callers} == {b"page"} and len(runs) == 1
+    assert [lease.ttl for lease in client.leases(key_prefix="p/1")] == [600]
+
+
+def test_a_computation_that_fails_or_is_out_of_date_stores_nothing(client):
+    cache, results = client.cache("p/"), ["new", "old"]
+    with pytest.raises(ZeroDivisionError):
+        cache.get_or_fill("p/1", lambda: 1 / 0, ttl=600)
+    with pytest.raises(tenure.InvalidArgument, match="str or bytes"):
+        cache.get_or_fill("p/1", dict, ttl=600)
+
+    def compute():
+        if len(results) == 2:
+            client.delete("p/1")
+        return results.pop()
+
+    assert cache.get_or_fill("p/1", compute, ttl=600) == b"new"
+
+
+def test_a_cancelled_computation_passes_to_the_next_task(client, server):
+    async def scenario(aio):
+        has_begun = asyncio.Event()
+
+        async def hang():
+            has_begun.set()
+            await asyncio.Event().wait()
+
+        async with aio.cache("p/") as cache:
+            first = asyncio.create_task(cache.get_or_fill("p/1", hang, ttl=60))
+            await has_begun.wait()
+            first.cancel()
+            assert await cache.get_or_fill("p/1", lambda: asyncio.sleep(0, "page"), ttl=60) == b"page"
+
+    run(server, scenario)

@@ -1,0 +1,137 @@
+"""Endpoints, proxies, large messages, and servers that shut down or speak another protocol."""
+
+import _socket
+import http.server
+import logging
+import socket
+import socketserver
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import pytest
+from conftest import Cluster
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.events import StreamEnded
+from hyperframe.frame import GoAwayFrame
+from ports import free_address
+
+import tenure
+
+
+@contextmanager
+def serving(handler):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            yield f"127.0.0.1:{server.server_address[1]}"
+        finally:
+            server.shutdown()
+
+
+def test_the_endpoints_come_from_the_environment(server, monkeypatch):
+    monkeypatch.setenv("TENURE_ENDPOINTS", f"{free_address()}, {server.addresses[0].replace('127.0.0.1', 'localhost')}")
+    with tenure.Client(timeout=60) as client:
+        assert client.get("missing") is None
+    monkeypatch.setenv("TENURE_ENDPOINTS", "db 1")
+    with pytest.raises(tenure.InvalidArgument, match="in TENURE_ENDPOINTS"):
+        tenure.Client()
+
+
+def test_large_and_many_messages_pass(client):
+    value = bytes(range(256)) * 5000
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda number: client.put(f"big/{number}", value), range(8)))
+    assert [kv.value for kv in client.get_prefix("big/")] == [value] * 8
+
+
+def test_more_streams_than_a_connection_allows_use_another(tmp_path):
+    with Cluster(tmp_path, flags=["--max-concurrent-streams=2"]) as cluster, cluster.client() as client:
+        caches = [client.cache("k", max_age=0) for _ in range(5)]
+        client.put("k", "v")
+        assert all(cache.get("k") for cache in caches)
+
+
+@pytest.mark.parametrize("variable", ["http_proxy", "https_proxy", "grpc_proxy"])
+def test_a_proxy_is_only_the_second_way(server, monkeypatch, variable):
+    tunnels, (_, port) = [], server.addresses[0].split(":")
+
+    def forward(source, target):
+        with suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+            target.shutdown(socket.SHUT_RDWR)
+
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_CONNECT(self):
+            tunnels.append((self.path, self.headers["Proxy-Authorization"]))
+            with socket.create_connection(("127.0.0.1", int(port))) as far:
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+                threading.Thread(target=forward, args=(far, self.connection), daemon=True).start()
+                forward(self.connection, far)
+
+    def resolve(name, *arguments):
+        if name == b"hidden.test":
+            raise socket.gaierror(socket.EAI_NONAME, "unknown")
+        return original(b"127.0.0.1", *arguments)
+
+    original = _socket.getaddrinfo
+    monkeypatch.setattr("_socket.getaddrinfo", resolve)
+    monkeypatch.setattr("tenure._endpoint.HEAD_START", 60)
+    for name in "http_proxy", "https_proxy", "grpc_proxy", "no_proxy", "no_grpc_proxy":
+        monkeypatch.delenv(name, raising=False)
+    with serving(Proxy) as proxy:
+        monkeypatch.setenv(variable, f"http://a:b@{proxy}")
+        for name in "near.test", "hidden.test":
+            with tenure.Client(f"{name}:{port}", timeout=60) as client:
+                assert client.get("missing") is None
+        assert tunnels == [(f"hidden.test:{port}", "Basic YTpi")]
+        monkeypatch.setenv("no_proxy", "example.org, .test")
+        with tenure.Client(f"hidden.test:{port}", timeout=1) as client, pytest.raises(tenure.Unavailable):
+            client.get("missing")
+        assert len(tunnels) == 1
+
+
+def test_a_server_of_another_protocol_is_named():
+    class Web(socketserver.BaseRequestHandler):
+        def handle(self):
+            self.request.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+            with suppress(OSError):
+                while self.request.recv(65536):
+                    pass
+
+    with serving(Web) as address, tenure.Client(address, timeout=2) as client:
+        with pytest.raises(tenure.Unavailable, match="does not speak gRPC"):
+            client.get("k")
+
+
+def test_a_write_gets_its_answer_from_a_server_that_is_shutting_down():
+    class Leaving(socketserver.BaseRequestHandler):
+        def handle(self):
+            h2 = H2Connection(H2Configuration(client_side=False))
+            h2.initiate_connection()
+            while data := self.request.recv(65536):
+                for event in h2.receive_data(data):
+                    if isinstance(event, StreamEnded):
+                        goodbye = GoAwayFrame(last_stream_id=event.stream_id).serialize()
+                        self.request.sendall(h2.data_to_send() + goodbye)
+                        h2.send_headers(event.stream_id, [(":status", "200"), ("content-type", "application/grpc")])
+                        h2.send_data(event.stream_id, b"\0\0\0\0\4\x0a\x02\x18\x07")  # The revision is 7.
+                        h2.send_headers(event.stream_id, [("grpc-status", "0")], end_stream=True)
+                self.request.sendall(h2.data_to_send())
+
+    with serving(Leaving) as address, tenure.Client(address, timeout=60) as client:
+        assert client.put("k", "v") == 7
+
+
+def test_a_debug_log_has_no_token(tmp_path, caplog):
+    caplog.set_level(logging.DEBUG)
+    with Cluster(tmp_path) as cluster:
+        cluster.cli("user", "add", "root:secret", "--role", "root")
+        cluster.cli("auth", "enable")
+        with cluster.client(user="root", password="secret") as client:
+            client.get("k")
+            ((_, token),) = client._core.cluster.current._metadata
+    assert token.decode() not in caplog.text and "hpack" not in caplog.text
