@@ -1,4 +1,4 @@
-"""Installations outside the checkout, and the examples of the page."""
+"""Installations outside the checkout, and the examples of the guides."""
 
 import re
 import shutil
@@ -29,9 +29,11 @@ def test_it_installs_without_protoc(client, server, tmp_path, source):
     offline = ("--no-index", "--no-deps", "--no-build-isolation", "--no-cache-dir")
     run(sys.executable, "-m", "pip", "install", "--quiet", *offline, "--target", site, target, cwd=tmp_path)
     assert (site / "tenure/py.typed").exists() and (site / "tenure/_wire/etcd.pyi").exists()
+    (entry_points,) = site.glob("tenure-*/entry_points.txt")
+    assert entry_points.read_text().split() == ["[pytest11]", "tenure.pytest_plugin", "=", "tenure.pytest_plugin"]
     code = """
 import sys
-sys.modules["grpc_tools"] = None
+sys.modules["grpc"] = sys.modules["grpc_tools"] = None
 import tenure
 with tenure.Client(sys.argv[1], timeout=60).lock("a", ttl=60):
     print(tenure.__file__)
@@ -39,8 +41,9 @@ with tenure.Client(sys.argv[1], timeout=60).lock("a", ttl=60):
     assert python(code, *server.addresses, path=site).startswith(str(site))
 
 
-def test_the_examples_of_the_page_run(client, server):
-    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/python.md").read_text(), re.DOTALL)
+@pytest.mark.parametrize("page", sorted(page.name for page in ROOT.glob("docs/guides/python*.md")))
+def test_the_examples_of_the_page_run(client, server, page):
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides" / page).read_text(), re.DOTALL)
     code = "\n".join(examples).replace("127.0.0.1:2379", server.addresses[0])
     expected = re.findall(r"print\(.*\)  # (.*)", code)
-    assert expected and python(code).splitlines() == expected
+    assert expected and python(code, TENURE_ENDPOINTS=server.addresses[0]).splitlines() == expected

@@ -1,0 +1,126 @@
+"""Fixtures for pytest, which loads them if this package is installed. They need the `tenure` program."""
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from . import Client, aio
+from ._clock import now
+from ._core import Core
+from ._wire import leases as wire
+
+__all__ = ["Server", "tenure_aio_client", "tenure_client", "tenure_server"]
+
+# How long the start of the server and each call may take. Machines that run tests are often busy.
+_PATIENCE = 60
+# With the port 0, the system chooses a free one, so that concurrent runs cannot collide.
+_FLAGS = """--listen-client-urls=http://127.0.0.1:0 --listen-peer-urls= --log-format=json --unsafe-no-fsync --bcrypt-cost=4
+--wal-segment-bytes=8388608 --wal-spare-segments=0 --ballast-bytes=0""".split()
+# Runs the server until pytest has ended, even by SIGKILL. A pipe would not show that, because forked children keep it open.
+_SUPERVISOR = """
+import os, signal, subprocess, sys, time
+stops = []
+signal.signal(signal.SIGTERM, lambda *_: stops.append(True))
+server = subprocess.Popen(sys.argv[2:])
+while not stops and os.getppid() == int(sys.argv[1]) and server.poll() is None:
+    time.sleep(0.05)
+server.kill()
+server.wait()
+"""
+
+
+@dataclass(frozen=True)
+class Server:
+    """A running server. `endpoint` is like `127.0.0.1:41234`, and `log` is the file with its output."""
+
+    endpoint: str
+    log: Path
+
+
+@pytest.fixture(scope="session")
+def tenure_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    """A Tenure server on a free port, for all tests of this process. Sets TENURE_ENDPOINTS to it.
+
+    The program is TENURE_BIN, or `tenure` on the PATH.
+    """
+    with _run(_program(), tmp_path_factory.mktemp("tenure")) as server, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TENURE_ENDPOINTS", server.endpoint)
+        yield server
+
+
+@pytest.fixture
+def _tenure_empty_server(tenure_server: Server) -> Server:
+    with Client(tenure_server.endpoint, timeout=_PATIENCE) as client:
+        client._core.runner.block(_revoke_all(client._core))
+        client.delete("", prefix=True)
+    return tenure_server
+
+
+@pytest.fixture
+def tenure_client(_tenure_empty_server: Server) -> Iterator[Client]:
+    """A `tenure.Client` of a server that has no keys and no leases."""
+    with Client(_tenure_empty_server.endpoint, timeout=_PATIENCE) as client:
+        yield client
+
+
+@pytest.fixture
+def tenure_aio_client(_tenure_empty_server: Server) -> Iterator[aio.Client]:
+    """A `tenure.aio.Client` of a server that has no keys and no leases. It works in any event loop of asyncio."""
+    client = aio.Client(_tenure_empty_server.endpoint, timeout=_PATIENCE)
+    yield client
+    client._core.close()
+
+
+async def _revoke_all(core: Core) -> None:
+    if leases := await core.list_leases(wire.ListRequest()):
+        await core.revoke_unheld([lease.id for lease in leases], "the next test starts")
+
+
+def _program() -> str:
+    name = os.environ.get("TENURE_BIN")
+    if program := shutil.which(name or "tenure"):
+        return program
+    problem = f"TENURE_BIN is {name!r}, which is not a program" if name else "the program `tenure` is not on the PATH"
+    pytest.fail(f"{problem}. Install Tenure, or set TENURE_BIN to the path of `tenure`.", pytrace=False)
+
+
+@contextlib.contextmanager
+def _run(program: str, folder: Path) -> Iterator[Server]:
+    log, data = folder / "log", folder / "data"
+    command = [sys.executable, "-I", "-S", "-c", _SUPERVISOR, str(os.getpid()), program, "serve", f"--data-dir={data}"]
+    # The server would take these variables as flags.
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("TENURE_", "ETCD_"))}
+    with log.open("wb") as output:
+        # In a session of its own, the server survives a Ctrl-C in the debugger.
+        supervisor = subprocess.Popen(
+            [*command, *_FLAGS], env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+        )
+    try:
+        end = now() + _PATIENCE
+        while not (endpoint := _endpoint(log)):
+            if supervisor.poll() is not None or now() > end:
+                pytest.fail(f"`{program} serve` did not start:\n{log.read_text(errors='replace')}", pytrace=False)
+            time.sleep(0.01)
+        yield Server(endpoint, log)
+    finally:
+        supervisor.terminate()
+        supervisor.wait()
+        shutil.rmtree(data, ignore_errors=True)
+
+
+def _endpoint(log: Path) -> str | None:
+    for line in log.read_bytes().splitlines():
+        # The last line may be incomplete.
+        with contextlib.suppress(ValueError, KeyError, TypeError):
+            if (entry := json.loads(line))["msg"] == "ready to serve client requests":
+                return str(entry["url"]).removeprefix("http://")
+    return None

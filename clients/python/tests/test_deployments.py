@@ -1,0 +1,144 @@
+"""A client at module level under the real gunicorn, uWSGI, Celery and Locust, and next to freezegun and `subprocess`."""
+
+import http.client
+import math
+import os
+import shutil
+import socket
+import sys
+import sysconfig
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import PACKAGE, PATIENCE, python, until
+from ports import free_port
+from processes import Processes
+
+DEPLOYED = PACKAGE / "tests/deployed"
+# The program `uwsgi` with Python 3.11 or later, such as that of conda-forge. Its makers publish no wheel.
+UWSGI = os.environ.get("TENURE_UWSGI")
+
+
+@pytest.fixture
+def start(client, server, tmp_path):
+    """Starts a server with the shop, while the test holds the lock `busy`."""
+    client.put("/config/shop", '{"greeting": "hello"}')
+    path = os.pathsep.join(map(str, [PACKAGE / "src", DEPLOYED, sysconfig.get_path("purelib")]))
+    env = {"PYTHONPATH": path, "TENURE_ENDPOINTS": server.addresses[0], "HOME": str(tmp_path)}
+    processes = Processes(tmp_path)
+    yield lambda *command, **more: processes.start("shop", *command, env=env | more)
+    processes.close()
+
+
+def check_orders(client, *, forks):
+    """No two orders have overlapped, and the workers have left the parent's lock alone."""
+    count, workers = client.get("count"), client.get_prefix("workers/")
+    assert int(count.value) == count.version >= 12 and client.leader("parent")
+    assert (b"workers/" + client.get("parent-pid").value not in [worker.key for worker in workers]) == forks
+
+
+def stop(client, process):
+    """A normal exit frees the parent's lock at once. By default, its TTL is longer than the wait."""
+    process.stop()
+    assert "Traceback" not in process.stderr.read_text()
+    until(lambda: not client.leader("parent") and not client.leader("orders"))
+
+
+def check_web_server(client, process, port):
+    def get(path):
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+        try:
+            connection.request("GET", path)
+            assert connection.getresponse().status == 200
+        finally:
+            connection.close()
+
+    process.wait_for("its port", lambda: socket.create_connection(("127.0.0.1", port)).close() or True)
+    with ThreadPoolExecutor(5) as pool:
+        # A request that waits for a lock does not hold up the others.
+        with client.lock("busy", ttl=PATIENCE):
+            waiting = pool.submit(get, "/wait")
+            until(lambda: len(client.get_prefix("busy/")) == 2)
+            list(pool.map(get, ["/order"] * 12))
+        waiting.result()
+    client.put("/config/shop", '{"greeting": "hi"}')
+    until(lambda: get("/order") or b"hi" in [worker.value for worker in client.get_prefix("workers/")])
+    check_orders(client, forks=True)
+
+
+@pytest.mark.parametrize("flags", ["--workers=3", "--worker-class=gthread --threads=4", "--worker-class=gevent"])
+def test_gunicorn(client, start, flags):
+    bind = f"--bind=127.0.0.1:{(port := free_port())}"
+    process = start(sys.executable, "-m", "gunicorn", "--preload", bind, *flags.split(), "shop")
+    check_web_server(client, process, port)
+    stop(client, process)
+
+
+@pytest.mark.skipif(not UWSGI, reason="TENURE_UWSGI is not set")
+@pytest.mark.parametrize("flags", ["--processes=3", "--threads=4"])
+def test_uwsgi(client, start, flags):
+    bind = f"--http-socket=127.0.0.1:{(port := free_port())}"
+    process = start(UWSGI, "--master", "--die-on-term", "--need-app", bind, flags, "--module=shop", PARENT_TTL="6")
+    check_web_server(client, process, port)
+    # The master's own thread keeps renewing. But uWSGI runs no exit handlers there, so its lock must expire.
+    remaining = [math.inf]
+
+    def is_renewed():
+        remaining.append(client.leases(resource="parent")[0].remaining)
+        return remaining[-1] > remaining[-2] + 0.5
+
+    until(is_renewed)
+    stop(client, process)
+
+
+# The pool with gevent has only the hard limit, which raises an exception in the task.
+@pytest.mark.parametrize(
+    ("pool", "limit", "error"),
+    [("prefork", "soft_time_limit", b"SoftTimeLimitExceeded"), ("gevent", "time_limit", b"Timeout")],
+)
+def test_celery(client, start, pool, limit, error):
+    flags = [f"--pool={pool}", "--concurrency=2", "--without-gossip", "--without-mingle", "--without-heartbeat"]
+    with client.lock("busy", ttl=PATIENCE):
+        process = start(sys.executable, "-m", "celery", "--app=tasks", "worker", *flags, LIMIT=limit)
+        process.wait_for("the time limits", lambda: len(client.get_prefix("overruns/")) == 2)
+        assert [overrun.value for overrun in client.get_prefix("overruns/")] == [error, error]
+        until(lambda: len(client.get_prefix("busy/")) == 1 and not client.leader("free"))
+    until(lambda: client.get("count").version == 12)
+    check_orders(client, forks=pool == "prefork")
+    stop(client, process)
+
+
+def test_locust(client, start):
+    port = free_port()
+    flags = ["--master-bind-host=127.0.0.1", f"--master-bind-port={port}", f"--master-port={port}", "--processes=2"]
+    load = ["--headless", "--only-summary", "--users=6", "--spawn-rate=100"]
+    process = start(sys.executable, "-m", "locust", "-f", DEPLOYED / "locustfile.py", *flags, *load)
+    process.wait_for("orders", lambda: len(client.get_prefix("workers/")) == 2 and client.get("count").version >= 30)
+    check_orders(client, forks=True)
+    stop(client, process)
+
+
+def test_frozen_time_stops_neither_renewals_nor_timeouts(client, server):
+    code = """
+import sys, freezegun, tenure
+client = tenure.Client(sys.argv[1], timeout=60)
+with client.session(ttl=2) as session, client.lock("orders", ttl=60), freezegun.freeze_time("2024-01-01") as time:
+    time.tick(3600)
+    try:
+        client.lock("orders", timeout=2.2)
+    except tenure.LockTimeout:
+        print(session.loss)
+"""
+    assert python(code, *server.addresses) == "None\n"
+
+
+def test_child_processes_run_silently_and_leave_the_lock_alone(client, server):
+    code = """
+import os, subprocess, sys, tenure
+with tenure.Client(sys.argv[1], timeout=60).lock("build", ttl=60) as lock:
+    for n in range(100):
+        subprocess.run([sys.argv[2]], preexec_fn=os.setsid if n % 2 else None, check=True)
+        lock.put("built", str(n))
+"""
+    python(code, *server.addresses, shutil.which("true"))
+    assert client.get("built").value == b"99"

@@ -1,0 +1,79 @@
+"""The fixtures for users, in runs of pytest outside this package."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+from conftest import BIN, PACKAGE, PATIENCE, until
+
+from tenure import pytest_plugin
+
+TESTS = """
+import asyncio, pytest, tenure
+
+@pytest.mark.parametrize("n", range(4))
+def test_each_test_starts_clean(tenure_client, tenure_aio_client, n):
+    assert tenure_client.get_prefix("") == tenure_client.leases() == []
+    tenure_client.put("expiring", "a", ttl=600)
+    with tenure.Client(timeout=60) as default:
+        default.put("plain", "b")
+    assert len(asyncio.run(tenure_aio_client.get_prefix(""))) == 2
+"""
+
+
+def run(folder, code, *flags, **env):
+    (folder / "test_user.py").write_text(code)
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-Werror",
+        "-p",
+        "tenure.pytest_plugin",
+        f"--basetemp={folder}/tmp",
+        *flags,
+    ]
+    env = {
+        **os.environ,
+        "PYTHONPATH": str(PACKAGE / "src"),
+        "TENURE_BIN": BIN,
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        **env,
+    }
+    return subprocess.run(command, env=env, cwd=folder, capture_output=True, text=True, timeout=PATIENCE)
+
+
+def servers(folder):
+    processes = subprocess.run(["ps", "-Awwo", "args"], capture_output=True, text=True, check=True).stdout
+    return [line for line in processes.splitlines() if f"--data-dir={folder}" in line]
+
+
+def test_workers_of_xdist_have_servers_of_their_own(tmp_path):
+    (tmp_path / "tenure").symlink_to(BIN)
+    done = run(
+        tmp_path, TESTS, "-pxdist.plugin", "-n2", TENURE_BIN="", PATH=str(tmp_path), TENURE_LISTEN_CLIENT_URLS="ignored"
+    )
+    assert "4 passed" in done.stdout, done.stdout
+    assert len({log.resolve() for log in tmp_path.glob("tmp/*/tenure0/log")}) == 2 and not servers(tmp_path)
+
+
+def test_the_server_ends_if_pytest_is_killed(tmp_path):
+    code = "import os\ndef test_kill(tenure_client):\n    os.kill(os.getpid(), 9)"
+    assert run(tmp_path, code).returncode == -9 and (tmp_path / "tmp/tenure0/log").exists()
+    until(lambda: not servers(tmp_path))
+
+
+def test_a_missing_or_failing_program_is_explained(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    for name, words in ("", "`tenure` is not on the PATH"), ("/missing", "TENURE_BIN is '/missing'"):
+        monkeypatch.setenv("TENURE_BIN", name)
+        with pytest.raises(pytest.fail.Exception, match=words):
+            pytest_plugin._program()
+    (failing := tmp_path / "failing").write_text("#!/bin/sh\necho no disk")
+    failing.chmod(0o755)
+    with (
+        pytest.raises(pytest.fail.Exception, match="did not start:\nno disk"),
+        pytest_plugin._run(str(failing), tmp_path),
+    ):
+        pass

@@ -1,0 +1,164 @@
+"""Web sessions, checked against the `tenure` program."""
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import PATIENCE, until
+
+import tenure
+from tenure._core import Core
+from tenure._wire import leases as wire
+from tenure.web_sessions import AsyncWebSessions, DamagedSession, WebSessions
+
+
+@pytest.fixture
+def sessions(client):
+    return WebSessions(client)
+
+
+def lease_of(client, session):
+    (lease,) = client._core.runner.block(client._core.list_leases(wire.ListRequest(ids=[session.lease])))
+    return lease
+
+
+def test_sessions_are_shared_with_the_program(sessions, server):
+    token, session = sessions.create("a/b%日本", {"cart": ["tea"]}, idle=600, lifetime=3600)
+    theirs = json.loads(server.cli("-ojson", "session", "get", token).stdout)
+    assert (theirs["id"], theirs["user"], theirs["data"]) == (session.id, "a/b%日本", {"cart": ["tea"]})
+    assert session.id in server.cli("session", "ls", "a/b%日本").stdout and sessions.of_user("a") == []
+
+    other = server.cli("session", "create", "a/b%日本", "--idle=10m").stdout.strip()
+    assert sessions.get(other).idle == 600
+    assert sessions.of_user("a/b%日本") == sorted([session, sessions.get(other)], key=lambda one: one.id)
+    assert sessions.end_all("a/b%日本") == 2
+    assert server.cli("session", "get", other, check=False).returncode != 0 and sessions.get(token) is None
+
+
+def test_only_a_token_finds_a_session(client, sessions):
+    token, session = sessions.create("alice")
+    for text in session.id, "", token + "\n", token[:-1] + chr(ord(token[-1]) + 1), "é" * 22:
+        assert sessions.get(text) is None
+    assert token not in str(client.get_prefix(""))
+
+
+def test_merging_and_concurrent_changes_lose_nothing(sessions):
+    token, session = sessions.create(data={"a": 1, "b": {"c": 2, "d": 3}, "e": "f", "one": 1})
+    merged = sessions.merge(session, {"a": None, "b": {"c": None, "x": [1]}, "e": {"g": None}, "one": True})
+    assert merged.data == {"b": {"d": 3, "x": [1]}, "e": {}, "one": 1} and sessions.get(token).data["one"] is True
+
+    def count(content):
+        content.data["n"] = content.data.get("n", 0) + 1
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda _: sessions.change(session, count), range(20)))
+    assert sessions.get(token).data["n"] == 20
+
+
+def test_signing_in_and_out(client, sessions):
+    planted, session = sessions.create()
+    token, session = sessions.rotate(session)
+    for user in "bob", "alice":
+        session = sessions.change(session, lambda content, user=user: setattr(content, "user", user))
+    assert sessions.get(planted) is None and sessions.of_user("bob") == []
+    assert sessions.of_user("alice") == [sessions.get(token)] == [session]
+    assert sessions.end(session) and not sessions.end(session)
+    assert sessions.rotate(session) is sessions.merge(session, {"a": 1}) is sessions.change(session, print) is None
+    assert client.get_prefix("") == []
+
+
+def test_a_session_that_ends_during_a_change_stays_ended(client, sessions):
+    _, session = sessions.create("alice")
+    assert sessions.change(session, lambda content: content.data.update(ended=sessions.end(session))) is None
+    assert client.get_prefix("") == []
+
+
+def test_another_idle_timeout_keeps_the_lifetime_and_the_notes_of_rust(client, sessions):
+    _, old = sessions.create("alice", idle=600, lifetime=3600)
+    key = f"/sessions/{old.id}"
+    client.put(key, json.dumps(json.loads(client.get(key).value) | {"tower": {"a": 1}}), lease=old.lease)
+    longer = sessions.change(old, lambda content: setattr(content, "idle", 900))
+    assert (longer.lease, lease_of(client, longer).ttl_ms) == (old.lease, 900_000)
+    shorter = sessions.change(old, lambda content: setattr(content, "idle", 300))
+    lease = lease_of(client, shorter)
+    assert (lease.ttl_ms, lease.key_count) == (300_000, 2) and 3_000_000 < lease.lifetime_ms <= 3_600_000
+    assert json.loads(client.get(key).value)["tower"] == {"a": 1}
+
+
+def test_touches_keep_a_session_alive(sessions):
+    token, session = sessions.create(idle=3)
+    untouched, _ = sessions.create(idle=3.5)
+    until(lambda: sessions.touch(session) or not sessions.get(untouched))
+    assert sessions.get(token)
+
+
+def test_only_the_first_touch_of_an_unknown_session_is_sent_at_once(client, sessions, monkeypatch):
+    renewals, renew = [], Core.renew_unheld
+    monkeypatch.setattr(Core, "renew_unheld", lambda *arguments: renewals.append(arguments) or renew(*arguments))
+    _, session = WebSessions(client).create()
+    for _ in range(100):
+        sessions.touch(session)
+    assert len(renewals) == 1
+
+
+def test_a_user_can_have_many_sessions(client, sessions):
+    for _ in range(130):
+        sessions.create("alice")
+    assert len(sessions.of_user("alice")) == sessions.end_all("alice") == 130 and client.get_prefix("") == []
+
+
+def nested(depth):
+    return {"a": nested(depth - 1)} if depth else 1
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"user": "é" * 129}, "258 bytes"),
+        ({"user": 7}, "must be a str"),
+        ({"user": "\ud800"}, "JSON"),
+        ({"data": {"a": "x" * 65536}}, "limit is 65536"),
+        ({"data": {"a": {1}}}, "JSON"),
+        ({"data": {"a": float("nan")}}, "JSON"),
+        ({"data": nested(127)}, "nested too deeply"),
+        ({"idle": 0.5}, "idle timeout"),
+        ({"lifetime": 0}, "lifetime"),
+    ],
+)
+def test_bad_arguments(client, sessions, options, words):
+    with pytest.raises(tenure.InvalidArgument, match=words):
+        sessions.create(**options)
+    assert client.get_prefix("") == []
+
+
+def test_rust_reads_the_deepest_data(sessions, server):
+    server.cli("session", "get", sessions.create(data=nested(126))[1].id)
+
+
+def test_a_damaged_session_is_reported_and_can_be_ended(client, sessions):
+    token, session = sessions.create()
+    client.put(f"/sessions/{session.id}", '{"user": 1}', lease=session.lease)
+    with pytest.raises(DamagedSession, match="`user`"):
+        sessions.get(token)
+    with pytest.raises(tenure.InvalidArgument, match="call `get` first"):
+        sessions.end(token)
+    assert sessions.end(session)
+
+
+def test_asyncio(client, server):
+    async def main():
+        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as client:
+            sessions = AsyncWebSessions(client)
+            _, session = await sessions.create("alice")
+            await sessions.touch(session)
+            await asyncio.gather(
+                sessions.merge(session, {"a": 1}), sessions.change(session, lambda c: c.data.update(b=2))
+            )
+            with pytest.raises(tenure.InvalidArgument, match="plain function"):
+                await sessions.change(session, asyncio.sleep)
+            token, session = await sessions.rotate(session)
+            assert await sessions.of_user("alice") == [await sessions.get(token)] and session.data == {"a": 1, "b": 2}
+            assert await sessions.end(session) and await sessions.end_all("alice") == 0
+
+    asyncio.run(main())
