@@ -91,7 +91,7 @@ def server(tmp_path_factory):
 
 @pytest.fixture
 def client(server, caplog, monkeypatch):
-    monkeypatch.setattr("tenure._locks.COURTESY", PATIENCE)
+    monkeypatch.setattr("tenure._locks.taking.COURTESY", PATIENCE)
     with server.client() as client:
         client.delete("", prefix=True)
         yield client

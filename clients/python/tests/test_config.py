@@ -13,8 +13,8 @@ from tenure import Put, config
 
 @pytest.fixture(autouse=True)
 def quick_checks(monkeypatch):
-    monkeypatch.setattr("tenure._following.CHECK_PAUSE", 0.1)
-    monkeypatch.setattr("tenure._following._RETRY_PAUSE", 0.05)
+    monkeypatch.setattr("tenure._recipes.following.CHECK_PAUSE", 0.1)
+    monkeypatch.setattr("tenure._recipes.following._RETRY_PAUSE", 0.05)
 
 
 def publish(client, **sets):

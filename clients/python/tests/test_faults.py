@@ -11,8 +11,8 @@ from ports import free_address
 
 import tenure
 from tenure import Cause, State
-from tenure._claim import Claim
-from tenure._member import Member
+from tenure._locks.claim import Claim
+from tenure._net.member import Member
 
 
 def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):

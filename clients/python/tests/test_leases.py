@@ -7,8 +7,8 @@ from conftest import until
 
 import tenure
 from tenure import Cause, Compare, LeaseSpec, Loss, Put, State
-from tenure._lease import Adaptation
-from tenure._reasons import of_refusal
+from tenure._leases.lease import Adaptation
+from tenure._net.reasons import of_refusal
 from tenure._wire.leases import Refusal
 
 
@@ -161,7 +161,7 @@ def test_leases_are_listed_and_watched(client):
 
 @pytest.mark.parametrize("watches_max", [0, 1000])
 def test_a_child_without_a_ttl_learns_of_its_loss_and_is_removed(client, server, monkeypatch, watches_max):
-    monkeypatch.setattr("tenure._sentry.WATCHES_MAX", watches_max)
+    monkeypatch.setattr("tenure._leases.sentry.WATCHES_MAX", watches_max)
     parent = client.session(600)
     broken, revoked, kept = client.grant_many(
         [LeaseSpec(None, parent=parent, resource="r", keys={"k": ""}), *[LeaseSpec(None, parent=parent)] * 2]

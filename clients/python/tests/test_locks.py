@@ -96,7 +96,7 @@ def test_the_loss_has_the_reason_of_a_break(client, server, name):
 
 
 def test_the_cluster_refuses_the_writes_of_a_holder_that_has_not_heard_of_its_loss(client, monkeypatch):
-    monkeypatch.setattr("tenure._claim.Claim._watch_key", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr("tenure._locks.claim.Claim._watch_key", lambda *_: asyncio.sleep(0))
     lock = client.session(60).lock("a")
     assert not lock.txn(when=[tenure.Compare.version("k", ">", 0)]).succeeded
     client.delete(lock.key)

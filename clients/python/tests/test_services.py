@@ -14,8 +14,8 @@ from tenure.services import Instance, Level, State, Status
 
 @pytest.fixture(autouse=True)
 def quick_checks(monkeypatch):
-    monkeypatch.setattr("tenure._following.CHECK_PAUSE", 0.1)
-    monkeypatch.setattr("tenure._registrar.CHECK_PAUSE", 0.1)
+    monkeypatch.setattr("tenure._recipes.following.CHECK_PAUSE", 0.1)
+    monkeypatch.setattr("tenure._recipes.registrar.CHECK_PAUSE", 0.1)
 
 
 def listed(server, name="web"):

@@ -1,12 +1,12 @@
 """Sessions, locks, elections and caches on a Tenure cluster: `Client` for threads, and `aio.Client` for asyncio."""
 
-from . import aio
-from ._hold import State
+from . import aio, config, services, web_sessions
 from ._kv import Compare, Delete, Get, KeyValue, Operation, Put, TxnResult
-from ._lease_table import ClaimInfo, LeaseChanges, LeaseInfo, LeaseState
-from ._spec import LeaseSpec
+from ._leases.hold import State
+from ._leases.spec import LeaseSpec
+from ._leases.table import ClaimInfo, LeaseChanges, LeaseInfo, LeaseState
+from ._net.tls import Tls
 from ._threads import Cache, Client, Leadership, LeaseWatch, Lock, Session, Watch
-from ._tls import Tls
 from ._watch import Event
 from .errors import (
     Cause,
@@ -71,4 +71,7 @@ __all__ = [
     "Unavailable",
     "Watch",
     "aio",
+    "config",
+    "services",
+    "web_sessions",
 ]

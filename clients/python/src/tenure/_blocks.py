@@ -11,11 +11,11 @@ import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ._claim import timeout_at
-from ._clock import now
 from ._core import Core
 from ._interrupts import Guard, caller
-from ._locks import Entry
+from ._locks.claim import timeout_at
+from ._locks.taking import Entry
+from ._runtime.clock import now
 
 
 @dataclass(frozen=True)

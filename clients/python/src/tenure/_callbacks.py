@@ -6,10 +6,10 @@ import inspect
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from . import _host as host
-from ._hold import Hold, State
-from ._log import LOGGER
-from ._runner import within
+from ._leases.hold import Hold, State
+from ._runtime import host
+from ._runtime.log import LOGGER
+from ._runtime.runner import within
 from .errors import Cause, Loss
 
 Launch = Callable[[host.Action], object]

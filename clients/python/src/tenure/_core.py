@@ -9,21 +9,21 @@ from dataclasses import dataclass, field
 
 from . import _arguments as arguments
 from . import _kv as kv
-from . import _locks, _spec
 from ._arguments import Text
-from ._cache import Mirror
-from ._cluster import TXN, Cluster
-from ._endpoint import Endpoint
-from ._lease import Lease
-from ._lease_table import list_all
-from ._leases import Leases, Wish
-from ._lines import Lines
-from ._locks import Locks
-from ._member import Member
-from ._runner import Runner
-from ._spec import HasLease, LeaseSpec
-from ._strict import Right
-from ._supervisor import Supervisor
+from ._caches.mirror import Mirror
+from ._caches.strict import Right
+from ._leases.grants import Leases, Wish
+from ._leases.lease import Lease
+from ._leases.spec import TTL_MIN, HasLease, LeaseSpec, adaptation, new_lease
+from ._leases.table import list_all
+from ._locks import taking
+from ._locks.taking import Locks
+from ._net.cluster import TXN, Cluster
+from ._net.endpoint import Endpoint
+from ._net.lines import Lines
+from ._net.member import Member
+from ._net.supervisor import Supervisor
+from ._runtime.runner import Runner
 from ._watch import Watches
 from ._wire import etcd
 from ._wire import leases as wire
@@ -52,7 +52,7 @@ class Core:
 
     def close(self) -> None:
         """Revokes all sessions, and ends the thread."""
-        self.runner.stop(lambda: self.leases.close(_locks.COURTESY), self.cluster.close)
+        self.runner.stop(lambda: self.leases.close(taking.COURTESY), self.cluster.close)
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         response = await self._send(request)
@@ -79,12 +79,12 @@ class Core:
             return (await self.txn(kv.txn([], [kv.Put(key, value, lease=lease)]))).revision
         if lease:
             raise InvalidArgument("a key has either a lease or a ttl. Pass only one of both.")
-        new = _spec.new_lease(LeaseSpec(ttl, keys={arguments.key(key): value}), self.holder)
+        new = new_lease(LeaseSpec(ttl, keys={arguments.key(key): value}), self.holder)
         return (await self.leases.grant_unheld(new))[1]
 
     def wish(self, spec: LeaseSpec) -> Wish:
-        new = _spec.new_lease(spec, self.holder)
-        return Wish(new, None if spec.parent is None else self.lease_of(spec.parent), _spec.adaptation(spec))
+        new = new_lease(spec, self.holder)
+        return Wish(new, None if spec.parent is None else self.lease_of(spec.parent), adaptation(spec))
 
     def wishes(self, spec: LeaseSpec) -> Callable[[], Wish]:
         """For work that may need several leases, one after another. It checks the arguments at once."""
@@ -106,7 +106,7 @@ class Core:
         return await self.leases.hold(self.wish(spec))
 
     async def set_ttl(self, lease: Lease, ttl: float) -> None:
-        ttl_ms = arguments.milliseconds("ttl", ttl, _spec.TTL_MIN)
+        ttl_ms = arguments.milliseconds("ttl", ttl, TTL_MIN)
         _check_has_ttl(lease)
         lease.check()
         await self.leases.renewer.renew_now(lease, ttl_ms)

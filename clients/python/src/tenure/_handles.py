@@ -8,19 +8,19 @@ from typing import NamedTuple, Protocol, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks as callbacks
-from . import _endpoint as endpoint
 from ._arguments import Text
 from ._blocks import Blocks
-from ._cache import Mirror
-from ._clock import now
+from ._caches.fill import Filler
+from ._caches.mirror import Mirror
 from ._core import Core, Settings
-from ._fill import Filler
-from ._hold import Hold, State
 from ._interrupts import Statement
-from ._lease import Lease
-from ._locks import Entry
-from ._runner import Runner, Work, closed, within
-from ._tls import Tls
+from ._leases.hold import Hold, State
+from ._leases.lease import Lease
+from ._locks.taking import Entry
+from ._net import endpoint
+from ._net.tls import Tls
+from ._runtime.clock import now
+from ._runtime.runner import Runner, Work, closed, within
 from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss
 
 _T = TypeVar("_T")

@@ -7,23 +7,26 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Generic, ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _grace, _lease_table, _queue, _watch
+from . import _callbacks, _watch
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, Place
-from ._cache import Mirror
+from ._caches.fill import Mark
+from ._caches.mirror import Mirror
 from ._core import Core
-from ._fill import Mark
 from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, Source
 from ._interrupts import Exit, Guard, Statement, is_for_with
 from ._kv import Compare, KeyValue, Operation, TxnResult
-from ._lease import Lease
-from ._lease_table import LeaseChanges, LeaseInfo
-from ._locks import Entry
-from ._log import LOGGER
-from ._queue import Request
-from ._runner import Runner, Undo, Work
-from ._spec import TTL_MIN, LeaseSpec
+from ._leases import grace
+from ._leases import table as lease_table
+from ._leases.lease import Lease
+from ._leases.spec import TTL_MIN, LeaseSpec
+from ._leases.table import LeaseChanges, LeaseInfo
+from ._locks import queue
+from ._locks.queue import Request
+from ._locks.taking import Entry
+from ._runtime.log import LOGGER
+from ._runtime.runner import Runner, Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
 _T = TypeVar("_T")
@@ -226,7 +229,7 @@ class Session(SessionBase, _Waits):
 
         Its keys are still there, but its locks and its resource stay lost. Raises `LeaseLost` if the lease has ended.
         """
-        return _open(self._core, _grace.recover(self._core.leases, self._lease), self._core.end, Session)
+        return _open(self._core, grace.recover(self._core.leases, self._lease), self._core.end, Session)
 
     def detach(self) -> int:
         """Stops the renewals, and returns the ID. The lease and its keys outlive the program, and expire after the TTL."""
@@ -402,12 +405,12 @@ class Client(ClientBase, _Closing):
 
         `resource` lists the queue of a lock in order, and `parent` the tree below a lease. `keys` adds their keys.
         """
-        request = _lease_table.list_request(ids, holder, resource, key_prefix, parent, ended, keys)
-        return list(map(_lease_table.info, self._runner.block(self._core.list_leases(request))))
+        request = lease_table.list_request(ids, holder, resource, key_prefix, parent, ended, keys)
+        return list(map(lease_table.info, self._runner.block(self._core.list_leases(request))))
 
     def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> LeaseWatch:
         """Reports leases that are granted, get their resource, are late or end after this call."""
-        watch = _lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
+        watch = lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
         return self._runner.open(watch.open(), type(watch).close, functools.partial(LeaseWatch, self._runner))
 
     def lock(
@@ -493,7 +496,7 @@ class Client(ClientBase, _Closing):
 
     def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""
-        return self._runner.block(_queue.leader(self._core.cluster, arguments.name(name)))[0]
+        return self._runner.block(queue.leader(self._core.cluster, arguments.name(name)))[0]
 
     def observe(self, name: Text) -> Iterator[KeyValue | None]:
         """Yields the current leader or None, and then each change. It may skip states that last only a moment."""
@@ -501,7 +504,7 @@ class Client(ClientBase, _Closing):
         while True:
             yield leader
             try:
-                leader = self._runner.block(_queue.next_leader(self._core.watches, arguments.name(name), leader))
+                leader = self._runner.block(queue.next_leader(self._core.watches, arguments.name(name), leader))
             except Closed:
                 return
 

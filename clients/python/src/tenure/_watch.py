@@ -6,14 +6,14 @@ from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 
-from ._clock import now
-from ._cluster import PAUSE
-from ._http2 import Code, Status
 from ._kv import KeyValue, key_value
-from ._member import Stream
-from ._reasons import StaleLogin
-from ._runner import Shared
-from ._supervisor import Supervisor
+from ._net.cluster import PAUSE
+from ._net.http2 import Code, Status
+from ._net.member import Stream
+from ._net.reasons import StaleLogin
+from ._net.supervisor import Supervisor
+from ._runtime.clock import now
+from ._runtime.runner import Shared
 from ._wire import etcd
 from .errors import Closed, Compacted, TenureError, Unavailable
 

@@ -13,21 +13,24 @@ from types import TracebackType
 from typing import Any, Generic, ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _grace, _lease_table, _queue, _watch
+from . import _callbacks, _watch
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, Place
-from ._cache import Mirror
+from ._caches.mirror import Mirror
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, Source
 from ._interrupts import Statement
 from ._kv import Compare, KeyValue, Operation, TxnResult
-from ._lease_table import LeaseChanges, LeaseInfo
-from ._locks import Entry
-from ._log import LOGGER
-from ._queue import Request
-from ._runner import Runner, Undo, Work
-from ._spec import TTL_MIN, LeaseSpec
+from ._leases import grace
+from ._leases import table as lease_table
+from ._leases.spec import TTL_MIN, LeaseSpec
+from ._leases.table import LeaseChanges, LeaseInfo
+from ._locks import queue
+from ._locks.queue import Request
+from ._locks.taking import Entry
+from ._runtime.log import LOGGER
+from ._runtime.runner import Runner, Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
 __all__ = ["Cache", "Client", "Leadership", "LeaseWatch", "Lock", "Opening", "Session", "Watch"]
@@ -252,7 +255,7 @@ class Session(SessionBase, _Waits):
 
     def recover(self) -> "Opening[Session]":
         """Waits until the session is lost, and gets its lease back in the grace period. Its locks stay lost."""
-        core, start = self._core, functools.partial(_grace.recover, self._core.leases, self._lease)
+        core, start = self._core, functools.partial(grace.recover, self._core.leases, self._lease)
         return _open(self._runner, start, core.end, functools.partial(Session, core), repeats=False)
 
     async def detach(self) -> int:
@@ -404,12 +407,12 @@ class Client(ClientBase, _Closing):
         keys: bool = False,
     ) -> list[LeaseInfo]:
         """The live leases of all holders that meet all conditions, or those that have `ended` recently."""
-        request = _lease_table.list_request(ids, holder, resource, key_prefix, parent, ended, keys)
-        return list(map(_lease_table.info, await self._runner.wait(self._core.list_leases(request))))
+        request = lease_table.list_request(ids, holder, resource, key_prefix, parent, ended, keys)
+        return list(map(lease_table.info, await self._runner.wait(self._core.list_leases(request))))
 
     def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> Opening[LeaseWatch]:
         """Reports leases that are granted, get their resource, are late or end after it has opened."""
-        watch = _lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
+        watch = lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
         wrap = functools.partial(LeaseWatch, self._runner)
         return _open(self._runner, watch.open, type(watch).close, wrap, repeats=False)
 
@@ -491,7 +494,7 @@ class Client(ClientBase, _Closing):
 
     async def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""
-        return (await self._runner.wait(_queue.leader(self._core.cluster, arguments.name(name))))[0]
+        return (await self._runner.wait(queue.leader(self._core.cluster, arguments.name(name))))[0]
 
     async def observe(self, name: Text) -> AsyncIterator[KeyValue | None]:
         """Yields the current leader or None, and then each change. It may skip states that last only a moment."""
@@ -499,7 +502,7 @@ class Client(ClientBase, _Closing):
         while True:
             yield leader
             try:
-                leader = await self._runner.wait(_queue.next_leader(self._core.watches, arguments.name(name), leader))
+                leader = await self._runner.wait(queue.next_leader(self._core.watches, arguments.name(name), leader))
             except Closed:
                 return
 

@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from . import _json
-from . import _web_format as web
 from ._handles import ClientBase
-from ._log import log
-from ._web_format import Content, WebSession
-from ._web_store import Store, Stores, lifetime_ms
+from ._recipes import documents
+from ._recipes import web_format as web
+from ._recipes.web_format import Content, WebSession
+from ._recipes.web_store import Store, Stores, lifetime_ms
+from ._runtime.log import log
 from .errors import Closed, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, Unavailable
 
 __all__ = ["Cookie", "Session", "SessionMiddleware"]
@@ -167,7 +167,7 @@ class SessionMiddleware:
         if old is None or session._is_cleared:
             return await self._stores.wait(lambda store: self._replace(store, old, wanted)) if old or data else None
         token = web.new_token() if session._needs_token or wanted.user != web.user_in(old.data, self._user_in) else None
-        if token is None and _json.is_same(old.data, wanted.data):
+        if token is None and documents.is_same(old.data, wanted.data):
             return None
 
         def change(content: Content) -> None:

@@ -10,13 +10,13 @@ import os
 from pathlib import Path
 from typing import overload
 
-from . import _config_reader as reader
 from . import aio
-from ._config_reader import Config, ConfigError, ConfigFeed, SetNotFound
 from ._core import Core
-from ._following import AsyncFollowing, Following, open_feed
-from ._recipe_arguments import check_client, check_name
-from ._runner import Work
+from ._recipes import config_reader as reader
+from ._recipes.config_reader import Config, ConfigError, ConfigFeed, SetNotFound
+from ._recipes.following import AsyncFollowing, Following, open_feed
+from ._recipes.names import check_client, check_name
+from ._runtime.runner import Work
 from ._threads import Client
 from .errors import InvalidArgument
 

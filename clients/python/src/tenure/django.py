@@ -19,12 +19,13 @@ from django.contrib.sessions.backends.base import CreateError, SessionBase, Upda
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
-from . import Client, _json
-from . import _web_format as web
+from . import Client
 from ._handles import ClientBase
-from ._runner import Work
-from ._web_format import Content, Stored
-from ._web_store import Store, Stores, lifetime_ms
+from ._recipes import documents
+from ._recipes import web_format as web
+from ._recipes.web_format import Content, Stored
+from ._recipes.web_store import Store, Stores, lifetime_ms
+from ._runtime.runner import Work
 from .web_sessions import WebSessions
 
 __all__ = ["SessionStore", "web_sessions"]
@@ -129,7 +130,7 @@ class SessionStore(SessionBase):
     def _content(self) -> Content:
         encoded = self.serializer().dumps(getattr(self, "_session_cache", {}))
         try:
-            data = _json.decode_object(encoded)
+            data = documents.decode_object(encoded)
         except ValueError as error:
             raise ImproperlyConfigured(f"SESSION_SERIALIZER must write a JSON object for Tenure: {error}") from None
         return web.checked(Content(web.user_in(data, _USER), data, max(self._age(data), web.SECONDS_MIN)))

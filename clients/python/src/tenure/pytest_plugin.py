@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from . import Client, aio
-from ._clock import now
 from ._core import Core
+from ._runtime.clock import now
 from ._wire import leases as wire
 
 __all__ = ["Server", "tenure_aio_client", "tenure_client", "tenure_server"]

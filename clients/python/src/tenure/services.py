@@ -14,14 +14,15 @@ from collections.abc import Mapping, Sequence
 from typing import Self, TypedDict, Unpack, overload
 
 from . import _arguments as arguments
-from . import _instances, aio
-from ._following import AsyncFollowing, Following, open_feed
-from ._instances import Instance, State
-from ._listing import Listing
-from ._recipe_arguments import check_client, check_name
-from ._registrar import Level, Registrar, Status
-from ._runner import Work
-from ._spec import LeaseSpec
+from . import aio
+from ._leases.spec import LeaseSpec
+from ._recipes import instances as _instances
+from ._recipes.following import AsyncFollowing, Following, open_feed
+from ._recipes.instances import Instance, State
+from ._recipes.listing import Listing
+from ._recipes.names import check_client, check_name
+from ._recipes.registrar import Level, Registrar, Status
+from ._runtime.runner import Work
 from ._threads import Client
 from .errors import Closed, InvalidArgument, TenureError
 

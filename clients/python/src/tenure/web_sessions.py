@@ -14,11 +14,11 @@ libraries use the same sessions. For frameworks, see `tenure.django` and `tenure
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from . import _web_format as web
 from ._handles import ClientBase
-from ._runner import Work
-from ._web_format import Content, DamagedSession, Stored, WebSession
-from ._web_store import Store, Stores, lifetime_ms
+from ._recipes import web_format as web
+from ._recipes.web_format import Content, DamagedSession, Stored, WebSession
+from ._recipes.web_store import Store, Stores, lifetime_ms
+from ._runtime.runner import Work
 from .errors import InvalidArgument
 
 __all__ = ["AsyncWebSessions", "Content", "DamagedSession", "WebSession", "WebSessions"]

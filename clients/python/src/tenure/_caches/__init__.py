@@ -1,0 +1,1 @@
+"""Caches of a prefix: ordinary ones, strict ones, and computed values."""

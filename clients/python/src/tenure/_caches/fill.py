@@ -1,0 +1,92 @@
+"""Values that one caller in the cluster computes for all.
+
+That caller first writes a mark to the key, on a lease that ends with the caller. The result replaces the mark only if
+the key has not changed since. So deleting the key also discards a result that is being computed.
+"""
+
+import asyncio
+import contextlib
+import weakref
+from dataclasses import dataclass
+
+from .. import _arguments as arguments
+from .. import _kv as kv
+from .._arguments import Text
+from .._leases.grants import Leases, Wish
+from .._leases.lease import Lease
+from .._runtime.clock import now
+from .._runtime.gate import Gate
+from .._wire import etcd
+from .._wire import leases as wire
+from ..errors import InvalidArgument
+from .mirror import FILLING, Mirror
+
+# If a caller crashes, another one computes the value after this time.
+MARK_TTL_MS = 5000
+
+
+@dataclass(frozen=True)
+class Mark:
+    key: bytes
+    revision: int
+    lease: Lease
+
+
+class Filler:
+    def __init__(self, leases: Leases, mirror: Mirror) -> None:
+        self._leases = leases
+        self._mirror = mirror
+        # The callers of this process wait for each other without asking the cluster.
+        self._gates: weakref.WeakValueDictionary[bytes, Gate] = weakref.WeakValueDictionary()
+
+    async def value_or_mark(self, key: bytes) -> bytes | Mark:
+        """With a mark, the caller must compute the value, and then `unmark`."""
+        mirror = self._mirror
+        async with self._gates.setdefault(key, Gate(1)):
+            while True:
+                if not mirror.is_fresh():
+                    await mirror.refresh()
+                if found := mirror.get(key):
+                    return found.value
+                if mirror.has(key):
+                    # If the cluster cannot be reached, the next refresh says so.
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(mirror.cluster.timeout):
+                            await mirror.changed(mirror.revision)
+                elif mark := await self._mark(key):
+                    return mark
+
+    async def _mark(self, key: bytes) -> Mark | None:
+        lease = await self._leases.hold(Wish(wire.NewLease(ttl_ms=MARK_TTL_MS, holder="cache", forget=True)))
+        mark = None
+        try:
+            when = kv.Compare.create_revision(key, "==", 0)
+            if revision := await self._write(kv.txn([when], [kv.Put(key, FILLING, lease=lease.id)])):
+                mark = Mark(key, revision, lease)
+            return mark
+        finally:
+            if not mark:
+                self._leases.give_up([lease])
+
+    async def store(self, mark: Mark, result: Text, ttl_ms: int) -> bytes | None:
+        """Returns None if the key has changed."""
+        if (value := arguments.data("a computed value", result)) == FILLING:
+            raise InvalidArgument(f"a computed value must not be {FILLING!r}")
+        lease, _ = await self._leases.grant_unheld(wire.NewLease(ttl_ms=ttl_ms, holder="cache", forget=True))
+        when = kv.Compare.mod_revision(mark.key, "==", mark.revision)
+        if await self._write(kv.txn([when], [kv.Put(mark.key, value, lease=lease)])):
+            return value
+        self._leases.revoker.release([lease], "", 0, ttl_ms / 1000)
+        return None
+
+    async def unmark(self, found: bytes | Mark) -> None:
+        """Deletes the mark, unless the result has replaced it."""
+        if isinstance(found, Mark):
+            self._leases.give_up([found.lease])
+
+    async def _write(self, request: etcd.TxnRequest) -> int:
+        """Waits until the copy has the change, or what prevented it. Returns the revision of the change, or 0."""
+        sent_at = now()
+        response = await self._mirror.cluster.write(request)
+        await self._mirror.reach(sent_at, response.header)
+        return response.header.revision if response.succeeded else 0

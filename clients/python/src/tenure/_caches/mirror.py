@@ -1,0 +1,189 @@
+"""A copy of the keys with a prefix, which a watch keeps up to date. See "Caches" in docs/reference/clients.md."""
+
+import asyncio
+import contextlib
+import math
+
+from .. import _arguments as arguments
+from .._arguments import Text
+from .._kv import KeyValue, key_value
+from .._net.cluster import PAUSE
+from .._runtime import clock
+from .._runtime.runner import Shared, first
+from .._watch import Watch, Watches
+from .._wire import etcd
+from ..errors import Closed, InvalidArgument, TenureError, Unavailable
+from .strict import Right
+
+# The value of a key that is being computed.
+FILLING = b"\0filling"
+
+
+class Mirror:
+    """Any thread may read it. Readers take no lock: each change of `_keys` is one atomic step."""
+
+    def __init__(self, watches: Watches, prefix: Text, max_age: float, right: Right | None = None) -> None:
+        self.prefix = arguments.data("a prefix", prefix)
+        self.max_age = arguments.seconds("max_age", max_age)
+        self.revision = 0
+        # When the last linearizable read was sent whose revision the copy has reached.
+        self.confirmed_at = -math.inf
+        self.is_closed = False
+        self.cluster = watches.cluster
+        self._right = right
+        self._watches = watches.apart()
+        self._span = arguments.span(self.prefix, prefix=True)
+        self._keys: dict[bytes, KeyValue | None] = {}
+        self._cluster_id = self._changed_at = 0
+        self._moved = asyncio.Event()
+        self._opening = Shared(self.cluster.runner, self._open)
+        self._task: asyncio.Task[None] | None = None
+
+    async def open(self) -> "Mirror":
+        """If it fails, it leaves nothing behind."""
+        try:
+            await self._opening.result()
+        except asyncio.CancelledError:
+            self.stop()
+            raise
+        return self
+
+    async def _open(self) -> None:
+        if self._task:
+            return
+        try:
+            if self._right:
+                await self._right.open()
+            await self._load()
+            self._check_open()
+        except BaseException:
+            if self._right:
+                self._right.release()
+            raise
+        self._task = self.cluster.runner.spawn(self._run())
+
+    def stop(self) -> list[asyncio.Future[None]]:
+        """Returns the first attempts to release the lease."""
+        self.is_closed = True
+        self._moved.set()
+        if self._task:
+            self._task.cancel()
+            self._watch.stop()
+        return self._right.release() if self._right else []
+
+    async def close(self) -> None:
+        if attempts := self.stop():
+            await asyncio.wait(attempts)
+
+    def _check_open(self) -> None:
+        if self.is_closed:
+            raise Closed("the cache is closed")
+
+    def is_fresh(self) -> bool:
+        self.cluster.runner.check()
+        self._check_open()
+        return clock.now() < (self._right.until if self._right else clock.deadline(self.confirmed_at, self.max_age))
+
+    def inside(self, key: Text) -> bytes:
+        encoded = arguments.data("a key", key)
+        if not encoded.startswith(self.prefix):
+            raise InvalidArgument(f"this cache has only keys that begin with {self.prefix!r}, not {key!r}")
+        return encoded
+
+    def get(self, key: bytes) -> KeyValue | None:
+        found = self._keys.get(key)
+        return found if found and found.value != FILLING else None
+
+    def has(self, key: bytes) -> bool:
+        """Also while it is being computed."""
+        return self._keys.get(key) is not None
+
+    def get_prefix(self, prefix: bytes) -> list[KeyValue]:
+        found = [kv for kv in self._keys.copy().values() if kv and kv.key.startswith(prefix) and kv.value != FILLING]
+        return sorted(found, key=lambda kv: kv.key)
+
+    async def changed(self, revision: int) -> None:
+        """Returns when a key may have changed after the revision."""
+        while self._changed_at <= revision:
+            self._check_open()
+            self._moved.clear()
+            await self._moved.wait()
+
+    async def refresh(self) -> None:
+        """Waits until the copy has all changes that were acknowledged before this call."""
+        if not self._task:
+            await self._opening.result()
+        await self.reach(*await self._ask())
+
+    async def _ask(self) -> tuple[float, etcd.ResponseHeader]:
+        sent_at = clock.now()
+        return sent_at, (await self.cluster.read(etcd.RangeRequest(key=self._span[0], count_only=True))).header
+
+    async def reach(self, sent_at: float, newest: etcd.ResponseHeader) -> None:
+        """Waits until the copy has got as far as the answer to a linearizable request."""
+        end = clock.now() + self.cluster.timeout
+        while self._cluster_id != newest.cluster_id or self.revision < newest.revision:
+            self._check_open()
+            if clock.now() > end:
+                raise Unavailable("the cache is too old, and its watch does not catch up. Check `tenure status`.")
+            # The server does not answer this while the watch lags behind, so it is repeated.
+            self._watch.request_progress()
+            self._moved.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PAUSE):
+                    await self._moved.wait()
+        self.confirmed_at = max(self.confirmed_at, sent_at)
+
+    async def _load(self) -> None:
+        if self._right:
+            self._right.unload()
+        sent_at = clock.now()
+        response = await self.cluster.read(etcd.RangeRequest(key=self._span[0], range_end=self._span[1]))
+        self._keys = {kv.key: key_value(kv) for kv in response.kvs}
+        self._cluster_id = response.header.cluster_id
+        self.revision = self._changed_at = response.header.revision
+        self.confirmed_at = sent_at
+        self._watch = Watch(self._watches, self._span, self.revision + 1)
+        self._moved.set()
+        if self._right:
+            self._right.loaded(self._cluster_id, self.revision)
+
+    async def _run(self) -> None:
+        while True:
+            began = clock.now()
+            with contextlib.suppress(TenureError):
+                await first(self._follow(), self._keep_fresh(), *([self._right.keep()] if self._right else []))
+            self._watch.stop()
+            while True:
+                await asyncio.sleep(began + 5 * PAUSE - clock.now())
+                began = clock.now()
+                with contextlib.suppress(TenureError):
+                    await self._load()
+                    break
+
+    async def _follow(self) -> None:
+        while True:
+            changes = {event.kv.key: None if event.deleted else event.kv for event in await self._watch.advance()}
+            # Readers must see whole revisions, so deleted keys are first only marked.
+            self._keys.update(changes)
+            for key in [key for key, kv in changes.items() if not kv]:
+                del self._keys[key]
+            self.revision = self._watch.next_revision - 1
+            if changes:
+                self._changed_at = self.revision
+            self._moved.set()
+            if self._right:
+                self._right.moved(self.revision, has_changed=bool(changes))
+
+    async def _keep_fresh(self) -> None:
+        """Asks regularly, so that readers need not wait. Ends if all keys must be read again."""
+        while True:
+            await asyncio.sleep(min(max(self.max_age / 3, 0.05), 5))
+            reached = self.revision
+            try:
+                sent_at, newest = await self._ask()
+            except Unavailable:
+                continue
+            if newest.revision < reached:  # The data was replaced by a backup.
+                return
+            await self.reach(sent_at, newest)

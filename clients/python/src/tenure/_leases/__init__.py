@@ -1,0 +1,1 @@
+"""Leases that this process holds, and the table of all leases."""

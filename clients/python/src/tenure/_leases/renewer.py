@@ -1,0 +1,170 @@
+"""Renews leases in batches. It has no task or timer for each lease, so that 10,000 leases cost little."""
+
+import asyncio
+import logging
+import random
+from collections import defaultdict
+from operator import attrgetter
+
+from .._net.cluster import PAUSE, Cluster
+from .._net.lines import Lines
+from .._runtime import clock
+from .._runtime.log import log
+from .._wire import leases as wire
+from ..errors import Cause, Loss, TenureError, Unavailable
+from .lease import LIFETIME_OVER, UNANSWERED, Lease, Terms
+
+BATCH_MAX = 10_000
+# The time between two renewals has this many slots. A lease is renewed at the start of its slot: up to 15 % early.
+SLOTS = 7
+INTERVAL_MIN = 0.01
+
+_ID, _TTL, _GRANTED_TTL = attrgetter("id"), attrgetter("ttl"), attrgetter("granted_ttl")
+_NOT_PERMITTED = Loss(Cause.REFUSED, "the user lacks the permission to renew it")
+
+
+class Renewer:
+    def __init__(self, cluster: Cluster) -> None:
+        # The leases to revoke when the client is closed.
+        self.leases: dict[int, Lease] = {}
+        self.lines = Lines(cluster, "/tenure.v1.Leases/KeepAlive", wire.KeepAliveResponse)
+        self._cluster = cluster
+        self._due: dict[float, list[Lease]] = {}
+        # Clients that start together renew at different times.
+        self._phase = random.SystemRandom().uniform(0, 3600)
+
+    def add(self, lease: Lease, sent_at: float, remaining: float) -> None:
+        self.leases[lease.id] = lease
+        self._schedule([lease], sent_at, remaining)
+
+    def forget(self, lease: Lease) -> None:
+        """A recovered lease has the ID of the lost one."""
+        if self.leases.get(lease.id) is lease:
+            del self.leases[lease.id]
+
+    async def renew_now(self, lease: Lease, ttl_ms: int = 0) -> None:
+        """An extra renewal, which can change the TTL. The regular one stays in time, because no deadline moves back."""
+        terms = lease.terms._replace(ttl_ms=ttl_ms or lease.terms.ttl_ms)
+        if ttl_ms:
+            lease.adaptation = None
+            lease.terms = terms._replace(ttl_ms=round(lease.granted_ttl * 1000))
+        if (await self._ask([lease], terms, self._cluster.timeout))[1]:
+            raise TenureError(f"{lease.name} was not renewed: {_NOT_PERMITTED.detail}")
+        lease.terms = terms
+
+    def _schedule(self, leases: list[Lease], sent_at: float, remaining: float) -> None:
+        interval = max(remaining / 3, INTERVAL_MIN)
+        # It takes 1.5 to 2.4 s to replace a leader that hangs. That should end before the lease is at risk.
+        if 2 * interval >= 1.5 and len(self._cluster.members) > 1:
+            interval = min(interval, max(2 * interval - 2.4, 0.2))
+        # Rounded, so that leases with similar times share their slots.
+        width = float(f"{3 * interval:.2g}") / 3 / SLOTS
+        due = (sent_at + interval + self._phase) // width * width - self._phase
+        if due not in self._due:
+            self._due[due] = []
+            self._cluster.runner.loop.call_at(due, self._start, due)
+        self._due[due] += leases
+
+    def _start(self, due: float) -> None:
+        # The loop may stop before a new task has started.
+        if not self._cluster.runner.is_usable:
+            return
+        groups: defaultdict[Terms, list[Lease]] = defaultdict(list)
+        for lease in sorted(self._due.pop(due), key=_ID):
+            groups[lease.terms].append(lease)
+        for leases in groups.values():
+            for at in range(0, len(leases), BATCH_MAX):
+                self._cluster.runner.spawn(self._renew(leases[at : at + BATCH_MAX]))
+
+    async def _renew(self, leases: list[Lease]) -> None:
+        began, terms, has_failed = clock.now(), leases[0].terms, False
+        while leases := self._living(leases):
+            ttl = min(map(_TTL, leases))
+            try:
+                renewed, leases = await self._ask(leases, terms, min(ttl / 2, 10))
+                for (sent_at, remaining), group in renewed.items():
+                    self._schedule(group, sent_at, remaining)
+                    self._adapt(group, clock.now() - began)
+            except TenureError as error:
+                threat = Loss(Cause.UNANSWERED if isinstance(error, Unavailable) else Cause.REFUSED, str(error))
+                for lease in leases:
+                    lease.threat = threat
+            if leases:
+                if not has_failed:
+                    log(logging.WARNING, "cannot renew %s: %s", _names(leases), leases[0].threat.detail)
+                has_failed = True
+                await asyncio.sleep(min(PAUSE, ttl / 20))
+
+    def _adapt(self, leases: list[Lease], took: float) -> None:
+        for lease in leases:
+            if lease.adaptation and (ttl := lease.adaptation.next_ttl(lease.granted_ttl, took)) != lease.granted_ttl:
+                lease.terms = lease.terms._replace(ttl_ms=round(ttl * 1000))
+                if ttl > lease.granted_ttl:
+                    self._cluster.runner.try_later(self._ask([lease], lease.terms, lease.ttl))
+
+    def _living(self, leases: list[Lease]) -> list[Lease]:
+        now, living, lost = clock.now(), [], []
+        for lease in leases:
+            # The first tests are a shortcut for the last one, which is slower.
+            if (lease.ended or lease.parent or now >= lease.deadline) and lease.loss():
+                lost.append(lease)
+            else:
+                living.append(lease)
+        self.lose([lease for lease in lost if self.leases.get(lease.id) is lease], UNANSWERED)
+        return living
+
+    def lose(self, leases: list[Lease], loss: Loss) -> None:
+        for lease in leases:
+            lease.end(loss)
+            self.forget(lease)
+        if unwanted := [lease for lease in leases if lease.ended and lease.ended.cause is not Cause.RELEASED]:
+            log(logging.WARNING, "lost %s: %s", _names(unwanted), unwanted[0].ended)
+
+    async def _ask(
+        self, leases: list[Lease], terms: Terms, limit: float
+    ) -> tuple[dict[tuple[float, float], list[Lease]], list[Lease]]:
+        """Moves the deadlines. Returns the renewed leases by the start and length of their time, and the refused ones."""
+        expected_ms = terms.ttl_ms or round(max(map(_GRANTED_TTL, leases)) * 1000)
+        request = wire.KeepAliveRequest(
+            ids=list(map(_ID, leases)), ttl_ms=terms.ttl_ms, secret=terms.secret, expected_ttl_ms=expected_ms
+        )
+        sent_at, response = await self.lines.ask(request, terms.cluster_id, min(map(_TTL, leases)), limit)
+        exceptions = {lease.id: lease for lease in response.exceptions}
+        refused_ids, refused = set(response.refused), []
+        renewed: defaultdict[float, list[Lease]] = defaultdict(list)
+        lost: defaultdict[Cause, list[Lease]] = defaultdict(list)
+        for lease in leases:
+            exception = exceptions.get(lease.id)
+            if exception is None:
+                renewed[terms.ttl_ms / 1000 or lease.granted_ttl].append(lease)
+            elif lease.id in refused_ids:
+                lease.threat = _NOT_PERMITTED
+                refused.append(lease)
+            elif exception.state == wire.STATE_UNSPECIFIED:
+                lost[Cause.ENDED].append(lease)
+            elif lease.token and exception.state == wire.PENDING and not exception.claims and not exception.hidden:
+                lost[Cause.UNCLAIMED].append(lease)
+            else:
+                renewed[exception.remaining_ms / 1000].append(lease)
+        for cause, group in lost.items():
+            self.lose(group, Loss(cause))
+        for remaining, group in renewed.items():
+            _extend(group, clock.deadline(sent_at, remaining), terms.ttl_ms, exceptions)
+        return {(sent_at, remaining): group for remaining, group in renewed.items()}, refused
+
+
+def _extend(leases: list[Lease], deadline: float, ttl_ms: int, exceptions: dict[int, wire.Lease]) -> None:
+    now = clock.now()
+    for lease in leases:
+        if now < lease.deadline < deadline:
+            lease.threat = LIFETIME_OVER if deadline >= lease.lifetime_end else UNANSWERED
+            lease.deadline = deadline
+    for lease in leases if ttl_ms or exceptions else ():
+        exception = exceptions.get(lease.id)
+        lease.note_ttl((exception.ttl_ms if exception else ttl_ms) or round(lease.granted_ttl * 1000))
+        if exception and lease.on_exception:
+            lease.on_exception(deadline, exception)
+
+
+def _names(leases: list[Lease]) -> str:
+    return leases[0].name + (f" and {len(leases) - 1} more" if len(leases) > 1 else "")

@@ -1,0 +1,71 @@
+"""The callers of one session who want the same lock.
+
+They enter the queue one after another, in the order of their calls. The session has only one key for the lock. If that
+is in use, a caller enters with the key of a child lease.
+"""
+
+import asyncio
+
+from .._net.cluster import PAUSE
+from .._runtime.gate import Gate
+from .._runtime.runner import first
+from .._watch import Watches
+from ..errors import TenureError
+from .claim import Attempt, Claim, is_open
+
+
+class Door:
+    def __init__(self, watches: Watches) -> None:
+        self.gate = Gate(1)
+        self.is_key_used = False
+        # The callers who hold the lock or wait for it.
+        self.contender_count = 0
+        self._watches = watches
+        # Unanswered attempts to create the key.
+        self._strays: list[Attempt] = []
+        self._sweeper: asyncio.Task[None] | None = None
+        self._is_sweeping = False
+
+    def take_key(self) -> bool:
+        """Returns whether the key of the session was free."""
+        if self.is_key_used or self._is_sweeping:
+            return False
+        if self._sweeper:
+            self._sweeper.cancel()
+        self.is_key_used = True
+        return True
+
+    async def return_key(self, claim: Claim) -> bool:
+        """Deletes it. Returns false if someone else has done that."""
+        await claim.entered()
+        self._strays += filter(is_open, claim.entries)
+        try:
+            return await claim.delete()
+        finally:
+            self.is_key_used = False
+            if self._strays:
+                self._sweeper = self._watches.cluster.runner.spawn(self._sweep(claim))
+                claim.lease.bind(self._sweeper)
+
+    async def _sweep(self, claim: Claim) -> None:
+        """Deletes the key whenever it appears, until no request is left that could create it."""
+        while self._strays:
+            strays = list(filter(is_open, self._strays))
+            try:
+                self._is_sweeping = True
+                try:
+                    revision = await claim.sweep()
+                finally:
+                    self._is_sweeping = False
+                # One that will never be answered stands for all.
+                self._strays = [stray for stray in strays if stray.done() and is_open(stray)][:1] or strays
+                if strays:
+                    await first(self._watches.changed([(claim.key, b"")], revision), _answered(self._strays))
+            except TenureError:
+                await asyncio.sleep(10 * PAUSE)
+
+
+async def _answered(attempts: list[Attempt]) -> None:
+    await asyncio.wait(attempts)
+    if any(map(is_open, attempts)):
+        await asyncio.Event().wait()

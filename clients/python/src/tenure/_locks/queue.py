@@ -1,0 +1,110 @@
+"""Reads the queue of a lock. See "Claims" in docs/reference/clients.md."""
+
+import contextlib
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from .. import _arguments as arguments
+from .. import _kv as kv
+from .._arguments import Text
+from .._net.cluster import TXN, Cluster
+from .._watch import Span, Watches
+from .._wire import etcd
+from ..errors import InvalidArgument, Unavailable
+
+SHARED, PERMITTED = b"\0shared", b"\0permitted"
+
+
+@dataclass(frozen=True)
+class Request:
+    """What a caller wants. `timeout` is in seconds, and can be infinite."""
+
+    name: bytes
+    value: bytes
+    permits: int
+    timeout: float
+
+    @staticmethod
+    def of(
+        name: Text, timeout: float | None, *, value: Text = b"", shared: bool = False, permits: int | None = None
+    ) -> "Request":
+        if shared and permits is not None:
+            raise InvalidArgument("a lock is either shared or has permits. Pass only one of both.")
+        count = 0 if permits is None else arguments.number("permits", permits, 1)
+        claim = SHARED if shared else PERMITTED if count else arguments.candidate(value)
+        return Request(arguments.name(name), claim, count, arguments.timeout(timeout))
+
+    @property
+    def is_exclusive(self) -> bool:
+        return self.value not in (SHARED, PERMITTED)
+
+    @property
+    def title(self) -> str:
+        return f"the lock {self.name.decode(errors='replace')!r}"
+
+
+def is_in_queue(name: bytes, claim: etcd.KeyValue) -> bool:
+    """Keys of locks with longer names are below the name too."""
+    rest = claim.key[len(name) + 1 :]
+    if re.fullmatch(rb"(read|write)/\d{19}", rest):
+        return True
+    return b"/" not in rest and b"\0" not in rest and not (claim.lease == 0 and claim.value.isdigit())
+
+
+def below(name: bytes) -> Span:
+    return arguments.span(name + b"/", prefix=True)
+
+
+def by_age(name: bytes, order: str, limit: int, before: int = 1) -> etcd.RangeRequest:
+    key, end = below(name)
+    return etcd.RangeRequest(
+        key=key, range_end=end, sort_target="CREATE", sort_order=order, limit=limit, max_create_revision=before - 1
+    )
+
+
+def key_of_chosen(name: bytes) -> bytes:
+    return name + b"\0next"
+
+
+def number(found: Sequence[etcd.KeyValue]) -> int:
+    """The number in the value of a key, or 0."""
+    return int(found[0].value) if found and found[0].value.isdigit() and len(found[0].value) < 20 else 0
+
+
+def obstacles(request: Request, ahead: Sequence[etcd.KeyValue], permits: int) -> list[bytes]:
+    """The keys of which one must change before the request is granted. `ahead` has the latest claim first."""
+    for claim in ahead:
+        if request.is_exclusive or claim.value != request.value:
+            return [claim.key]
+    return [claim.key for claim in ahead[:permits]] if request.permits and len(ahead) >= permits else []
+
+
+async def check_permits(cluster: Cluster, request: Request) -> None:
+    """The first caller stores the number in the key `NAME`, which outlives the holders."""
+    name = request.name
+    txn = kv.txn([kv.Compare.create_revision(name, "==", 0)], [kv.Put(name, str(request.permits))], [kv.Get(name)])
+    response = await cluster.call(TXN, txn, etcd.TxnResponse, cluster.for_leases)
+    if not response.succeeded and (permits := number(response.responses[0].response_range.kvs)) != request.permits:
+        found = f"has {permits} permits" if permits else "is also a key with another value"
+        raise InvalidArgument(f"{request.title} {found}, not {request.permits}. `resize` sets the number.")
+
+
+async def leader(cluster: Cluster, name: bytes) -> tuple[kv.KeyValue | None, int]:
+    """The first claim, and the revision of the read."""
+    for limit in 1, 0:
+        response = await cluster.read(by_age(name, "ASCEND", limit), cluster.for_leases)
+        first = next((kv.key_value(claim) for claim in response.kvs if is_in_queue(name, claim)), None)
+        if first or not response.kvs:
+            break
+    return first, response.header.revision
+
+
+async def next_leader(watches: Watches, name: bytes, known: kv.KeyValue | None) -> kv.KeyValue | None:
+    """Waits until the leader or its value differs from the known one."""
+    while True:
+        with contextlib.suppress(Unavailable):
+            first, revision = await leader(watches.cluster, name)
+            if first != known:
+                return first
+            await watches.changed([(first.key, b"") if first else below(name)], revision)

@@ -1,0 +1,38 @@
+"""The file with the last version of a configuration set. A slow disk must not delay the loop, so threads do the I/O."""
+
+import contextlib
+import json
+import os
+import secrets
+import time
+from pathlib import Path
+
+from .._runtime.runner import in_thread
+from . import documents
+from .config_items import Items
+
+
+async def save(file: Path, items: Items) -> None:
+    """Replaces the file atomically. Only the owner can read a new one."""
+    await in_thread(lambda: _replace(file.resolve(), json.dumps(items, indent=2, sort_keys=True).encode()))
+
+
+async def load(file: Path) -> tuple[Items, float]:
+    """The items, and their age in seconds. Raises `OSError` or `ValueError`."""
+    content, modified_at = await in_thread(lambda: (file.read_bytes(), file.stat().st_mtime))
+    return documents.decode_object(content), max(0, time.time() - modified_at)
+
+
+def _replace(file: Path, content: bytes) -> None:
+    # `tempfile` takes a lock, which may belong to gevent.
+    temporary = file.with_name(f".{file.name}.{secrets.token_hex(8)}")
+    try:
+        with open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, 0o600)) as output:
+            with contextlib.suppress(FileNotFoundError):
+                temporary.chmod(file.stat().st_mode)
+            output.write(content)
+            output.flush()
+            os.fsync(output.fileno())
+        temporary.replace(file)
+    finally:
+        temporary.unlink(missing_ok=True)

@@ -1,0 +1,237 @@
+"""Reads a configuration set with its overrides and the sets that it extends, all at one revision, and follows it."""
+
+import contextlib
+import copy
+import logging
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self, TypeVar, overload
+
+from .. import _arguments as arguments
+from .. import _kv as kv
+from .._core import Core
+from .._net.cluster import TXN
+from .._runtime.clock import now
+from .._runtime.log import log
+from .._runtime.runner import first
+from .._wire import etcd
+from ..errors import InvalidArgument, PermissionDenied, TenureError
+from . import config_file, documents
+from . import config_items as tree
+from .config_items import Items
+from .following import Feed
+
+T = TypeVar("T")
+
+# A longer chain is a mistake. Its keys must also fit into one transaction.
+_CHAIN_MAX = 32
+# Precedes the name of an item in the empty key that lets an override create this item.
+_NEW = ".new/"
+
+
+class ConfigError(TenureError):
+    """A set is damaged, the set that it extends is missing, or an item has another type than the program expects."""
+
+
+class SetNotFound(ConfigError):
+    """The configuration set does not exist."""
+
+
+class Config:
+    """One complete version of a set. `config["log.level"]` finds nested and dotted names, or raises `KeyError`."""
+
+    def __init__(self, items: Items, revision: int) -> None:
+        self._items = items
+        self._revision = revision
+
+    @property
+    def revision(self) -> int:
+        """The revision at which it was read. 0 if it comes from a file."""
+        return self._revision
+
+    def __getitem__(self, name: str) -> Any:
+        value: Any = self._items
+        for part in self._find(name) or _missing(name):
+            value = value[part]
+        return copy.deepcopy(value)
+
+    def __contains__(self, name: str) -> bool:
+        return self._find(name) is not None
+
+    def _find(self, name: str) -> tree.Path | None:
+        if not isinstance(name, str):
+            raise InvalidArgument(f"the name of an item must be a str, not {type(name).__name__}")
+        return tree.find(self._items, name)
+
+    @overload
+    def get(self, name: str, default: Any = None) -> Any: ...
+    @overload
+    def get(self, name: str, default: T, *, type: type[T]) -> T: ...
+    @overload
+    def get(self, name: str, default: None = None, *, type: type[T]) -> T | None: ...
+    def get(self, name: str, default: Any = None, *, type: type | None = None) -> Any:
+        """The value of an item, or the default if it is missing.
+
+        With a `type` such as int, other values raise `ConfigError`. A text like "8080" also counts as a number.
+        """
+        if type not in (None, bool, int, float, str, list, dict):
+            raise InvalidArgument(f"type must be bool, int, float, str, list or dict, not {type!r}")
+        if name not in self:
+            return default
+        return self[name] if type is None else _as_type(name, self[name], type)
+
+    def to_dict(self) -> dict[str, Any]:
+        """A copy of all items, nested as they were published."""
+        return copy.deepcopy(self._items)
+
+    def __repr__(self) -> str:
+        # Values can be passwords.
+        return f"<Config at revision {self._revision}>"
+
+
+def _missing(name: str) -> tree.Path:
+    raise KeyError(name)
+
+
+def _as_type(name: str, value: Any, kind: type) -> Any:
+    found = type(value)
+    if found is str and kind is not str:
+        with contextlib.suppress(ValueError):
+            value = documents.decode(value)
+    if type(value) is kind or (type(value), kind) == (int, float):
+        return kind(value)
+    raise ConfigError(f"the value of {name} has the type {found.__name__}, not {kind.__name__}")
+
+
+@dataclass(frozen=True)
+class _Layer:
+    """What one set contributes."""
+
+    items: Items
+    overrides: list[tuple[str, Any]]
+    extends: str | None
+
+
+def _keys(name: str) -> tuple[str, str]:
+    """The key of a set, and the prefix of its overrides."""
+    return f"/config/{name}", f"/config-overrides/{name}/"
+
+
+def _layer(name: str, stored: kv.KeyValue, override_keys: list[kv.KeyValue]) -> _Layer:
+    try:
+        items = documents.decode_object(stored.value)
+    except ValueError as error:
+        raise ConfigError(f"the content of {name} is not a JSON object: {error}") from None
+    if not isinstance(items.get("extends", ""), str):
+        raise ConfigError(f"the item `extends` of {name} must be the name of a set")
+    extends = items.pop("extends", None)
+    start = len(_keys(name)[1].encode())
+    named = [(key.key[start:].decode(errors="replace"), key) for key in override_keys]
+    marks = {(item, key.lease) for item, key in named if item.startswith(_NEW) and not key.value}
+    overrides = []
+    for item, key in named:
+        if (item, key.lease) not in marks:
+            overrides.append((item, value := tree.typed(key.value.decode(errors="replace"))))
+            if (_NEW + item, key.lease) in marks and not tree.find(items, item):
+                items[item] = value
+    return _Layer(items, overrides, extends)
+
+
+async def read(core: Core, names: list[str]) -> tuple[Config, list[str], etcd.ResponseHeader]:
+    """`names` are the set and those that it extended the last time. If it still does, one request is enough."""
+    is_remembered = len(names) > 1
+    while True:
+        reads = [read for key, prefix in map(_keys, names) for read in (kv.Get(key), kv.Get(prefix, prefix=True))]
+        try:
+            response = await core.cluster.call(TXN, kv.txn([], reads), etcd.TxnResponse)
+        except PermissionDenied as error:
+            if len(names) == 1:
+                raise
+            if not is_remembered:
+                raise PermissionDenied(
+                    f"{names[-2]} extends {names[-1]}, which this user may not read: {error}"
+                ) from None
+            # The set may no longer extend the forbidden one.
+            names, is_remembered = names[:1], False
+            continue
+        layers, names = _chain(names, kv.result(response, response.header.revision).reads)
+        if len(layers) == len(names):
+            return Config(_combine(layers), response.header.revision), names, response.header
+
+
+def _chain(names: list[str], reads: list[list[kv.KeyValue]]) -> tuple[list[_Layer], list[str]]:
+    """The layers that the reads have, and their names. If one is missing, its name comes last."""
+    layers: list[_Layer] = []
+    chain = names[:1]
+    for name, stored, overrides in zip(names, reads[::2], reads[1::2], strict=True):
+        if name != chain[-1]:
+            break
+        if not stored:
+            if layers:
+                raise ConfigError(f"{chain[-2]} extends {name}, which does not exist")
+            raise SetNotFound(f"there is no configuration set {name}. Create it with `tenure config set`.")
+        layers.append(_layer(name, stored[0], overrides))
+        if (parent := layers[-1].extends) is None:
+            break
+        if parent in chain:
+            raise ConfigError(f"a set must not extend itself: {' extends '.join([*chain, parent])}")
+        if len(chain) == _CHAIN_MAX:
+            raise ConfigError(f"{chain[0]} extends a chain of more than {_CHAIN_MAX} sets")
+        chain.append(parent)
+    return layers, chain
+
+
+def _combine(layers: list[_Layer]) -> Items:
+    items: Items = {}
+    try:
+        for layer in reversed(layers):
+            tree.merge(items, layer.items)
+            for name, value in layer.overrides:
+                tree.override(items, name, value)
+    except RecursionError:
+        raise ConfigError("the set is nested too deeply") from None
+    return items
+
+
+class ConfigFeed(Feed[Config]):
+    def __init__(self, core: Core, name: str, file: Path | None) -> None:
+        super().__init__(core, f"the configuration set {name}")
+        self._names = [name]
+        self._file = file
+        self._config = Config({}, 0)
+        self._is_saved = False
+
+    def latest(self) -> Config:
+        return self._config
+
+    def inherit(self, parent: Self) -> None:
+        super().inherit(parent)
+        self._config = parent._config
+
+    async def _follow(self) -> None:
+        config, self._names, header = await read(self.core, self._names)
+        is_new = not self.version or not documents.is_same(config._items, self._config._items)
+        # The file comes first, so that the program never restarts with an older version than it has used.
+        if self._file and (is_new or not self._is_saved):
+            self._is_saved = await self._save(self._file, config._items)
+        self._config = config
+        self._publish(is_new=is_new)
+        spans = []
+        for key, prefix in map(_keys, self._names):
+            spans += [arguments.span(key, prefix=False), arguments.span(prefix, prefix=True)]
+        await first(self.core.watches.changed(spans, header.revision), self._until_replaced(spans[0][0], header))
+
+    async def _save(self, file: Path, items: Items) -> bool:
+        try:
+            await config_file.save(file, items)
+        except (OSError, ValueError) as error:
+            log(logging.WARNING, "cannot save the copy of %s in %s: %s", self._what, file, error)
+            return False
+        return True
+
+    async def _fail(self, error: TenureError) -> None:
+        if self._file and not self.version and not isinstance(error, ConfigError):
+            with contextlib.suppress(OSError, ValueError):
+                items, age = await config_file.load(self._file)
+                self._config, self.confirmed_at, self.version = Config(items, 0), now() - age, 1
+        await super()._fail(error)

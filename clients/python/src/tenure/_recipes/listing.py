@@ -1,0 +1,136 @@
+"""Lists the instances of services, and keeps such a list up to date."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import Self
+
+from .. import _arguments as arguments
+from .. import _kv as kv
+from .._core import Core
+from .._leases.table import LeaseInfo, LeaseState, LeaseWatch
+from .._net.cluster import TXN
+from .._runtime.runner import first
+from .._watch import Watch
+from .._wire import etcd
+from .._wire import leases as wire
+from . import instances
+from .following import Feed
+from .instances import INSTANCES, MAINTENANCE, Instance, State
+
+_Name = tuple[str, str]
+
+
+class Listing(Feed[list[Instance]]):
+    """A change costs the loop the same however long the list is. Readers build the list, once for each version."""
+
+    def __init__(self, core: Core, service: str | None) -> None:
+        super().__init__(core, f"the list of {service or 'all services'}")
+        rest = f"{service}/" if service else ""
+        self._prefix, self._maintenance_prefix = INSTANCES + rest, MAINTENANCE + rest
+        # What the keys say, with their leases.
+        self._stored: dict[_Name, tuple[Instance, int]] = {}
+        self._names_by_lease: dict[int, set[_Name]] = {}
+        self._maintenance: dict[_Name, str] = {}
+        self._late: set[int] = set()
+        self._instances: dict[_Name, Instance] = {}
+        self._sorted: tuple[int, list[Instance]] = (-1, [])
+
+    def latest(self) -> list[Instance]:
+        version, listed = self._sorted
+        if version != self.version:
+            version, copy = self.version, self._instances.copy()
+            listed = [copy[name] for name in sorted(copy)]
+            self._sorted = version, listed
+        return list(listed)
+
+    def inherit(self, parent: Self) -> None:
+        super().inherit(parent)
+        self._instances = parent._instances.copy()
+
+    async def load(self) -> etcd.ResponseHeader:
+        # The leases come first, because a late lease that ended in between would look healthy.
+        leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
+        reads = kv.txn([], [kv.Get(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)])
+        response = await self.core.cluster.call(TXN, reads, etcd.TxnResponse)
+        stored, maintenance = kv.result(response, response.header.revision).reads
+        self._late = {lease.id for lease in leases if lease.state == wire.LATE}
+        self._stored, self._names_by_lease, self._maintenance = {}, {}, {}
+        for note, keys in (self._note_instance, stored), (self._note_maintenance, maintenance):
+            for key in keys:
+                if name := instances.name_of(key.key):
+                    note(name, key)
+        old, self._instances = self._instances, {name: self._combine(name) for name in self._stored}
+        self._publish(is_new=not self.version or old != self._instances)
+        return response.header
+
+    async def _follow(self) -> None:
+        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix).open()
+        try:
+            header = await self.load()
+            await first(
+                self._follow_keys(self._prefix, header.revision, self._note_instance),
+                self._follow_keys(self._maintenance_prefix, header.revision, self._note_maintenance),
+                self._follow_leases(leases),
+                self._until_replaced(self._prefix.encode(), header),
+            )
+        finally:
+            leases.stop()
+
+    async def _follow_keys(self, prefix: str, revision: int, note: Callable[[_Name, kv.KeyValue | None], None]) -> None:
+        watch = Watch(self.core.watches, arguments.span(prefix, prefix=True), revision + 1)
+        try:
+            while True:
+                events = [(name, event) for event in await watch.advance() if (name := instances.name_of(event.kv.key))]
+                for name, event in events:
+                    note(name, None if event.deleted else event.kv)
+                self._update(name for name, _ in events)
+        finally:
+            watch.stop()
+
+    async def _follow_leases(self, watch: LeaseWatch) -> None:
+        while not (changes := await watch.next()).has_gap:
+            self._note_leases(changes.leases)
+
+    def _note_instance(self, name: _Name, key: kv.KeyValue | None) -> None:
+        _, old_lease = self._stored.pop(name, (None, None))
+        if old_lease is not None:
+            self._names_by_lease[old_lease].discard(name)
+        if key:
+            self._stored[name] = instances.decode(*name, key.value)[0], key.lease
+            self._names_by_lease.setdefault(key.lease, set()).add(name)
+        if old_lease is not None and not self._names_by_lease[old_lease]:
+            del self._names_by_lease[old_lease]
+            self._late.discard(old_lease)
+
+    def _note_maintenance(self, name: _Name, key: kv.KeyValue | None) -> None:
+        if key:
+            self._maintenance[name] = key.value.decode(errors="replace")
+        else:
+            self._maintenance.pop(name, None)
+
+    def _note_leases(self, leases: Iterable[LeaseInfo]) -> None:
+        names: list[_Name] = []
+        for lease in leases:
+            has_ended = lease.state in (LeaseState.EXPIRED, LeaseState.REVOKED)
+            if lease.state is LeaseState.LATE:
+                self._late.add(lease.id)
+            # After its end, its instances must not look healthy until the deletion of their keys arrives.
+            elif not (has_ended and lease.id in self._names_by_lease):
+                self._late.discard(lease.id)
+            names += self._names_by_lease.get(lease.id, ())
+        self._update(names)
+
+    def _update(self, names: Iterable[_Name]) -> None:
+        is_new = False
+        for name in names:
+            if name not in self._stored:
+                is_new |= self._instances.pop(name, None) is not None
+            elif (instance := self._combine(name)) != self._instances.get(name):
+                self._instances[name], is_new = instance, True
+        if is_new:
+            self._publish(is_new=True)
+
+    def _combine(self, name: _Name) -> Instance:
+        (instance, lease), reason = self._stored[name], self._maintenance.get(name)
+        state = State.LATE if lease in self._late else instance.state if reason is None else State.MAINTENANCE
+        return replace(instance, state=state, maintenance=reason)

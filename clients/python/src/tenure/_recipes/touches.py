@@ -1,0 +1,64 @@
+"""Renews web sessions that are in use. It collects the touches of many requests, unless a session is about to expire."""
+
+import asyncio
+
+from .._core import Core
+from .._runtime.clock import deadline, now
+from ..errors import TenureError, Unavailable
+
+# Touches are collected for this part of the idle timeout.
+_COLLECTED_PART = 0.1
+# A session with less than this part of its idle timeout left is renewed at once.
+_URGENT_PART = 0.2
+# Below this size, it is not worth looking for sessions that have ended.
+_KNOWN_MIN = 1000
+# How many renewals wait for an answer at a time.
+_CONCURRENT_MAX = 500
+
+
+class Touches:
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        # How long each lease lasts at least. Another process may have renewed it for longer.
+        self._known: dict[int, float] = {}
+        self._known_max = _KNOWN_MIN
+        # The leases to renew, by idle timeout. Each entry has a task. All these leases were in `_known`.
+        self._touched: dict[float, set[int]] = {}
+
+    async def touch(self, lease: int, idle: float) -> None:
+        if self._known.get(lease, 0) - now() < idle * _URGENT_PART:
+            await self.renew(lease, idle)
+        elif idle in self._touched:
+            self._touched[idle].add(lease)
+        else:
+            self._touched[idle] = {lease}
+            self._core.runner.spawn(self._renew_later(idle))
+
+    async def renew(self, lease: int, idle: float, *, sets_ttl: bool = False) -> None:
+        sent_at = now()
+        if await self._core.renew_unheld(lease, round(idle * 1000) if sets_ttl else 0):
+            self.know(lease, deadline(sent_at, idle))
+
+    def know(self, lease: int, until: float) -> None:
+        if len(self._known) >= self._known_max:
+            moment = now()
+            self._known = {other: end for other, end in self._known.items() if end > moment}
+            self._known_max = max(2 * len(self._known), _KNOWN_MIN)
+        self._known[lease] = until
+
+    async def _renew_later(self, idle: float) -> None:
+        await asyncio.sleep(idle * _COLLECTED_PART)
+        leases, end = list(self._touched.pop(idle)), now() + idle
+        for at in range(0, len(leases), _CONCURRENT_MAX):
+            await asyncio.gather(*(self._insist(lease, idle, end) for lease in leases[at : at + _CONCURRENT_MAX]))
+
+    async def _insist(self, lease: int, idle: float, end: float) -> None:
+        while now() < end:
+            try:
+                return await self.renew(lease, idle)
+            except Unavailable:
+                await asyncio.sleep(min(idle / 50, 1))
+            except TenureError:
+                break
+        # The next touch renews at once, and so its caller sees the error.
+        self._known.pop(lease, None)

@@ -1,0 +1,149 @@
+"""The tokens, keys and values of web sessions. See docs/reference/formats.md."""
+
+import hashlib
+import re
+import secrets
+from dataclasses import dataclass, field
+from typing import Any
+
+from .. import _arguments as arguments
+from .._kv import KeyValue
+from ..errors import InvalidArgument, TenureError
+from . import documents
+
+SESSIONS = "/sessions/"
+IDLE = 30 * 60
+# The shortest idle timeout and lifetime.
+SECONDS_MIN = 1
+# A server keeps all sessions in memory.
+_BYTES_MAX = 64 * 1024
+_USER_BYTES_MAX = 256
+# 128 bits in base64. The last character has only two of them.
+_TOKEN = re.compile(r"[A-Za-z0-9_-]{21}[AQgw]")
+
+
+class DamagedSession(TenureError):
+    """Another program has written the key of a web session, in a wrong format."""
+
+
+@dataclass
+class Content:
+    """What a session stores.
+
+    user: at most 256 bytes. Empty for visitors who have not signed in.
+    data: any JSON, up to 64 KiB.
+    idle: the session ends if it is not touched for this many seconds, at least 1.
+    """
+
+    user: str = ""
+    data: dict[str, Any] = field(default_factory=dict)
+    idle: float = IDLE
+
+
+@dataclass(frozen=True)
+class WebSession:
+    """A session as it was read. It ends with the lease. The ID is a hash of the token, and is not secret."""
+
+    id: str
+    user: str
+    data: dict[str, Any] = field(repr=False)
+    idle: float
+    lease: int
+
+
+@dataclass(frozen=True)
+class Stored:
+    """A session with what a write needs. The notes belong to Rust's store for tower, and are kept as they are."""
+
+    session: WebSession
+    revision: int
+    notes: Any
+
+    def content(self) -> Content:
+        """A copy."""
+        return checked(Content(self.session.user, self.session.data, self.session.idle))
+
+
+def new_token() -> str:
+    return secrets.token_urlsafe(16)
+
+
+def id_of(token: str) -> str | None:
+    """None if the text is not a token."""
+    if not isinstance(token, str):
+        raise InvalidArgument(f"a token must be a str, not {type(token).__name__}")
+    return hashlib.sha256(token.encode()).hexdigest()[:32] if _TOKEN.fullmatch(token) else None
+
+
+def index(user: str) -> str:
+    """The prefix of a user's sessions. Without the escapes, `a` would have the sessions of `a/b` too."""
+    if not isinstance(user, str):
+        raise InvalidArgument(f"a user must be a str, not {type(user).__name__}")
+    return f"/sessions-by-user/{user.replace('%', '%25').replace('/', '%2F')}/"
+
+
+def checked(content: Content) -> Content:
+    """A valid copy that has only built-in types, so that the client's loop can use it."""
+    if not isinstance(content.user, str) or not isinstance(content.data, dict):
+        raise InvalidArgument("the user of a session must be a str, and its data a dict")
+    encoded = documents.encode("the session", _document(content))
+    if (size := len(content.user.encode())) > _USER_BYTES_MAX:
+        raise InvalidArgument(f"the user has {size} bytes, and the limit is {_USER_BYTES_MAX}")
+    if len(encoded) > _BYTES_MAX:
+        raise InvalidArgument(f"the session has {len(encoded)} bytes, and the limit is {_BYTES_MAX}")
+    copy = documents.decode(encoded)
+    return Content(copy["user"], copy["data"], copy["idle_ms"] / 1000)
+
+
+def _document(content: Content) -> dict[str, Any]:
+    idle_ms = arguments.milliseconds("the idle timeout", content.idle, SECONDS_MIN)
+    return {"user": content.user, "idle_ms": idle_ms, "data": content.data}
+
+
+def entries(id: str, content: Content, notes: Any = None) -> dict[str, bytes]:
+    """The keys of a session, with their values."""
+    document = _document(content) | ({} if notes is None else {"tower": notes})
+    listed = {index(content.user) + id: b""} if content.user else {}
+    return {SESSIONS + id: documents.encode("the session", document), **listed}
+
+
+def parse(id: str, kv: KeyValue) -> Stored:
+    try:
+        if not kv.lease:
+            raise ValueError("it has no lease")
+        document = documents.decode_object(kv.value)
+        for name, kind in ("user", str), ("idle_ms", int), ("data", dict):
+            if type(document.get(name)) is not kind:
+                raise ValueError(f"`{name}` is missing or has a wrong type")
+    except ValueError as error:
+        raise DamagedSession(f"the key {SESSIONS}{id} is not a web session: {error}") from None
+    session = WebSession(id, document["user"], document["data"], document["idle_ms"] / 1000, kv.lease)
+    return Stored(session, kv.mod_revision, document.get("tower"))
+
+
+def merge(data: dict[str, Any], patch: dict[str, Any]) -> None:
+    """Applies a JSON merge patch (RFC 7396)."""
+    for name, value in patch.items():
+        if value is None:
+            data.pop(name, None)
+        elif isinstance(value, dict):
+            if not isinstance(data.get(name), dict):
+                data[name] = {}
+            merge(data[name], value)
+        else:
+            data[name] = value
+
+
+def apply_changes(data: dict[str, Any], read: dict[str, Any], wanted: dict[str, Any]) -> None:
+    """Changes only the entries that a request has changed, so that concurrent requests keep each other's changes."""
+    for name in read.keys() - wanted.keys():
+        data.pop(name, None)
+    for name, value in wanted.items():
+        if name not in read or not documents.is_same(value, read[name]):
+            data[name] = value
+
+
+def user_in(data: dict[str, Any], entry: str) -> str:
+    """The user that an entry names with a string or a number."""
+    user = data.get(entry)
+    return str(user) if isinstance(user, str | int | float) and not isinstance(user, bool) else ""

@@ -1,0 +1,1 @@
+"""The thread and the event loop of a client, and what they need of the process."""

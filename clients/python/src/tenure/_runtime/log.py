@@ -1,0 +1,61 @@
+"""Logs to the standard logger `tenure`.
+
+The loop never calls a handler. One that blocks, or whose lock an interrupted thread holds, would stop the renewals.
+"""
+
+import asyncio
+import contextlib
+import logging
+import weakref
+from collections import deque
+
+from .loop import Loop
+
+LOGGER = logging.getLogger("tenure")
+LOGGER.addHandler(logging.NullHandler())
+# At the level DEBUG, hpack logs all headers, and so the tokens of logins.
+if logging.getLogger("hpack").level == logging.NOTSET:
+    logging.getLogger("hpack").setLevel(logging.INFO)
+
+# If the handlers fall further behind, new records are dropped.
+BACKLOG_MAX = 1000
+
+_Record = tuple[int, str, tuple[object, ...]]
+_BACKLOGS: "weakref.WeakKeyDictionary[Loop, deque[_Record]]" = weakref.WeakKeyDictionary()
+
+
+def log(level: int, message: str, *arguments: object) -> None:
+    try:
+        loop = asyncio.get_running_loop()
+    except RuntimeError:
+        loop = None
+    if not isinstance(loop, Loop):
+        LOGGER.log(level, message, *arguments)
+        return
+    if loop not in _BACKLOGS:
+        _BACKLOGS[loop] = deque()
+        _launch(loop)
+    if len(_BACKLOGS[loop]) < BACKLOG_MAX:
+        _BACKLOGS[loop].append((level, message, arguments))
+
+
+def _launch(loop: Loop) -> None:
+    """One writer runs at a time, so that the records stay in order."""
+    backlog = _BACKLOGS[loop]
+
+    def write() -> None:
+        try:
+            while backlog:
+                level, message, arguments = backlog.popleft()
+                LOGGER.log(level, message, *arguments)
+        finally:
+            with contextlib.suppress(RuntimeError):  # The loop has ended.
+                loop.call_soon_threadsafe(finish)
+
+    def finish() -> None:
+        if backlog:
+            _launch(loop)
+        else:
+            del _BACKLOGS[loop]
+
+    loop.call_soon(loop.launch, write)

@@ -1,0 +1,312 @@
+"""The client's own event loop, and the bridges to it from threads, greenlets and other event loops.
+
+The loop shares no lock with the program. A signal handler can make a call at any point of another call.
+"""
+
+import asyncio
+import contextlib
+import contextvars
+import math
+import os
+from collections.abc import Callable, Coroutine
+from typing import Any, Generic, TypeVar
+
+from ..errors import Closed, Forked, TenureError
+from . import host
+from .loop import Loop
+
+T = TypeVar("T")
+H = TypeVar("H")
+Work = Coroutine[Any, Any, T]
+Undo = Callable[[T], Work[object]]
+
+
+class Runner:
+    """Runs all work of a client in one thread, so that renewals go on while the program's threads are blocked."""
+
+    def __init__(self) -> None:
+        host.check_supported()
+        self.loop = Loop()
+        self._pid = os.getpid()
+        self._tasks: set[asyncio.Task[Any]] = set()
+        # Wakes each caller that waits. Whoever removes an entry calls it.
+        self._waiting: set[host.Action] = set()
+        self._is_open = True
+        self._is_finishing = self.has_ended = False
+        self._thread_id = 0
+        # Tasks can outlive their callers, and must not keep their variables.
+        self._context = contextvars.Context()
+        host.start_thread(self._run, "tenure")
+
+    def _run(self) -> None:
+        self._thread_id = host.thread_id()
+        try:
+            self.loop.run_forever()
+            self.loop.close()
+        finally:
+            self._thread_id, self._is_open, self.has_ended = 0, False, True
+            for wake in list(self._waiting):
+                self._wake(wake)
+
+    @property
+    def is_forked(self) -> bool:
+        return os.getpid() != self._pid
+
+    @property
+    def is_usable(self) -> bool:
+        return self._is_open and not self.is_forked
+
+    @property
+    def is_inside(self) -> bool:
+        """The garbage collector can run the program's finalizers in the loop's thread, where nothing may wait."""
+        return host.thread_id() == self._thread_id and not self.is_forked
+
+    def check(self) -> None:
+        if self.is_forked:
+            raise Forked("this object belongs to the parent of this forked process. Get a new one from the client.")
+        if not self._is_open:
+            raise closed()
+
+    def spawn(self, work: Work[T]) -> asyncio.Task[T]:
+        """Starts a task from within the loop. It ends with the client at the latest."""
+        task = self.loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def try_later(self, work: Work[T]) -> asyncio.Task[T]:
+        """Like `spawn`, for work whose error may interest nobody."""
+        task = self.spawn(work)
+        task.add_done_callback(ignore)
+        return task
+
+    def post(self, function: Callable[..., object], *arguments: object) -> None:
+        """Calls a function in the loop, from any thread. Does nothing once the loop has ended."""
+        if not self.is_forked:
+            with contextlib.suppress(RuntimeError):
+                self.loop.call_soon_threadsafe(function, *arguments, context=self._context)
+
+    def detach(self, function: Undo[T], argument: T) -> None:
+        """Starts work that nobody waits for, from any thread."""
+        if self.is_usable:
+            self.post(lambda: self._is_finishing or self.try_later(function(argument)))
+
+    def block(self, work: Work[T], undo: Undo[T] | None = None) -> T:
+        """Waits for work in a thread. If the caller is interrupted, cancels the work or undoes its result."""
+        return self.open(work, undo, lambda result: result)
+
+    def open(self, work: Work[T], undo: Undo[T] | None, wrap: Callable[[T], H]) -> H:
+        """Like `block`. It also undoes the result if the caller is interrupted while `wrap` makes a handle for it."""
+        if self.is_inside:
+            work.close()
+            raise RuntimeError("a finalizer cannot wait for the cluster. In `__del__`, only release or close.")
+        job = _Job(self, work, undo)
+        try:
+            wait, wake = host.doorbell()
+            self._submit(job, wake)
+            wait()
+            return wrap(job.result())
+        except BaseException:
+            self.post(job.abandon)
+            raise
+
+    async def wait(self, work: Work[T], undo: Undo[T] | None = None) -> T:
+        """The same as `block`, for a task of another event loop."""
+        job, loop = _Job(self, work, undo), asyncio.get_running_loop()
+        done = loop.create_future()
+
+        def wake() -> None:
+            with contextlib.suppress(RuntimeError):  # That loop has ended.
+                loop.call_soon_threadsafe(fulfil, done, None)
+
+        try:
+            self._submit(job, wake)
+            await done
+        except BaseException:
+            self.post(job.abandon)
+            raise
+        return job.result()
+
+    def insist(self, end: Undo[T], what: T) -> None:
+        """Waits for work that gives something up, and is safe to repeat. It goes on if the caller is interrupted."""
+        try:
+            if self.is_inside:
+                self.detach(end, what)
+            else:
+                self.block(end(what))
+        except BaseException as error:
+            self._repeat_after(error, end, what)
+            raise
+
+    async def insist_async(self, end: Undo[T], what: T) -> None:
+        try:
+            await self.wait(end(what))
+        except BaseException as error:
+            self._repeat_after(error, end, what)
+            raise
+
+    def _repeat_after(self, error: BaseException, end: Undo[T], what: T) -> None:
+        if not isinstance(error, TenureError):
+            self.detach(end, what)
+
+    def _submit(self, job: "_Job[T]", wake: host.Action) -> None:
+        try:
+            self.check()
+        except TenureError:
+            job.work.close()
+            raise
+        self._wake_at_end(wake)
+        self.post(self._start, job, wake)
+
+    def _start(self, job: "_Job[T]", wake: host.Action) -> None:
+        if not self._is_finishing:
+            job.start(lambda: self._wake(wake))
+
+    def _wake_at_end(self, wake: host.Action) -> None:
+        self._waiting.add(wake)
+        if self.has_ended:
+            self._wake(wake)
+
+    def _wake(self, wake: host.Action) -> None:
+        try:
+            self._waiting.remove(wake)
+        except KeyError:
+            return
+        wake()
+
+    def stop(self, last: Callable[[], Work[None]], cleanup: host.Action) -> None:
+        """Refuses new work, runs `last`, cancels all other work, calls `cleanup`, and ends the thread."""
+
+        def finish() -> None:
+            if not self._is_finishing:
+                self._is_finishing = True
+                self.spawn(self._finish(last, cleanup))
+
+        self._is_open = False
+        self.post(finish)
+        if not self.is_inside:
+            wait, wake = host.doorbell()
+            self._wake_at_end(wake)
+            wait()
+
+    async def _finish(self, last: Callable[[], Work[None]], cleanup: host.Action) -> None:
+        try:
+            await last()
+        finally:
+            while others := asyncio.all_tasks() - {asyncio.current_task()}:
+                for task in others:
+                    task.cancel()
+                await asyncio.wait(others)
+            cleanup()
+            # Transports close their sockets in the next turn.
+            self.loop.call_soon(self.loop.call_soon, self.loop.stop)
+
+
+class _Job(Generic[T]):
+    """Work that a caller waits for."""
+
+    def __init__(self, runner: Runner, work: Work[T], undo: Undo[T] | None) -> None:
+        self.work = work
+        self._runner = runner
+        self._undo = undo
+        self._task: asyncio.Task[T] | None = None
+
+    def start(self, wake: host.Action) -> None:
+        self._task = self._runner.try_later(self.work)
+        self._task.add_done_callback(lambda _: wake())
+
+    def result(self) -> T:
+        if self._task is None:
+            self.work.close()
+        if self._task is None or self._task.cancelled():
+            raise Closed("the client was closed during the call")
+        return self._task.result()
+
+    def abandon(self) -> None:
+        if self._task is None:
+            self.work.close()
+        else:
+            self._task.cancel()
+            self._task.add_done_callback(self._discard)
+
+    def _discard(self, task: asyncio.Task[T]) -> None:
+        if self._undo and not task.cancelled() and task.exception() is None:
+            self._runner.try_later(self._undo(task.result()))
+
+
+class Shared(Generic[T]):
+    """Work that runs once for all who ask for it at the same time. It goes on if they are cancelled."""
+
+    def __init__(self, runner: Runner, work: Callable[[], Work[T]]) -> None:
+        self._runner = runner
+        self._work = work
+        self._task: asyncio.Task[T] | None = None
+
+    def start(self) -> asyncio.Task[T]:
+        if self._task is None or self._task.done():
+            self._task = self._runner.try_later(self._work())
+        return self._task
+
+    async def result(self) -> T:
+        return await outcome(self.start())
+
+
+def closed() -> Closed:
+    return Closed("the client is closed. Open a new one.")
+
+
+async def outcome(task: asyncio.Task[T]) -> T:
+    """Waits for a task that goes on if the caller is cancelled."""
+    await asyncio.wait([task])
+    return task.result()
+
+
+async def in_thread(function: Callable[[], T]) -> T:
+    """asyncio's own threads would be greenlets under gevent, and do not start while the program exits."""
+    loop = asyncio.get_running_loop()
+    done: asyncio.Future[T | Exception] = loop.create_future()
+
+    def run() -> None:
+        result: T | Exception
+        try:
+            result = function()
+        except Exception as error:
+            result = error
+        with contextlib.suppress(RuntimeError):  # The loop has ended.
+            loop.call_soon_threadsafe(fulfil, done, result)
+
+    try:
+        host.start_thread(run)
+    except RuntimeError:  # The process has too many threads.
+        run()
+    if isinstance(result := await done, Exception):
+        raise result
+    return result
+
+
+def fulfil(future: asyncio.Future[T], result: T) -> None:
+    """Does nothing if its waiter has gone."""
+    if not future.done():
+        future.set_result(result)
+
+
+def ignore(future: asyncio.Future[Any]) -> None:
+    """Marks the error of a future as seen, so that asyncio does not log it."""
+    if not future.cancelled():
+        future.exception()
+
+
+def within(seconds: float) -> asyncio.Timeout:
+    return asyncio.timeout(None if seconds == math.inf else seconds)
+
+
+async def first(*works: Work[T]) -> T:
+    """Returns the outcome of the work that ends first, and cancels the others."""
+    tasks = [asyncio.create_task(work) for work in works]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return next(task for task in tasks if task.done()).result()
+    finally:
+        for task in tasks:
+            task.cancel()
+            task.add_done_callback(ignore)
