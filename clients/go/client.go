@@ -48,8 +48,9 @@ type Client struct {
 	// calls has a value for each call in progress. answers counts the answered ones.
 	calls   chan struct{}
 	answers atomic.Uint64
-	// probedAt is when a watch last checked that its member answers.
-	probedAt atomic.Int64
+	// streamCount counts the watches. While there are any, a goroutine probes their member.
+	streamCount  atomic.Int64
+	isMonitoring atomic.Bool
 
 	mu      sync.Mutex
 	members map[string]*member

@@ -141,6 +141,6 @@ func TestCancelledLockCallsLeaveNothingBehind(t *testing.T) {
 	c.until("only the guards of the held locks are left", func() bool {
 		stacks := make([]byte, 1<<22)
 		all := string(stacks[:runtime.Stack(stacks, true)])
-		return strings.Count(all, ".(*Client).attend(") == 8 && !strings.Contains(all, ".(*Session).") && !strings.Contains(all, ".abandon(")
+		return strings.Count(all, ".requestProgress(") == 8 && !strings.Contains(all, ".(*Session).") && !strings.Contains(all, ".abandon(")
 	})
 }

@@ -65,7 +65,7 @@ func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest)
 	return func(yield func(LeaseChanges, error) bool) {
 		position, hasBegun := filter.GetAfter(), false
 		read := func(ctx context.Context, stream opened) (err error) {
-			go c.monitor(ctx)
+			c.monitor(ctx)
 			for response := stream.first; err == nil; response, err = stream.Recv() {
 				changes := LeaseChanges{response.Leases, response.Position, response.HistoryLost, hasBegun && response == stream.first}
 				if position, hasBegun = response.Position, true; !yield(changes, nil) {
@@ -90,15 +90,6 @@ func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest)
 		}
 		if !errors.Is(err, errEnough) {
 			yield(LeaseChanges{}, err)
-		}
-	}
-}
-
-// monitor makes sure that the client notices if the member of a stream hangs, until the context ends.
-func (c *Client) monitor(ctx context.Context) {
-	for sleep(ctx, probeInterval/2) {
-		if c.needsProbe() {
-			_ = c.findMember(ctx)
 		}
 	}
 }

@@ -115,7 +115,8 @@ func (c *Client) watch(
 			return opened{stream, first}, err
 		}
 		read := func(ctx context.Context, stream opened) (err error) {
-			go c.attend(ctx, stream, spans[0].key, progress)
+			c.monitor(ctx)
+			go requestProgress(ctx, stream, progress)
 			for response := stream.first; err == nil; response, err = stream.Recv() {
 				switch events := response.Events; {
 				case response.CompactRevision != 0:
@@ -143,32 +144,42 @@ func (c *Client) watch(
 	}
 }
 
-// attend sends the requests for progress of a watch, and makes sure that the client notices if the member hangs.
-func (c *Client) attend(ctx context.Context, stream pb.Watch_WatchClient, key []byte, progress <-chan struct{}) {
-	probes, quiet := time.NewTicker(probeInterval/2), time.NewTicker(progressInterval)
-	defer probes.Stop()
-	defer quiet.Stop()
+// requestProgress asks for the progress of a watch regularly, and whenever wanted has a value.
+func requestProgress(ctx context.Context, stream pb.Watch_WatchClient, wanted <-chan struct{}) {
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-probes.C:
-			if c.needsProbe() {
-				_, _ = c.revision(ctx, key)
-			}
-			continue
-		case <-progress:
-		case <-quiet.C:
+		case <-wanted:
+		case <-ticker.C:
 		}
 		// The reader of the stream gets the error too.
 		_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	}
 }
 
-// needsProbe says whether the caller should make a call now. One serves all watches. If another member answers it first, they move there.
-func (c *Client) needsProbe() bool {
-	last := c.probedAt.Load()
-	return now()-time.Duration(last) >= probeInterval && c.probedAt.CompareAndSwap(last, int64(now()))
+// monitor makes sure that the client notices a member that hangs, until the context of a stream ends. One probe serves all streams. If
+// another member answers it first, they move there.
+func (c *Client) monitor(ctx context.Context) {
+	c.streamCount.Add(1)
+	context.AfterFunc(ctx, func() { c.streamCount.Add(-1) })
+	if c.isMonitoring.Swap(true) {
+		return
+	}
+	go func() {
+		for sleep(c.ctx, probeInterval) {
+			if c.streamCount.Load() > 0 {
+				_ = c.findMember(c.ctx)
+				continue
+			}
+			// A stream that has begun just now may have seen the flag.
+			if c.isMonitoring.Store(false); c.streamCount.Load() == 0 || c.isMonitoring.Swap(true) {
+				return
+			}
+		}
+	}()
 }
 
 // revision is the cheapest linearizable read that a user of the key may make.
