@@ -1,19 +1,34 @@
 //! Lets the scenarios that test all client libraries drive this one. `clients/scenarios/README.md` has the protocol.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Cache, Client, ClientError, Get, Lock, LockError, Login, Loss, Options, Pem, Put, Reason, Session,
-    SessionState, Tls, Txn,
+    AnyGrant, Cache, Client, ClientError, Get, Lock, LockError, LockRequest, Login, Loss, Notice, Options,
+    Pem, Put, Reason, Session, Tls, Txn, Watch, Watcher,
     leases::{Cause, ListRequest, NewLease},
 };
-use tokio::{sync::mpsc, task::JoinHandle, time::sleep};
+use tokio::{
+    sync::mpsc,
+    task::{JoinHandle, JoinSet, LocalSet, spawn_local},
+    time::sleep,
+};
 use tonic::Code;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ClientError> {
-    let mut driver = Driver { client: connect()?, session: None, locks: HashMap::new(), cache: None };
+    let driver = Driver {
+        client: connect()?,
+        session: None,
+        locks: Locks::default(),
+        leases: HashMap::new(),
+        cache: None,
+    };
+    LocalSet::new().run_until(serve(driver)).await;
+    Ok(())
+}
+
+async fn serve(mut driver: Driver) {
     // The scenarios send a command only after the reply to the last one.
     let (sender, mut commands) = mpsc::channel(1);
     std::thread::spawn(move || {
@@ -28,7 +43,6 @@ async fn main() -> Result<(), ClientError> {
             Err(Failure(kind, message)) => print("error", json!({"kind": kind, "message": message})),
         }
     }
-    Ok(())
 }
 
 fn connect() -> Result<Client, ClientError> {
@@ -36,7 +50,11 @@ fn connect() -> Result<Client, ClientError> {
     let endpoints = flag("--endpoints").unwrap_or_default();
     let client = match flag("--cacert") {
         Some(ca) => {
-            Client::with_tls(endpoints.split(','), Options::default(), Tls::default().ca(Pem::file(ca)))?
+            let mut tls = Tls::default().ca(Pem::file(ca));
+            if let Some((cert, key)) = flag("--cert").zip(flag("--key")) {
+                tls = tls.identity(Pem::file(cert), Pem::file(key));
+            }
+            Client::with_tls(endpoints.split(','), Options::default(), tls)?
         }
         None => Client::new(endpoints.split(','), Options::default())?,
     };
@@ -47,12 +65,47 @@ fn connect() -> Result<Client, ClientError> {
 }
 
 /// A lock, and the task that reports its loss.
-type WatchedLock = (Arc<Lock>, JoinHandle<()>);
+type WatchedLock = (Rc<Lock>, JoinHandle<()>);
+
+/// A stack for each name.
+#[derive(Clone, Default)]
+struct Locks(Rc<RefCell<HashMap<String, Vec<WatchedLock>>>>);
+
+impl Locks {
+    fn push(&self, name: String, lock: Lock) -> Value {
+        let (reply, lock) = (json!({"name": name, "token": lock.token()}), Rc::new(lock));
+        let (watched, reported) = (Rc::clone(&lock), name.clone());
+        let report = spawn_local(async move {
+            watched.lost().await;
+            print("lock_lost", json!({"name": reported, "at_ns": now_ns()}));
+        });
+        self.0.borrow_mut().entry(name).or_default().push((lock, report));
+        reply
+    }
+
+    async fn pop(&self, name: &str) -> Lock {
+        let (lock, report) = self.0.borrow_mut().get_mut(name).and_then(Vec::pop).expect("it was locked");
+        report.abort();
+        let _ = report.await;
+        Rc::into_inner(lock).expect("the task has ended")
+    }
+
+    fn top(&self, name: &str) -> Rc<Lock> {
+        Rc::clone(&self.0.borrow()[name].last().expect("it was locked").0)
+    }
+
+    fn is_held(&self, name: &str) -> bool {
+        self.0.borrow()[name]
+            .last()
+            .is_some_and(|(lock, report)| !lock.deadline().has_passed() && !report.is_finished())
+    }
+}
 
 struct Driver {
     client: Client,
     session: Option<Session>,
-    locks: HashMap<String, Vec<WatchedLock>>,
+    locks: Locks,
+    leases: HashMap<i64, AnyGrant>,
     cache: Option<Cache>,
 }
 
@@ -63,34 +116,30 @@ impl Driver {
         let name = text("name");
         match text("op").as_str() {
             "session" => {
-                let session = self.client.session(text("holder")).ttl(time("ttl_ms")).open().await?;
-                tokio::spawn(report_session(self.client.clone(), session.clone()));
-                return Ok(json!({"id": self.session.insert(session).id().0}));
+                let options = self.client.session(text("holder")).ttl(time("ttl_ms")).grace(time("grace_ms"));
+                return Ok(self.replace_session(options.open().await?));
             }
+            "recover" => return Ok(self.replace_session(self.session().recover().await?)),
             "close" => self.session().clone().close().await?,
-            "lock" | "campaign" => {
-                let mut request = self.session().lock(name.clone()).value(text("value"));
-                if command["timeout_ms"].is_u64() {
-                    request = request.wait(time("timeout_ms"));
-                }
-                return Ok(self.push(name, request.acquire().await?));
+            "lock" | "campaign" => return Ok(self.locks.push(name, self.request(command).acquire().await?)),
+            "enqueue" => {
+                let (locks, request) = (self.locks.clone(), self.request(command));
+                spawn_local(async move {
+                    match request.acquire().await {
+                        Ok(lock) => print("locked", locks.push(name, lock)),
+                        Err(error) => print("locked", json!({"name": name, "message": error.to_string()})),
+                    }
+                });
             }
             "reenter" => {
-                let lock = self.session().lock(name.clone()).reenter(self.top(&name)).await?;
-                return Ok(self.push(name, lock));
+                let lock = self.request(command).reenter(&self.locks.top(&name)).await?;
+                return Ok(self.locks.push(name, lock));
             }
-            "unlock" | "resign" => {
-                let (lock, report) = self.locks.entry(name).or_default().pop().expect("it was locked");
-                report.abort();
-                let _ = report.await;
-                Arc::into_inner(lock).expect("the task has ended").release().await?;
-            }
-            "held" => {
-                let (lock, report) = self.locks[&name].last().expect("it was locked");
-                return Ok(json!({"held": !lock.deadline().has_passed() && !report.is_finished()}));
-            }
+            "unlock" | "resign" => self.locks.pop(&name).await.release().await?,
+            "choose" => self.locks.top(&name).choose_next(text("value")).await?,
+            "held" => return Ok(json!({"held": self.locks.is_held(&name)})),
             "put" => {
-                let txn = Txn::new().held(self.top(&name)).then(Put::new(text("key"), text("value")));
+                let txn = Txn::new().held(&self.locks.top(&name)).then(Put::new(text("key"), text("value")));
                 if !self.client.txn(txn).await?.succeeded {
                     return Err(Failure("lost", "the guard failed".to_owned()));
                 }
@@ -105,9 +154,32 @@ impl Driver {
                 });
             }
             "grant" => return self.grant(command).await,
+            "revoke" => {
+                let lease = &self.leases[&command["id"].as_i64().unwrap_or_default()];
+                self.client.release_any(lease, "").await?;
+            }
+            "burst" => {
+                let read = |_| {
+                    let (client, get) = (self.client.clone(), Get::key(text("key")));
+                    async move { client.get(get).await.is_ok() }
+                };
+                (0..command["count"].as_u64().unwrap_or_default())
+                    .map(read)
+                    .collect::<JoinSet<_>>()
+                    .join_all()
+                    .await;
+            }
+            "watch" => {
+                tokio::spawn(report_changes(self.client.watch(Watch::prefix(text("prefix"))).await?));
+            }
             "cache" => {
-                self.cache =
-                    Some(self.client.cache(text("prefix")).max_stale(time("max_age_ms")).open().await?);
+                let options = self.client.cache(text("prefix"));
+                let options = if command["strict"] == true {
+                    options.strict("driver")
+                } else {
+                    options.max_stale(time("max_age_ms"))
+                };
+                self.cache = Some(options.open().await?);
             }
             "cached" => {
                 let found = self.cache.as_ref().expect("it was opened").get(text("key")).await?.value;
@@ -125,22 +197,25 @@ impl Driver {
         self.session.as_ref().expect("it was opened")
     }
 
-    fn top(&self, name: &str) -> &Lock {
-        &self.locks[name].last().expect("it was locked").0
+    fn replace_session(&mut self, session: Session) -> Value {
+        session.on_risk(|| print("risk", json!({})));
+        tokio::spawn(report_loss(self.client.clone(), session.clone()));
+        json!({"id": self.session.insert(session).id().0})
     }
 
-    fn push(&mut self, name: String, lock: Lock) -> Value {
-        let (token, lock) = (lock.token(), Arc::new(lock));
-        let (watched, stack) = (Arc::clone(&lock), self.locks.entry(name.clone()).or_default());
-        let report = tokio::spawn(async move {
-            watched.lost().await;
-            print("lock_lost", json!({"name": name, "at_ns": now_ns()}));
-        });
-        stack.push((lock, report));
-        json!({"token": token})
+    fn request(&self, command: &Value) -> LockRequest {
+        let text = |field: &str| command[field].as_str().unwrap_or_default().to_owned();
+        let mut request = self.session().lock(text("name")).value(text("value"));
+        if let Some(timeout_ms) = command["timeout_ms"].as_u64() {
+            request = request.wait(Duration::from_millis(timeout_ms));
+        }
+        if let Some(permits) = command["permits"].as_u64() {
+            request = request.permits(permits as usize);
+        }
+        if command["shared"] == true { request.shared() } else { request }
     }
 
-    async fn grant(&self, command: &Value) -> Result<Value, Failure> {
+    async fn grant(&mut self, command: &Value) -> Result<Value, Failure> {
         let number = |field: &str| command[field].as_i64().unwrap_or_default();
         let resource = command["resource"].as_str().unwrap_or_default().to_owned();
         let lease = NewLease {
@@ -162,24 +237,44 @@ impl Driver {
                 }
                 .into(),
             })?;
-            ids.push(granted.id().0);
-            if granted.lease.ttl_ms > 0 {
+            let id = granted.id().0;
+            let report = move || print("lease_lost", json!({"id": id}));
+            if granted.lease.claims.is_empty() {
                 let kept = group.keep(&granted);
                 tokio::spawn(async move {
                     kept.gone().await;
-                    print("lease_lost", json!({"id": kept.id().0}));
+                    report();
+                });
+            } else {
+                let alive = self.client.hold(&granted, None);
+                tokio::spawn(async move {
+                    alive.lost().await;
+                    report();
                 });
             }
+            ids.push(id);
+            self.leases.insert(id, granted.into());
         }
         Ok(json!({"ids": ids}))
     }
 }
 
-async fn report_session(client: Client, session: Session) {
-    session.at_risk().await;
-    if matches!(session.state(), SessionState::AtRisk { .. }) {
-        print("risk", json!({}));
+async fn report_changes(mut watcher: Watcher) {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    loop {
+        match watcher.next().await {
+            Ok(Notice::Events { events, .. }) => {
+                for kv in events.into_iter().filter_map(|event| event.kv) {
+                    print("change", json!({"key": text(&kv.key), "value": text(&kv.value)}));
+                }
+            }
+            Ok(_) => {}
+            Err(error) => return print("change", json!({"message": error.to_string()})),
+        }
     }
+}
+
+async fn report_loss(client: Client, session: Session) {
     if matches!(session.lost().await, Loss::Unanswered { .. }) {
         return print("lost", json!({"cause": "deadline", "reason": ""}));
     }
@@ -240,7 +335,7 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let message = error.to_string();
         let kind = match error {
-            ClientError::TooLate { .. } => "lost",
+            ClientError::TooLate { .. } | ClientError::LockLost { .. } => "lost",
             _ if error.is_lease_not_found() => "lost",
             _ if error.is_permission_denied() || error.reason() == Some(Reason::LoginFailed) => "permission",
             _ if error.is_transient() => "unavailable",

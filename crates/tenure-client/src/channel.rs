@@ -9,6 +9,7 @@
 mod client_channel;
 pub(crate) mod cluster_check;
 mod endpoint;
+mod environment;
 mod failover;
 mod link;
 mod login;
@@ -33,6 +34,7 @@ use crate::{
 };
 
 pub use client_channel::ClientChannel;
+pub use environment::default_endpoints;
 pub use login::Login;
 
 pub(crate) use failover::Probe;
@@ -478,9 +480,8 @@ impl Client {
                     (link.error(&status, of), untouched || (unavailable && repeat != Repeat::Never))
                 }
                 None => {
-                    if self.shared.endpoints.len() > 1 {
-                        self.give_up(&link);
-                    }
+                    // Also with a single endpoint: a new connection may work, for example through a load balancer.
+                    self.give_up(&link);
                     let is_all_of_it = last.is_none() && time::Instant::now() >= until;
                     let after = if is_all_of_it { after } else { in_ms(asked_at.elapsed()) };
                     let error = ClientError::Timeout { endpoint: link.endpoint.clone(), after, of };

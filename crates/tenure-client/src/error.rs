@@ -84,6 +84,10 @@ pub enum ClientError {
     /// The server's response violates the protocol.
     #[error("protocol error: {what}")]
     Protocol { what: &'static str },
+
+    /// A lock of this session had been lost before its [release](crate::Lock::release). Someone else may have held it meanwhile.
+    #[error("the lock was lost before its release: it was broken, or lease {id} ended")]
+    LockLost { id: LeaseId },
 }
 
 /// What is known about a request without an answer.
@@ -110,6 +114,9 @@ fn list(tried: &[(String, String)]) -> String {
 }
 
 impl ClientError {
+    /// A task of this client was cancelled.
+    pub(crate) const SHUT_DOWN: ClientError = ClientError::Protocol { what: "the runtime has shut down" };
+
     pub(crate) fn from_status(endpoint: &str, status: &Status, of: Outcome) -> ClientError {
         let failure = Failure::of(status);
         if let Some(why) = speaks_no_grpc(failure, status) {

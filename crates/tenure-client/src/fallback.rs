@@ -5,11 +5,15 @@ use std::{collections::HashMap, ops::RangeInclusive, time::Duration};
 use tenure_proto::etcdserverpb::ResponseHeader;
 
 use crate::{
-    channel::{Client, Repeat},
+    channel::Client,
     clock::Deadline,
     error::{ClientError, Reason},
     lease::{Grant, LeaseId},
-    leases::{Granted, LEASES_PER_REQUEST_MAX, NewLease, RevokeResponse},
+    leases::{
+        Granted, LEASES_PER_REQUEST_MAX, NewLease, RevokeResponse,
+        abandoned::{ReleaseOnDrop, lifespan},
+        needs_secret,
+    },
     renew::keep_alive::{Check, KeepAlive},
 };
 
@@ -64,7 +68,7 @@ impl Client {
     /// holder-only lease fails there.
     pub async fn grant_any(&self, lease: NewLease) -> Result<AnyGrant, ClientError> {
         let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));
-        let is_protected = lease.reserved || lease.holder_only || !lease.cache_prefix.is_empty();
+        let is_protected = lease.reserved || needs_secret(&lease);
         match self.grant_lease(lease).await {
             Err(error) if error.needs_upgrade() && !is_protected => {
                 self.grant_as(id, ttl).await.map(AnyGrant::from)
@@ -119,11 +123,15 @@ impl Client {
     }
 
     /// Ends a lease as its holder, on any server. It is no error if the lease has ended already.
+    ///
+    /// If the cluster does not answer or the future is dropped, the client keeps trying in the background, until the lease would have
+    /// expired. A child without a TTL has no such limit.
     pub async fn release_any(&self, grant: &AnyGrant, reason: &str) -> Result<(), ClientError> {
-        match &grant.details {
-            Some(granted) => granted.holder(self).release_all(&[grant.id()], reason).await.map(drop),
-            None => if_found(self.send_revoke(grant.id(), Repeat::Idempotent).await).map(drop),
-        }
+        let (client, lifespan) = match grant.details() {
+            Some(granted) => (granted.holder(self), lifespan(granted.lease.ttl_ms, granted.lease.grace_ms)),
+            None => (self.clone(), grant.ttl()),
+        };
+        ReleaseOnDrop { client, ids: vec![grant.id()], reason: reason.to_owned(), lifespan }.release().await
     }
 
     /// Like [`Client::revoke_all`], on any server. etcd keeps no reason, and needs a request for each lease. So that an error does not

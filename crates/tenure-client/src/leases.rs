@@ -17,12 +17,19 @@
 //! # Ok(()) }
 //! ```
 
-use std::{collections::HashSet, time::Duration};
+pub(crate) mod abandoned;
+
+use std::{
+    collections::HashSet,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use tenure_proto::{etcdserverpb::ResponseHeader, leases as pb, leases::leases_client::LeasesClient};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use self::abandoned::{ReleaseOnDrop, lifespan};
 use crate::{
     channel::{
         Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat,
@@ -42,6 +49,9 @@ pub use tenure_proto::leases::{
 
 /// How many leases one request can grant, renew, revoke or list. The server refuses more, so split longer lists with `chunks`.
 pub const LEASES_PER_REQUEST_MAX: usize = 10_000;
+
+/// The reason for the end of a lease whose grant had no receiver.
+const ABANDONED: &str = "the client gave up the grant";
 
 /// A lease that was just granted or renewed.
 #[derive(Debug, Clone, PartialEq)]
@@ -77,7 +87,7 @@ pub fn random_secret() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-fn needs_secret(lease: &NewLease) -> bool {
+pub(crate) fn needs_secret(lease: &NewLease) -> bool {
     lease.holder_only || !lease.cache_prefix.is_empty()
 }
 
@@ -92,7 +102,7 @@ impl Client {
     }
 
     /// Empty if there is none.
-    fn secret(&self) -> String {
+    pub(crate) fn secret(&self) -> String {
         self.lease_secret.as_deref().unwrap_or_default().to_owned()
     }
 
@@ -105,14 +115,45 @@ impl Client {
     }
 
     /// Grants up to [`LEASES_PER_REQUEST_MAX`] leases in one log entry. Returns one result per lease, in order.
+    ///
+    /// If the future is dropped or the outcome is unknown, the caller does not learn the IDs that this client has chosen. Leases that
+    /// would block a resource or never expire are then released in the background.
     pub async fn grant_all(
         &self,
         mut leases: Vec<NewLease>,
     ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
+        let (mut ids, mut longest) = (Vec::new(), Duration::ZERO);
         for lease in leases.iter_mut().filter(|lease| lease.id == 0) {
             // Without leading zeros, which the keys of claims would leave out.
             lease.id = rand::random_range(1 << 60..=i64::MAX);
+            if lease.ttl_ms == 0 || !lease.resource.is_empty() {
+                ids.push(LeaseId(lease.id));
+                longest = longest.max(lifespan(lease.ttl_ms, lease.grace_ms));
+            }
         }
+        if ids.is_empty() {
+            return self.send_grant(leases, &AtomicBool::default()).await;
+        }
+        let unclaimed =
+            ReleaseOnDrop { client: self.clone(), ids, reason: ABANDONED.to_owned(), lifespan: longest };
+        // In a task, so that the release follows the answer, and cannot overtake the grant.
+        let granting = tokio::spawn(async move {
+            let was_sent = AtomicBool::default();
+            let results = unclaimed.client.send_grant(leases, &was_sent).await;
+            (results, was_sent.into_inner(), unclaimed)
+        });
+        let (results, was_sent, unclaimed) = granting.await.map_err(|_| ClientError::SHUT_DOWN)?;
+        if !(was_sent && results.as_ref().is_err_and(ClientError::is_transient)) {
+            unclaimed.cancel();
+        }
+        results
+    }
+
+    async fn send_grant(
+        &self,
+        mut leases: Vec<NewLease>,
+        was_sent: &AtomicBool,
+    ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
         // A retry must have the same secret.
         let secret = self.lease_secret.as_deref().map_or_else(random_secret, str::to_owned);
         for lease in leases.iter_mut().filter(|lease| needs_secret(lease) && lease.secret.is_empty()) {
@@ -125,6 +166,7 @@ impl Client {
         let request = pb::GrantRequest { leases };
         let (sent_at, response) = self
             .unary(Repeat::Idempotent, |channel| {
+                was_sent.store(true, Ordering::Relaxed);
                 let (sent_at, request) = (Moment::now(), request.clone());
                 async move {
                     let mut service = self::leases(channel);

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | hold locks and keys as long as this process runs | [`Session`], from [`Client::session`] | yes |
 //! | take a lock, a shared lock or a permit | [`Session::lock`] | yes |
-//! | work while this process leads, or see who leads | [`LockRequest::run`], [`Client::observe`] | yes |
+//! | work while this process leads, or see who leads | [`SessionOptions::lead`], [`LockRequest::run`], [`Client::observe`] | yes |
 //! | read and write keys | [`Client::get`], [`Client::put`], [`Client::delete`], [`Client::txn`] | yes |
 //! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
 //! | keep a copy that is never out of date | [`CacheOptions::strict`] | no |
@@ -23,8 +23,8 @@
 //!
 //! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
 //!
-//! * A client takes several endpoints. If a member fails, it connects to the next one. It retries reads, but never a write that may have been
-//!   sent.
+//! * A client takes several endpoints, such as the [`default_endpoints`]. If a member fails, it connects to the next one. It retries reads,
+//!   but never a write that may have been sent.
 //! * Watches continue after a lost connection. If the revisions in between have been compacted, they fail ([`Watcher`]).
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).
 //! * Endpoints with `https:` use TLS. [`Tls`] has the settings for other CAs and client certificates.
@@ -67,7 +67,7 @@ pub mod used_tokens;
 pub mod watch;
 
 pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CachePrefix, CacheUpdate, PartialCache};
-pub use channel::{Client, ClientChannel, Login, Options};
+pub use channel::{Client, ClientChannel, Login, Options, default_endpoints};
 pub use claim_key::claim_key;
 pub use clock::Deadline;
 pub use cluster::Snapshot;

@@ -4,6 +4,7 @@ mod claim;
 pub(crate) mod election;
 pub(crate) mod local;
 pub(crate) mod queue;
+mod seat;
 pub(crate) mod session;
 mod strays;
 pub(crate) mod take;
@@ -11,11 +12,13 @@ pub(crate) mod take;
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tenure_proto::mvccpb::KeyValue;
 use tokio::time;
 
 use self::{
     claim::{Claim, Failure, PAUSE},
     queue::{Mode, number},
+    seat::Seat,
     session::{Session, SessionState},
 };
 use crate::{
@@ -23,6 +26,8 @@ use crate::{
     clock::Deadline,
     error::{ClientError, Reason},
     kv::{Compare, Get, Put, Txn, records},
+    lease::LeaseId,
+    leases::ListRequest,
     renew::loss::Loss,
 };
 
@@ -86,7 +91,8 @@ pub struct LockRequest {
 }
 
 impl Session {
-    /// Prepares to acquire a lock. Tasks with the same session take turns, even for shared locks and semaphores.
+    /// Prepares to acquire a lock. Tasks that share the session each get their own place in the queue; see [`Lock::lease`]. With etcd,
+    /// they take turns instead, even for shared locks and semaphores.
     ///
     /// The lock is a [resource](crate::leases) that other Tenure and etcd clients can use too. `a` and `a/b` are different locks.
     pub fn lock(&self, name: impl Into<Bytes>) -> LockRequest {
@@ -111,13 +117,13 @@ impl LockRequest {
         self
     }
 
-    /// Shares the lock with other sessions that also call this. It is fair: an exclusive request waits only for earlier requests.
+    /// Shares the lock with other requests that also call this. It is fair: an exclusive request waits only for earlier requests.
     pub fn shared(mut self) -> LockRequest {
         self.mode = Mode::Shared;
         self
     }
 
-    /// Makes the lock a semaphore that up to `permits` sessions can hold. The first request sets the number, and others must use the same.
+    /// Makes the lock a semaphore that up to `permits` requests can hold. The first request sets the number, and others must use the same.
     /// [`Session::resize`] changes it. The request also waits for earlier exclusive and shared requests.
     ///
     /// # Panics
@@ -151,9 +157,14 @@ impl LockRequest {
 
     /// Fails with [`LockError::Held`] instead of waiting.
     pub async fn try_acquire(self) -> Result<Lock, LockError> {
+        let entrance = self.session.entrances().turns(&self.names).await;
         self.check_permits().await?;
-        let turns = self.session.locks().try_turns(&self.names).ok_or(LockError::Held)?;
-        let claim = Claim::enter(self.session.clone(), self.names, self.mode, self.value, turns).await?;
+        if self.mode == Mode::Exclusive && self.session.users().try_turns(&self.names).is_none() {
+            return Err(LockError::Held);
+        }
+        let seat = Seat::take(&self.session, &self.names).await?.ok_or(LockError::Held)?;
+        let claim = Claim::enter(self.session.clone(), self.names, self.mode, self.value, seat).await?;
+        drop(entrance);
         match claim.is_first().await {
             Ok(true) => Ok(Lock(Arc::new(claim))),
             Ok(false) => {
@@ -193,18 +204,30 @@ impl LockRequest {
     /// First [resume](crate::SessionOptions::resume) its session, and [detach](Session::detach) a clone, so that this process does not
     /// revoke the lease.
     pub async fn inherit(self, token: i64) -> Result<Lock, LockError> {
-        let mut mode = self.mode;
+        let (mut mode, mut lease) = (self.mode, self.session.id());
         for name in &self.names {
-            let (id, key) = (self.session.id(), claim_key(name, self.session.id()));
             let queue = self.session.client().lock_queue(name.clone()).await?;
-            let own = queue
-                .holders()
-                .iter()
-                .find(|own| (&own.key, own.lease, own.create_revision) == (&key, id.0, token));
-            mode = Mode::of(own.ok_or(LockError::NotHeld)?);
+            let is_own = |own: &&KeyValue| {
+                own.create_revision == token && own.key == claim_key(name, LeaseId(own.lease))
+            };
+            let own = queue.holders().iter().find(is_own).ok_or(LockError::NotHeld)?;
+            (mode, lease) = (Mode::of(own), LeaseId(own.lease));
+            if lease != self.session.id() && !self.is_child(lease).await? {
+                return Err(LockError::NotHeld);
+            }
         }
         self.check_reentry(mode).await?;
-        Ok(Lock(Arc::new(Claim::inherited(self.session, self.names, mode, token))))
+        Ok(Lock(Arc::new(Claim::inherited(self.session, lease, self.names, mode, token))))
+    }
+
+    /// Whether the lease has the deadline of the session.
+    async fn is_child(&self, lease: LeaseId) -> Result<bool, ClientError> {
+        if self.session.child().is_none() {
+            return Ok(false);
+        }
+        let request = ListRequest { ids: vec![lease.0], ..ListRequest::default() };
+        let found = self.session.client().list_leases(request).await?.leases;
+        Ok(found.iter().any(|child| child.parent == self.session.id().0 && child.ttl_ms == 0))
     }
 
     /// Fails unless a lock that is held in this mode excludes everyone whom this request must exclude.
@@ -248,20 +271,38 @@ impl LockRequest {
     }
 
     async fn queue(&self) -> Result<Lock, LockError> {
-        self.check_permits().await?;
-        let LockRequest { session, names, mode, value, .. } = self;
+        let mut claim = self.enter().await?;
         loop {
-            let turns = session.locks().turns(names).await;
-            let claim = Claim::enter(session.clone(), names.clone(), *mode, value.clone(), turns).await?;
             match claim.wait().await {
                 Ok(()) => return Ok(Lock(Arc::new(claim))),
                 // Queue again, behind the chosen candidate.
                 Err(Failure::PassedOver) => {}
                 // The number of permits may have been deleted with the claim.
                 Err(Failure::Gone) => self.check_permits().await?,
-                Err(failure) => return Err(failed(failure, session)),
+                Err(failure) => return Err(failed(failure, &self.session)),
             }
+            claim = if claim.lease() == self.session.id() {
+                claim.enter_again(self.value.clone()).await?
+            } else {
+                // The child may have been revoked.
+                drop(claim);
+                self.enter().await?
+            };
         }
+    }
+
+    async fn enter(&self) -> Result<Claim, LockError> {
+        let LockRequest { session, names, mode, value, .. } = self;
+        let mut entrance = session.entrances().turns(names).await;
+        self.check_permits().await?;
+        let seat = match Seat::take(session, names).await? {
+            Some(seat) => seat,
+            None => {
+                entrance.clear();
+                Seat::wait_for_session(session, names).await
+            }
+        };
+        Ok(Claim::enter(session.clone(), names.clone(), *mode, value.clone(), seat).await?)
     }
 
     /// The number is stored in a separate key, which outlives the holders.
@@ -318,6 +359,12 @@ impl Lock {
         &self.0.session
     }
 
+    /// The lease of its [key](crate::claim_key). This is the session, unless another task of the session was in the queue already. Then it is
+    /// a child of the session, which ends with the lock.
+    pub fn lease(&self) -> LeaseId {
+        self.0.lease()
+    }
+
     /// Until when the lock is held without another renewal of the session.
     pub fn deadline(&self) -> Deadline {
         self.0.session.deadline()
@@ -371,10 +418,16 @@ impl Lock {
     }
 
     /// Releases the lock, unless it is still [re-entered](LockRequest::reenter). First stop the work that it protects.
+    ///
+    /// It fails with [`ClientError::LockLost`] if the lock was broken or its session has ended, unless the program has closed the session.
+    /// If the cluster does not answer, the client keeps trying in the background.
     pub async fn release(self) -> Result<(), ClientError> {
-        match Arc::into_inner(self.0) {
-            Some(claim) => claim.release().await,
-            None => Ok(()),
+        let Some(claim) = Arc::into_inner(self.0) else { return Ok(()) };
+        let session = claim.session.clone();
+        if claim.release().await? || session.is_closed() {
+            Ok(())
+        } else {
+            Err(ClientError::LockLost { id: session.id() })
         }
     }
 }

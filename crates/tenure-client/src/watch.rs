@@ -1,7 +1,10 @@
 //! Watches that survive a lost connection. A watch remembers its position in the history and continues from there on the next connection. If that
 //! part of the history has been compacted meanwhile, the watch fails, so that no events are skipped.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use tenure_proto::{
@@ -25,6 +28,9 @@ use crate::{
 
 /// Size of the queue of requests: the creation of the watch, and a progress request.
 const REQUEST_QUEUE_LEN_MAX: usize = 2;
+
+/// The watch ID in the answer to a progress request.
+const ALL_WATCHES: i64 = -1;
 
 pub use tenure_proto::etcdserverpb::watch_create_request::FilterType as Filter;
 
@@ -100,6 +106,8 @@ pub(crate) struct Position {
     /// The first revision that has not been returned yet; 0 until the server has reported the current revision.
     pub(crate) next_revision: i64,
     told_created: bool,
+    /// Whether the program has requested the progress. If not, it does not get the answers to the client's own requests.
+    wants_progress: AtomicBool,
     pub(crate) ready: VecDeque<Notice>,
 }
 
@@ -132,18 +140,27 @@ impl Watcher {
     }
 
     /// Requests the progress. The answer is a [`Notice::Progress`]. There is no answer while the watch lags behind.
+    ///
+    /// A quiet watch also does this by itself every 5 s, so that it can resume after a compaction. It reports these answers only after
+    /// the first call of this method.
     pub fn request_progress(&self) {
-        let Some(requests) = self.0.requests() else { return };
-        let union = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-        // A full queue holds a question already, and one answer answers both.
-        let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
+        self.0.position.wants_progress.store(true, Ordering::Relaxed);
+        if let Some(requests) = self.0.requests() {
+            <Position as subscription::Position>::request_progress(requests);
+        }
     }
 }
 
 impl Position {
     pub(crate) fn new(watch: Watch) -> Position {
         let next_revision = watch.start_revision;
-        Position { watch, next_revision, told_created: false, ready: VecDeque::new() }
+        Position {
+            watch,
+            next_revision,
+            told_created: false,
+            wants_progress: AtomicBool::new(false),
+            ready: VecDeque::new(),
+        }
     }
 
     fn request(&self) -> pb::WatchCreateRequest {
@@ -179,6 +196,12 @@ impl subscription::Position for Position {
         Ok((requests, watch.watch(request).await?.into_inner()))
     }
 
+    fn request_progress(requests: &mpsc::Sender<pb::WatchRequest>) {
+        let union = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
+        // If the queue is full, it has such a request already.
+        let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
+    }
+
     fn header(answer: &pb::WatchResponse) -> Option<&pb::ResponseHeader> {
         answer.header.as_ref()
     }
@@ -210,7 +233,9 @@ impl subscription::Position for Position {
             }
         } else if !response.canceled {
             self.next_revision = self.next_revision.max(revision.saturating_add(1));
-            self.ready.push_back(Notice::Progress { revision });
+            if response.watch_id != ALL_WATCHES || *self.wants_progress.get_mut() {
+                self.ready.push_back(Notice::Progress { revision });
+            }
         }
         if response.compact_revision != 0 {
             return Err(ClientError::Compacted { compact_revision: response.compact_revision });
@@ -266,6 +291,17 @@ mod tests {
             .take_in(pb::WatchResponse { header: header(3), ..Default::default() })
             .expect("late progress");
         assert_eq!(position.next_revision, 91);
+    }
+
+    #[test]
+    fn progress_that_the_program_has_not_requested_only_moves_the_position() {
+        let mut position = Position::new(Watch::key("k").start_revision(2));
+        let progress = pb::WatchResponse { header: header(9), watch_id: ALL_WATCHES, ..Default::default() };
+        position.take_in(progress.clone()).expect("progress");
+        assert_eq!((position.next_revision, position.next()), (10, None));
+        *position.wants_progress.get_mut() = true;
+        position.take_in(progress).expect("progress");
+        assert_eq!(position.next(), Some(Notice::Progress { revision: 9 }));
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::{
     clock::{Deadline, Moment},
     error::ClientError,
     leases::{Granted, NewLease, Renewals, State, ttl_ms},
-    renew::keep_alive::{RENEWALS_PER_TTL, renew_after},
+    renew::{RENEWALS_PER_TTL, keep_alive::renew_after},
 };
 
 const TTL: Duration = Duration::from_secs(2);

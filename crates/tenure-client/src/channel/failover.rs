@@ -1,7 +1,8 @@
 //! Finds a member that answers while the current one is silent.
 //!
 //! Silence does not show what is wrong: the member may hang, but the cluster or this process may also be slow. So the client does not stop
-//! waiting. It asks the other members too, and changes over only if one of them answers first.
+//! waiting. It asks the other members too, and changes over only if one of them answers first. With a single endpoint, it asks on a
+//! new connection, because a load balancer or a firewall may have dropped the old one.
 
 use std::{
     future,
@@ -16,13 +17,21 @@ use super::{Client, link::Link};
 /// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The only endpoint is asked on a new connection after this time at the earliest. Usually it is just slow, and that adds to its load.
+const REDIAL_HEAD_START_MIN: Duration = Duration::from_secs(1);
+
 /// A member is probed as long as such a value exists. All watches on a connection share the probes.
 #[derive(Debug)]
 pub(crate) struct Probe(Arc<watch::Receiver<bool>>);
 
 impl Client {
+    /// The head start for [`Client::ask_others`], if the caller would like this one.
+    pub(crate) fn head_start(&self, wanted: Duration) -> Duration {
+        if self.shared.endpoints.len() == 1 { wanted.max(REDIAL_HEAD_START_MIN) } else { wanted }
+    }
+
     /// Waits for `head_start`, and then asks all members except `silent` again and again. Returns the first answer. Later requests go to the
-    /// member that gave it. With a single endpoint, this never returns.
+    /// member that gave it. The only endpoint is asked on another connection.
     pub(crate) async fn ask_others<T, F>(
         &self,
         silent: Option<&Link>,
@@ -34,13 +43,12 @@ impl Client {
         F: Future<Output = Option<T>> + Send + 'static,
     {
         let count = self.shared.endpoints.len();
-        if count == 1 {
-            return future::pending().await;
-        }
         time::sleep(head_start).await;
         let mut attempts = JoinSet::new();
-        for index in (0..count).filter(|index| silent.is_none_or(|link| link.connection.index != *index)) {
-            attempts.spawn(self.clone().keep_asking(index, head_start / 2, ask.clone()));
+        let is_other =
+            |index: &usize| count == 1 || silent.is_none_or(|link| link.connection.index != *index);
+        for index in (0..count).filter(is_other) {
+            attempts.spawn(self.clone().keep_asking(index, silent.cloned(), head_start / 2, ask.clone()));
         }
         match attempts.join_next().await {
             Some(Ok((link, answer))) => {
@@ -53,13 +61,19 @@ impl Client {
         }
     }
 
-    async fn keep_asking<T, F>(self, index: usize, pause: Duration, ask: impl Fn(Link) -> F) -> (Link, T)
+    async fn keep_asking<T, F>(
+        self,
+        index: usize,
+        silent: Option<Link>,
+        pause: Duration,
+        ask: impl Fn(Link) -> F,
+    ) -> (Link, T)
     where
         F: Future<Output = Option<T>>,
     {
         loop {
             // It stays open during the pause.
-            let link = self.spare(index).await;
+            let link = self.spare(index, silent.as_ref()).await;
             if let Some(link) = &link
                 && let Some(answer) = ask(link.clone()).await
             {
@@ -70,9 +84,12 @@ impl Client {
     }
 
     /// A connection to one endpoint, without a login. Tasks share it, because thousands of leases may need it at the same time.
-    async fn spare(&self, index: usize) -> Option<Link> {
+    async fn spare(&self, index: usize, silent: Option<&Link>) -> Option<Link> {
         let mut spare = self.shared.spares[index].lock().await;
-        if let Some(connection) = spare.upgrade().filter(|connection| !connection.is_given_up()) {
+        if let Some(connection) = spare.upgrade()
+            && !connection.is_given_up()
+            && silent.is_none_or(|silent| !Arc::ptr_eq(&silent.connection, &connection))
+        {
             return Some(Link::on(connection));
         }
         let link = self.dial(index).await.ok()?;

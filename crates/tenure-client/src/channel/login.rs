@@ -120,7 +120,7 @@ impl Account {
         // In a task, because the renewal of a short lease does not wait as long as the server needs to check a password. The next attempt
         // then finds the token.
         let logged_in = tokio::spawn(log_in(Arc::clone(user), state)).await;
-        logged_in.unwrap_or(Err(ClientError::Protocol { what: "the runtime has shut down" }))
+        logged_in.unwrap_or(Err(ClientError::SHUT_DOWN))
     }
 }
 

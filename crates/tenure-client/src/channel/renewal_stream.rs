@@ -94,7 +94,7 @@ impl<R: Renewal> RenewalStream<R> {
         renewal: R,
         patience: Duration,
     ) -> Result<(Moment, R::Answer), ClientError> {
-        let head_start = head_start(patience.min(self.needed_within), self.idle());
+        let head_start = self.client.head_start(head_start(patience.min(self.needed_within), self.idle()));
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
         let open = self.open.take();
         let first = open.as_ref().map(|open| open.link.clone()).or_else(|| self.client.current());
@@ -111,7 +111,7 @@ impl<R: Renewal> RenewalStream<R> {
             () = time::sleep(patience) => Err(timed_out(&self.client, asked.as_ref(), patience)),
         };
         let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));
-        let may_be_copied = self.can_fail_over() && began.until(Moment::now()) >= head_start;
+        let may_be_copied = began.until(Moment::now()) >= head_start;
         self.is_settled = answered.is_ok() && !may_be_copied;
         if let (Err(_), Some(link)) = (&answered, &asked) {
             self.client.give_up(link);

@@ -13,6 +13,9 @@ use crate::error::{ClientError, Outcome, Reason};
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 
+/// A stream without messages is asked for its progress this often. Otherwise, a compaction could pass its position.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
 /// What to subscribe to, and how far the subscription has got: all that it needs to continue on another connection.
 pub(crate) trait Position: Send {
     type Answer: Debug + Send;
@@ -25,6 +28,9 @@ pub(crate) trait Position: Send {
         &mut self,
         channel: ClientChannel,
     ) -> impl Future<Output = Result<(Self::Requests, Streaming<Self::Answer>), Status>> + Send;
+
+    /// Asks for an answer that moves the position, if the stream can do that.
+    fn request_progress(_requests: &Self::Requests) {}
 
     fn header(answer: &Self::Answer) -> Option<&ResponseHeader>;
 
@@ -59,6 +65,8 @@ struct Stream<P: Position> {
     requests: P::Requests,
     answers: Streaming<P::Answer>,
     has_begun: bool,
+    /// Ticks while there are no answers.
+    quiet: time::Interval,
 }
 
 impl<P: Position> Subscription<P> {
@@ -136,6 +144,11 @@ impl<P: Position> Subscription<P> {
                 biased;
                 answer = answer => Some(answer),
                 () = stream.probe.failed() => None,
+                _ = stream.quiet.tick() => {
+                    P::request_progress(&stream.requests);
+                    stream.quiet.reset();
+                    return Ok(());
+                }
             },
             false => self.client.patiently(&link, answer).await,
         };
@@ -147,6 +160,7 @@ impl<P: Position> Subscription<P> {
                     let is_nowhere = self.cluster.is_nowhere(self.client.endpoints().count());
                     return if is_nowhere { Err(stranger) } else { self.failed(stranger).await };
                 }
+                stream.quiet.reset();
                 let begins = P::begins(&answer);
                 stream.has_begun |= begins;
                 match self.position.take_in(answer) {
@@ -184,7 +198,8 @@ impl<P: Position> Subscription<P> {
             Some(Ok((requests, answers))) => {
                 link.answered();
                 let probe = self.client.probe(&link);
-                return Ok(Stream { link, probe, requests, answers, has_begun: false });
+                let quiet = time::interval(PROGRESS_INTERVAL);
+                return Ok(Stream { link, probe, requests, answers, has_begun: false, quiet });
             }
             Some(Err(status)) => link.error(&status, Outcome::NothingChanged),
             None => link.hangs(),

@@ -1,20 +1,20 @@
-//! Places in queues for locks. Each is a key on the lease of a session, ordered by create revision. etcd's clients use the same keys, so
+//! Places in queues for locks. Each is a key on a session or its child, ordered by create revision. etcd's clients use the same keys, so
 //! all clients share one queue. A waiter reads the queue again only when its own key changes, or one that it waits for.
 
 use std::{collections::HashSet, mem, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::{
-    etcdserverpb::{TxnResponse, range_request::SortOrder},
+    etcdserverpb::{TxnResponse, range_request::SortOrder, response_op::Response},
     mvccpb::KeyValue,
 };
 use tokio::{runtime, task::JoinSet, time};
 
 use super::{
-    local::Turn,
     queue::{
         Mode, PERMITTED, SHARED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits,
     },
+    seat::{Seat, Use},
     session::Session,
 };
 use crate::{
@@ -22,14 +22,13 @@ use crate::{
     claim_key::{claim_key, deletion},
     error::ClientError,
     kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
+    lease::LeaseId,
     renew::loss::Loss,
     watch::{Notice, Watch},
 };
 
 /// Pause before retrying a request that no member could answer.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
-
-const SHUT_DOWN: ClientError = ClientError::Protocol { what: "the runtime has shut down" };
 
 /// Places in the queues for one or more names. One transaction creates all of them, so claims have the same order in all queues and never
 /// wait for each other. Dropping this value gives them up.
@@ -39,8 +38,8 @@ pub(crate) struct Claim {
     pub(crate) mode: Mode,
     /// The revision that created the keys. 0 until it is known.
     pub(crate) token: i64,
-    /// Makes the next tasks with this session wait until the keys are deleted. Empty if this value need not delete them.
-    turns: Vec<Turn>,
+    seat: Seat,
+    in_use: Use,
 }
 
 /// What a waiter waits for: a change to one of these keys, or to its own, after this revision.
@@ -60,21 +59,42 @@ impl Claim {
         names: Vec<Bytes>,
         mode: Mode,
         value: Bytes,
-        turns: Vec<Turn>,
+        (seat, in_use): (Seat, Use),
     ) -> Result<Claim, ClientError> {
-        let claim = Claim { session, names, mode, token: 0, turns };
-        // In a task, because the keys must be deleted even if the caller gives up before the answer.
-        let entered = tokio::spawn(claim.enter_surely(value)).await;
-        entered.unwrap_or(Err(SHUT_DOWN))
+        Claim { session, names, mode, token: 0, seat, in_use }.enter_again(value).await
     }
 
-    /// Places that another process has taken, and will give up.
-    pub(crate) fn inherited(session: Session, names: Vec<Bytes>, mode: Mode, token: i64) -> Claim {
-        Claim { session, names, mode, token, turns: Vec::new() }
+    /// Moves to the end of the queues.
+    pub(crate) async fn enter_again(mut self, value: Bytes) -> Result<Claim, ClientError> {
+        let in_use = mem::take(&mut self.in_use);
+        // In a task, because the keys must be deleted even if the caller gives up before the answer.
+        let mut claim =
+            tokio::spawn(self.enter_surely(value)).await.unwrap_or(Err(ClientError::SHUT_DOWN))?;
+        claim.in_use = in_use;
+        Ok(claim)
+    }
+
+    /// Places that another process has taken with this lease, and will give up.
+    pub(crate) fn inherited(
+        session: Session,
+        lease: LeaseId,
+        names: Vec<Bytes>,
+        mode: Mode,
+        token: i64,
+    ) -> Claim {
+        Claim { session, names, mode, token, seat: Seat::Inherited(lease), in_use: Use::new() }
     }
 
     pub(crate) fn is_inherited(&self) -> bool {
-        self.turns.is_empty()
+        matches!(self.seat, Seat::Inherited(_))
+    }
+
+    /// The lease of its keys.
+    pub(crate) fn lease(&self) -> LeaseId {
+        match self.seat {
+            Seat::Session(_) => self.session.id(),
+            Seat::Child { id, .. } | Seat::Inherited(id) => id,
+        }
     }
 
     async fn enter_surely(mut self, value: Bytes) -> Result<Claim, ClientError> {
@@ -84,7 +104,7 @@ impl Claim {
             Mode::Permits => PERMITTED.into(),
         };
         let txn = self.keys().fold(Txn::new(), |txn, key| {
-            let put = Put::new(key.clone(), value.clone()).lease(self.session.id());
+            let put = Put::new(key.clone(), value.clone()).lease(self.lease());
             txn.when(Compare::create_revision(key.clone()).equal(0))
                 .then(put.clone())
                 .otherwise(put)
@@ -92,7 +112,8 @@ impl Claim {
         });
         loop {
             let entered = self.try_enter(txn.clone()).await;
-            if entered.as_ref().is_err_and(ClientError::is_transient) {
+            // A late request cannot use a child that was revoked.
+            if entered.as_ref().is_err_and(ClientError::is_transient) && self.lease() == self.session.id() {
                 self.session.expect_strays(&self.names);
             }
             match entered {
@@ -130,7 +151,7 @@ impl Claim {
     }
 
     fn keys(&self) -> impl Iterator<Item = Bytes> {
-        self.names.iter().map(|name| claim_key(name, self.session.id()))
+        self.names.iter().map(|name| claim_key(name, self.lease()))
     }
 
     /// Returns when this claim holds the lock. Fails if its key was deleted: it must never get the lock then.
@@ -249,7 +270,7 @@ impl Claim {
             let client = self.session.client().clone();
             watches.spawn(async move { changed(&client, KeyRange::one(key), revision, |_| true).await });
         }
-        watches.join_next().await.and_then(Result::ok).unwrap_or(Err(SHUT_DOWN))
+        watches.join_next().await.and_then(Result::ok).unwrap_or(Err(ClientError::SHUT_DOWN))
     }
 
     /// Adds the condition that this claim exists.
@@ -302,9 +323,9 @@ impl Claim {
                 changed(client, KeyRange::prefix(below(name)), revision, |_| true).await?;
                 continue;
             }
-            let setting = Put::new(key_of_chosen(name), chosen.to_string()).lease(self.session.id());
+            let setting = Put::new(key_of_chosen(name), chosen.to_string()).lease(self.lease());
             // The next one in the queue watches this key. When it leaves, the one after it reads the setting, and so on.
-            let own_key = Put::new(claim_key(name, self.session.id()), "").ignore_value().ignore_lease();
+            let own_key = Put::new(claim_key(name, self.lease()), "").ignore_value().ignore_lease();
             self.if_there(Txn::new().then(setting).then(own_key)).await?;
             told = chosen;
         }
@@ -344,18 +365,26 @@ impl Claim {
         self.keys().fold(Txn::new(), |txn, key| txn.then(deletion(key, self.token)))
     }
 
-    pub(crate) async fn release(mut self) -> Result<(), ClientError> {
-        if !self.is_inherited() {
-            self.session.client().txn(self.deletion()).await?;
-            self.turns.clear();
+    /// Returns whether all keys still existed. If it fails, it is repeated in the background.
+    pub(crate) async fn release(mut self) -> Result<bool, ClientError> {
+        if self.is_inherited() {
+            return Ok(true);
         }
-        Ok(())
+        // A transaction is never sent twice, so an earlier attempt cannot have deleted the keys.
+        let deletions = self.session.client().txn(self.deletion()).await?.responses;
+        if let Seat::Session(turns) = &mut self.seat {
+            turns.clear();
+        }
+        Ok(deletions
+            .iter()
+            .all(|op| matches!(&op.response, Some(Response::ResponseTxn(txn)) if txn.succeeded)))
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let turns = mem::take(&mut self.turns);
+        let Seat::Session(turns) = &mut self.seat else { return };
+        let turns = mem::take(turns);
         // Without a runtime, or after the session ended, the keys are deleted with the lease.
         if !turns.is_empty()
             && self.token != 0

@@ -3,8 +3,7 @@
 //! ```no_run
 //! # async fn work(token: i64) {}
 //! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::LockError> {
-//! let session = client.session("mailer").open().await?;
-//! session.lock("leaders/mailer").value("10.0.0.7").run(async |term| work(term.token()).await).await?;
+//! client.session("mailer").lead("leaders/mailer", "10.0.0.7", async |term| work(term.token()).await).await?;
 //! # Ok(()) }
 //! ```
 
@@ -13,9 +12,10 @@ use tenure_proto::mvccpb::KeyValue;
 use tokio::time;
 
 use super::{
-    Lock, LockError, LockRequest,
+    Lock, LockError, LockRequest, RETRY_PAUSE,
     claim::PAUSE,
     queue::{below, first_holder, is_in_queue},
+    session::SessionOptions,
 };
 use crate::{
     channel::Client,
@@ -31,12 +31,40 @@ impl Client {
     }
 }
 
+impl SessionOptions {
+    /// Runs `work` whenever this process leads the election, until `work` returns. `value` identifies the leader to observers.
+    ///
+    /// The work is stopped as in [`LockRequest::run`]. Then this campaigns again with a new session. It waits through outages, and fails
+    /// only if a retry is useless, for example without a permission. Dropping the future resigns.
+    pub async fn lead<T>(
+        self,
+        election: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        mut work: impl AsyncFnMut(&Lock) -> T,
+    ) -> Result<T, LockError> {
+        let (election, value) = (election.into(), value.into());
+        loop {
+            let led = match self.clone().open().await {
+                Ok(session) => session.lock(election.clone()).value(value.clone()).run(&mut work).await,
+                Err(error) => Err(error.into()),
+            };
+            match led {
+                Err(error) if matches!(error, LockError::Lost(_)) || error.is_transient() => {
+                    tracing::debug!(?election, %error, "campaigning again");
+                }
+                led => return led,
+            }
+            time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
 impl LockRequest {
     /// Waits for the lock, does some work, and releases the lock.
     ///
     /// If renewals are not answered, the future of the work is dropped while a third of the TTL is left, so before anyone else can hold the
     /// lock. This needs work that awaits: blocking code cannot be stopped. If someone deletes the key of the lock, the work is stopped as
-    /// soon as the client learns of it.
+    /// soon as the client learns of it. If it learns of it only at the release, the result is also [`LockError::Lost`].
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Lock) -> T) -> Result<T, LockError> {
         let lock = self.acquire().await?;
         let done = tokio::select! {
@@ -47,11 +75,12 @@ impl LockRequest {
             }
             done = work(&lock) => Ok(done),
         };
-        if done.is_ok() {
-            // If this fails, it is repeated in the background.
-            let _ = lock.release().await;
+        let done = done?;
+        match lock.release().await {
+            Err(ClientError::LockLost { id }) => Err(LockError::Lost(Loss::Unclaimed { id })),
+            // After other errors, the release is repeated in the background.
+            _ => Ok(done),
         }
-        done
     }
 }
 

@@ -1,4 +1,4 @@
-//! Queues within a process. A session has only one claim per lock, so tasks that share a session must take turns.
+//! Queues within a process, one for each name of a lock. Tasks get their turns in the order of their calls.
 
 use std::{
     collections::HashMap,

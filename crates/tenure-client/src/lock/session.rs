@@ -44,6 +44,7 @@ struct Inner {
     alive: KeepAlive,
     grant: AnyGrant,
     is_detached: AtomicBool,
+    is_closed: AtomicBool,
     strays: Arc<Strays>,
 }
 
@@ -168,13 +169,15 @@ impl SessionOptions {
 
     fn hold(self, grant: AnyGrant) -> Session {
         let alive = self.client.hold_any_while(&grant, self.limits, self.check);
-        let (locks, used_tokens) = Default::default();
-        let owner = Arc::new(Owner { client: self.client, id: alive.id(), locks, used_tokens });
+        let (entrances, users, locks, used_tokens) = Default::default();
+        let owner =
+            Arc::new(Owner { client: self.client, id: alive.id(), entrances, users, locks, used_tokens });
         Session(Arc::new(Inner {
             owner,
             alive,
             grant,
             is_detached: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
             strays: Arc::default(),
         }))
     }
@@ -242,8 +245,7 @@ impl Session {
     pub async fn at_risk(&self) {
         let mut hold = self.0.alive.subscribe();
         loop {
-            let Hold::Held { deadline, ttl, .. } = hold.borrow_and_update().clone() else { return };
-            let left = deadline.remaining().saturating_sub(ttl / RISK_PARTS);
+            let left = hold.borrow_and_update().until_risk().unwrap_or_default();
             if left.is_zero() {
                 return;
             }
@@ -255,6 +257,16 @@ impl Session {
     /// Waits until the session is lost.
     pub async fn lost(&self) -> Loss {
         self.0.alive.lost().await
+    }
+
+    /// Calls a function each time the session becomes [at risk](SessionState::AtRisk). It must not block.
+    pub fn on_risk(&self, react: impl FnMut() + Send + 'static) {
+        self.0.alive.on_risk(react);
+    }
+
+    /// Calls a function once, when the session is lost or its last clone is dropped. It must not block.
+    pub fn on_lost(&self, react: impl FnOnce(Loss) + Send + 'static) {
+        self.0.alive.on_lost(react);
     }
 
     /// Waits until the session is lost, and then tries to get its lease back in its [grace period](SessionOptions::grace); see
@@ -272,7 +284,7 @@ impl Session {
     /// # }
     /// ```
     pub async fn recover(&self) -> Result<Session, ClientError> {
-        let Inner { owner, alive, grant, strays, is_detached } = &*self.0;
+        let Inner { owner, alive, grant, strays, is_detached, .. } = &*self.0;
         let alive = alive.recover().await?;
         let is_detached = AtomicBool::new(is_detached.load(Ordering::Relaxed));
         Ok(Session(Arc::new(Inner {
@@ -280,13 +292,14 @@ impl Session {
             alive,
             grant: grant.clone(),
             is_detached,
+            is_closed: AtomicBool::new(false),
             strays: Arc::clone(strays),
         })))
     }
 
-    /// Ends the session for all clones, and releases their locks.
+    /// Ends the session for all clones, and releases their locks. If the cluster does not answer, the client keeps trying in the background.
     pub async fn close(self) -> Result<(), ClientError> {
-        self.0.is_detached.store(true, Ordering::Relaxed);
+        self.0.is_closed.store(true, Ordering::Relaxed);
         self.client().release_any(&self.0.grant, "").await
     }
 
@@ -298,6 +311,25 @@ impl Session {
 
     pub(crate) fn client(&self) -> &Client {
         &self.0.owner.client
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_closed.load(Ordering::Relaxed)
+    }
+
+    /// The request for a child that ends with this session. `None` with etcd.
+    pub(crate) fn child(&self) -> Option<NewLease> {
+        let own = &self.0.grant.details()?.lease;
+        let (holder, reserved) = (own.holder.clone(), !own.reserved_for.is_empty());
+        Some(NewLease { parent: own.id, holder, reserved, forget: true, ..NewLease::default() })
+    }
+
+    pub(crate) fn entrances(&self) -> &LocalQueues {
+        &self.0.owner.entrances
+    }
+
+    pub(crate) fn users(&self) -> &LocalQueues {
+        &self.0.owner.users
     }
 
     pub(crate) fn locks(&self) -> &LocalQueues {
@@ -324,6 +356,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         // Without a runtime, the lease is left to expire.
         if !*self.is_detached.get_mut()
+            && !*self.is_closed.get_mut()
             && self.alive.is_held()
             && let Ok(runtime) = runtime::Handle::try_current()
         {

@@ -28,6 +28,11 @@ const PAUSE: time::Duration = time::Duration::from_millis(500);
 pub(crate) struct Owner {
     pub(crate) client: Client,
     pub(crate) id: LeaseId,
+    /// A task has its turn until it has entered the queue, so that tasks enter in the order of their calls.
+    pub(crate) entrances: LocalQueues,
+    /// A task has its turn while it waits or holds with the key of the session.
+    pub(crate) users: LocalQueues,
+    /// The same, but the turn lasts until the key is deleted.
     pub(crate) locks: LocalQueues,
     pub(crate) used_tokens: UsedTokens,
 }

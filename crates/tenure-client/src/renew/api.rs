@@ -45,7 +45,7 @@ impl Api {
         }
         Api::Tenure(Precise {
             stream: RenewalStream::new(client, cluster),
-            secret: client.lease_secret.as_deref().unwrap_or_default().to_owned(),
+            secret: client.secret(),
             needs_claim: terms.needs_claim,
             ttl: *ttl,
             is_ttl_sure: true,

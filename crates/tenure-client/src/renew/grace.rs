@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time;
 
 use super::{
+    RENEWALS_PER_TTL,
     api::{Api, Terms},
     loss::Loss,
 };
@@ -19,8 +20,6 @@ use crate::{
 /// attempt and the pause after it take no more than a sixth.
 const ATTEMPTS_PER_TTL: u32 = 8;
 const PAUSES_PER_TTL: u32 = 24;
-/// While claims are deleted.
-const RENEWALS_PER_TTL: u32 = 3;
 const PATIENCE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);

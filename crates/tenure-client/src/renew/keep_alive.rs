@@ -18,7 +18,9 @@ use tokio::{
 };
 
 use super::{
+    CHILD_CHECK_INTERVAL, RENEWALS_PER_TTL,
     api::{Api, Terms},
+    claim_watch::{self, ClaimWatch},
     grace,
     loss::Loss,
 };
@@ -29,9 +31,6 @@ use crate::{
     lease::{Grant, LeaseId, Renewed},
     leases::Granted,
 };
-
-/// A lease is renewed after this fraction of its remaining TTL, so that two successive renewals may fail.
-pub(crate) const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease is at risk when only this fraction of its TTL is left. Holders of locks then stop their work.
 pub(crate) const RISK_PARTS: u32 = 3;
@@ -71,6 +70,14 @@ pub enum Hold {
     },
     /// The lease is lost. This is final.
     Lost(Loss),
+}
+
+impl Hold {
+    /// The time until the lease is at risk. `None` if it is lost.
+    pub(crate) fn until_risk(&self) -> Option<Duration> {
+        let Hold::Held { deadline, ttl, .. } = self else { return None };
+        Some(deadline.remaining().saturating_sub(*ttl / RISK_PARTS))
+    }
 }
 
 /// Tells whether a process is healthy.
@@ -114,10 +121,11 @@ impl Client {
             adapt: None,
             needs_claim: false,
         };
-        Keeper::start(Api::new(&terms), terms, ttl, deadline, check)
+        Keeper::start(Api::new(&terms), terms, ttl, deadline, check, claim_watch::none())
     }
 
-    /// The same through `tenure.v1`, where TTLs are milliseconds. A child without a TTL is not renewed: renew its parent.
+    /// The same through `tenure.v1`, where TTLs are milliseconds. A child without a TTL is only checked every 2 s: renew its
+    /// parent. A lease on a resource is lost as soon as its claim is deleted.
     ///
     /// With `adapt`, the TTL follows the delays of the renewals within these limits: it is short while they are fast, so that the lease
     /// expires soon after a crash, and longer while they are slow, so that it is not lost. The minimum is 100 ms. No one else may change the
@@ -135,7 +143,7 @@ impl Client {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
         let (client, id, header) = (granted.holder(self), granted.id(), granted.header);
         let terms = Terms { client, id, ttl, header, is_precise: true, adapt, needs_claim: true };
-        Keeper::start(Api::new(&terms), terms, ttl, granted.deadline, check)
+        Keeper::start(Api::new(&terms), terms, ttl, granted.deadline, check, claim_watch::of(self, granted))
     }
 }
 
@@ -192,6 +200,25 @@ impl KeepAlive {
         tokio::spawn(async move { react(loss.await) });
     }
 
+    /// Calls a function each time the lease becomes at risk: no renewal has been answered for two thirds of the TTL. It must not block.
+    pub fn on_risk(&self, mut react: impl FnMut() + Send + 'static) {
+        let mut hold = self.hold.clone();
+        tokio::spawn(async move {
+            loop {
+                let Some(left) = hold.borrow_and_update().until_risk() else { return };
+                let is_kept = if left.is_zero() {
+                    react();
+                    hold.wait_for(|hold| hold.until_risk() != Some(Duration::ZERO)).await.is_ok()
+                } else {
+                    !matches!(time::timeout(left, hold.changed()).await, Ok(Err(_)))
+                };
+                if !is_kept {
+                    return;
+                }
+            }
+        });
+    }
+
     /// Waits until the lease is lost, and then tries to get it back in its [grace period](crate::leases::NewLease::grace_ms). It keeps
     /// trying until the cluster answers. If the lease has ended, the error is [`ClientError::LeaseNotFound`].
     ///
@@ -202,7 +229,14 @@ impl KeepAlive {
         let terms = Terms { needs_claim: false, ..(*self.terms).clone() };
         let is_healthy = || self.check.as_ref().is_none_or(|check| check());
         let (api, Renewed { sent_at, remaining }) = grace::recover(&terms, is_healthy).await?;
-        Ok(Keeper::start(api, terms, remaining, Deadline::new(sent_at, remaining), self.check.clone()))
+        Ok(Keeper::start(
+            api,
+            terms,
+            remaining,
+            Deadline::new(sent_at, remaining),
+            self.check.clone(),
+            claim_watch::none(),
+        ))
     }
 }
 
@@ -231,6 +265,7 @@ impl Drop for KeepAlive {
 struct Keeper {
     api: Api,
     id: LeaseId,
+    pause_max: Duration,
     deadline: Deadline,
     /// The lease is renewed only while this returns true.
     check: Option<Check>,
@@ -243,12 +278,20 @@ struct Keeper {
 }
 
 impl Keeper {
-    fn start(api: Api, terms: Terms, ttl: Duration, deadline: Deadline, check: Option<Check>) -> KeepAlive {
+    fn start(
+        api: Api,
+        terms: Terms,
+        ttl: Duration,
+        deadline: Deadline,
+        check: Option<Check>,
+        claim: ClaimWatch,
+    ) -> KeepAlive {
         let (sender, hold) = watch::channel(Hold::Held { deadline, ttl, renewals: 0 });
         let (last, refusal) = (Arc::new(Notify::new()), Refusal::default());
         let keeper = Keeper {
             api,
             id: terms.id,
+            pause_max: if terms.ttl.is_zero() { CHILD_CHECK_INTERVAL } else { Duration::MAX },
             deadline,
             check: check.clone(),
             last: Arc::clone(&last),
@@ -257,28 +300,30 @@ impl Keeper {
             refusal: Arc::clone(&refusal),
             hold: sender,
         };
-        let task = tokio::spawn(keeper.run(ttl)).abort_handle();
+        let task = tokio::spawn(keeper.run(ttl, claim)).abort_handle();
         KeepAlive { terms: Box::new(terms), check, hold, refusal, last, task }
     }
 
-    async fn run(mut self, granted: Duration) {
-        let loss = self.keep(granted).await;
+    async fn run(mut self, granted: Duration, claim: ClaimWatch) {
+        let loss = self.keep(granted, claim).await;
         tracing::debug!(%loss);
         self.hold.send_replace(Hold::Lost(loss));
     }
 
-    async fn keep(&mut self, granted: Duration) -> Loss {
-        let mut remaining = granted;
+    async fn keep(&mut self, granted: Duration, mut claim: ClaimWatch) -> Loss {
+        // A child without a TTL has the time of its parent.
+        let mut remaining = if granted.is_zero() { self.deadline.remaining() } else { granted };
         let can_fail_over = self.api.can_fail_over();
         let mut pause = first_pause(granted, self.deadline.remaining(), can_fail_over);
         let mut retry_pause = RETRY_PAUSE_MIN;
         let mut is_last = false;
         loop {
             tokio::select! {
-                is_in_time = self.sleep(pause) => if !is_in_time {
+                is_in_time = self.sleep(pause.min(self.pause_max)) => if !is_in_time {
                     return self.unanswered();
                 },
                 () = self.last.notified() => is_last = true,
+                () = &mut claim => claim = claim_watch::none(),
             }
             // A member that takes a renewal and does not answer is as good as dead: no attempt may eat the time of the next.
             let usual = (remaining / RENEWALS_PER_TTL).max(TICK);
@@ -427,6 +472,7 @@ mod tests {
         let keeper = Keeper {
             api: Api::Etcd(RenewalStream::new(&client, ClusterCheck::default())),
             id,
+            pause_max: Duration::MAX,
             deadline: Deadline::new(Moment::now(), Duration::from_millis(50)),
             check: None,
             last: Arc::default(),

@@ -10,7 +10,7 @@ use std::{
 
 use tokio::{sync::Semaphore, time};
 
-use super::keep_alive::{RENEWALS_PER_TTL, renew_after};
+use super::{CHILD_CHECK_INTERVAL, RENEWALS_PER_TTL, keep_alive::renew_after};
 use crate::{
     channel::Client,
     clock::Moment,
@@ -59,7 +59,7 @@ impl Client {
 
 impl LeaseGroup {
     /// Renews a lease that was just granted. Holder-only leases share messages if they have the same secret; see
-    /// [`Client::with_lease_secret`].
+    /// [`Client::with_lease_secret`]. Children without a TTL are checked together every 2 s.
     pub fn keep(&self, granted: &Granted) -> GroupLease {
         let (id, ttl) = (granted.id(), Duration::from_millis(granted.lease.ttl_ms));
         let kept = Arc::new(Semaphore::new(0));
@@ -76,7 +76,8 @@ impl LeaseGroup {
 
     /// Renews all leases of this batch, until there are none.
     async fn renew(self, batch: Arc<Batch>) {
-        let (ttl, client) = (batch.ttl, self.client.with_lease_secret(&batch.secret));
+        let ttl = if batch.ttl.is_zero() { CHILD_CHECK_INTERVAL * RENEWALS_PER_TTL } else { batch.ttl };
+        let client = self.client.with_lease_secret(&batch.secret);
         let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL);
         let mut renewals = new_stream();
         let mut pause = renew_after(ttl);

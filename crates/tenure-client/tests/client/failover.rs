@@ -44,6 +44,17 @@ async fn a_late_renewal_goes_to_all_other_members_and_the_client_stays_with_the_
 }
 
 #[tokio::test]
+async fn a_late_renewal_goes_to_the_only_endpoint_again() {
+    let members = members::<1>();
+    let mut renewals = connected(&members, None).await.renewals();
+    members[0].script().table.renewal_delay = FOREVER;
+    let renewed = tokio::spawn(async move { renewals.renew(IDS, None).await });
+    until(|| !members[0].script().table.renewals.is_empty()).await;
+    members[0].script().table.renewal_delay = Duration::ZERO;
+    within(renewed).await.expect("no panic").expect("renewed");
+}
+
+#[tokio::test]
 async fn a_slow_answer_counts_and_a_fast_one_from_another_cluster_does_not() {
     let members = [1, 2].map(|cluster_id| Fake::start(Script { cluster_id, ..Script::default() }));
     let mut renewals = connected(&members, None).await.renewals().needed_within(Duration::ZERO);

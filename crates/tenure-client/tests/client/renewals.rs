@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tenure_client::{ClientError, Hold, KeepAlive, LeaseId, Loss, Watch};
+use tokio::sync::mpsc;
 
 use super::{client, within};
 use crate::fake::{Fake, Script};
@@ -54,6 +55,19 @@ async fn a_lease_is_kept_beyond_its_ttl_until_the_server_says_that_it_is_gone() 
     let loss = within(alive.lost()).await;
     assert_eq!(loss, Loss::Gone { id: grant.id });
     assert_eq!(alive.remaining(), Duration::ZERO);
+}
+
+#[tokio::test]
+async fn the_callback_for_risk_runs_once_before_the_loss() {
+    let member = Fake::start(Script { renewal_ttl_s: None, ..Script::default() });
+    let client = client(&[&member]);
+    let alive = client.keep_alive(&client.grant(TTL).await.expect("granted"));
+    let (tell, mut told) = mpsc::channel(2);
+    alive.on_risk(move || tell.try_send(()).expect("there is room"));
+    assert_eq!(within(told.recv()).await, Some(()));
+    assert!(alive.remaining() <= TTL / 3);
+    assert_eq!(within(told.recv()).await, None);
+    assert!(!alive.is_held());
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! this. The other tests always need Tenure.
 
 mod caches;
+mod children;
 mod elections;
 mod queues;
 mod recipes;

@@ -5,11 +5,11 @@ use std::{
     time::Duration,
 };
 
-use tenure_client::{Delete, LockError, Loss};
-use tokio::time::timeout;
+use tenure_client::{Delete, Lock, LockError, Loss, claim_key};
+use tokio::{sync::mpsc, time::timeout};
 
 use super::{open, queued};
-use crate::harness::{Endpoints, PATIENCE, Server, block_on};
+use crate::harness::{Endpoints, PATIENCE, Server, block_on, in_time};
 
 #[test]
 fn the_value_of_a_lock_says_who_leads() {
@@ -77,6 +77,42 @@ fn the_work_of_a_leader_stops_before_the_next_one_leads() {
         });
         let led = timeout(PATIENCE, led).await.expect("it is told");
         assert!(matches!(led, Err(LockError::Lost(Loss::Unclaimed { .. }))), "{led:?}");
+    });
+}
+
+#[test]
+fn work_whose_lock_was_broken_just_before_its_end_is_no_success() {
+    let server = Server::start_any();
+    block_on(async {
+        let client = server.client();
+        let session = open(&client).await;
+        for _ in 0..10 {
+            let work = async |lock: &Lock| client.delete(Delete::key(claim_key(b"a", lock.lease()))).await;
+            let led = session.lock("a").run(work).await;
+            assert!(matches!(led, Err(LockError::Lost(Loss::Unclaimed { .. }))), "{led:?}");
+        }
+    });
+}
+
+#[test]
+fn a_leader_loop_leads_again_with_a_new_session() {
+    let server = Server::start_any();
+    block_on(async {
+        let (client, (sender, mut terms)) = (server.client(), mpsc::channel(1));
+        let mut count = 0;
+        let leader = tokio::spawn(client.session("tester").lead("a", "me", async move |term: &Lock| {
+            count += 1;
+            sender.send(term.session().id()).await.expect("the test waits");
+            if count == 1 {
+                std::future::pending::<()>().await;
+            }
+            count
+        }));
+        let first = in_time("it leads", terms.recv()).await.expect("a term");
+        client.revoke(first).await.expect("it lived");
+        assert_ne!(in_time("it leads again", terms.recv()).await.expect("a term"), first);
+        assert_eq!(in_time("it ends", leader).await.expect("no panic").expect("its result"), 2);
+        queued(&client, 0).await;
     });
 }
 

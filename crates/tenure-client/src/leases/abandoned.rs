@@ -1,0 +1,92 @@
+//! Releases leases that nobody will use: their release has failed, or their grant has no receiver. A child without a TTL would otherwise
+//! block its resource for as long as its parent lives.
+
+use std::{mem, time::Duration};
+
+use tokio::{runtime, time};
+
+use crate::{
+    channel::{Client, Repeat},
+    clock::Moment,
+    error::ClientError,
+    lease::LeaseId,
+};
+
+/// The pause before a retry. It starts with the minimum and doubles up to the maximum.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Releases its leases in the background when it is dropped. The number of such tasks is limited by the grants of the program.
+pub(crate) struct ReleaseOnDrop {
+    /// With the secret of the leases.
+    pub(crate) client: Client,
+    pub(crate) ids: Vec<LeaseId>,
+    pub(crate) reason: String,
+    /// After this time without a renewal, they expire; see [`lifespan`].
+    pub(crate) lifespan: Duration,
+}
+
+/// How long a lease lasts without a renewal.
+pub(crate) fn lifespan(ttl_ms: u64, grace_ms: u64) -> Duration {
+    if ttl_ms == 0 { Duration::MAX } else { Duration::from_millis(ttl_ms.saturating_add(grace_ms)) }
+}
+
+impl ReleaseOnDrop {
+    /// The leases have ended, or someone else is responsible for them.
+    pub(crate) fn cancel(mut self) {
+        self.ids.clear();
+    }
+
+    /// Returns the result of the first attempt. If that may be different later, further attempts follow in the background.
+    pub(crate) async fn release(self) -> Result<(), ClientError> {
+        let released = release(&self.client, &self.ids, &self.reason).await;
+        if !released.as_ref().is_err_and(ClientError::is_transient) {
+            self.cancel();
+        }
+        released
+    }
+}
+
+impl Drop for ReleaseOnDrop {
+    fn drop(&mut self) {
+        // Without a runtime, nothing renews the leases or their parents.
+        if !self.ids.is_empty()
+            && let Ok(runtime) = runtime::Handle::try_current()
+        {
+            let (ids, reason) = (mem::take(&mut self.ids), mem::take(&mut self.reason));
+            runtime.spawn(keep_releasing(
+                self.client.clone(),
+                ids,
+                reason,
+                Moment::now().plus(self.lifespan),
+            ));
+        }
+    }
+}
+
+async fn keep_releasing(client: Client, ids: Vec<LeaseId>, reason: String, until: Moment) {
+    let mut pause = RETRY_PAUSE_MIN;
+    while let Err(error) = release(&client, &ids, &reason).await {
+        tracing::debug!(%error, leases = ids.len(), "release failed");
+        if !error.is_transient() || Moment::now() >= until {
+            return;
+        }
+        time::sleep(pause).await;
+        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+    }
+}
+
+/// On any server. It is no error if a lease has ended already.
+async fn release(client: &Client, ids: &[LeaseId], reason: &str) -> Result<(), ClientError> {
+    match client.release_all(ids, reason).await {
+        Err(error) if error.needs_upgrade() => {}
+        released => return released.map(drop),
+    }
+    for &id in ids {
+        match client.send_revoke(id, Repeat::Idempotent).await {
+            Ok(_) | Err(ClientError::LeaseNotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,41 @@
+//! Tells the holder of a lease on a resource early that its claim was deleted. The next renewal would show that too, but may be far away.
+
+use std::{future, pin::Pin, time::Duration};
+
+use tokio::time;
+
+use crate::{
+    channel::Client,
+    claim_key::claim_key,
+    leases::Granted,
+    watch::{Filter, Notice, Watch},
+};
+
+/// The pause before the watch is created again.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Completes when the claim may have been deleted.
+pub(super) type ClaimWatch = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Never completes.
+pub(super) fn none() -> ClaimWatch {
+    Box::pin(future::pending())
+}
+
+/// A grant creates at most one claim. Those of a session are watched by its locks.
+pub(super) fn of(client: &Client, granted: &Granted) -> ClaimWatch {
+    let [claim] = &granted.lease.claims[..] else { return none() };
+    let key = claim_key(&claim.resource, granted.id());
+    let watch = Watch::key(key).start_revision(granted.header.revision + 1).without(Filter::Noput);
+    let client = client.clone();
+    Box::pin(async move {
+        let mut watcher = loop {
+            match client.watch(watch.clone()).await {
+                Ok(watcher) => break watcher,
+                Err(error) if error.is_transient() => time::sleep(RETRY_PAUSE).await,
+                Err(_) => return,
+            }
+        };
+        while let Ok(Notice::Created { .. } | Notice::Progress { .. }) = watcher.next().await {}
+    })
+}
