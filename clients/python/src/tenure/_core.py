@@ -1,11 +1,11 @@
 """The one implementation behind the clients for threads and for asyncio. Its coroutines run in the client's loop."""
 
+import atexit
 import contextlib
 import functools
 import os
 import socket
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
 
 from . import _arguments as arguments
 from . import _kv as kv
@@ -23,27 +23,51 @@ from ._net.endpoint import Endpoint
 from ._net.lines import Lines
 from ._net.member import Member
 from ._net.supervisor import Supervisor
-from ._runtime.runner import Runner
+from ._runtime.runner import Runner, closed
 from ._watch import Watches
 from ._wire import etcd
 from ._wire import leases as wire
 from .errors import InvalidArgument, PermissionDenied, Refused, TenureError, Unavailable
 
 
-@dataclass(frozen=True)
-class Settings:
-    endpoints: Sequence[Endpoint]
-    login: tuple[str, str] | None = field(repr=False)
-    timeout: float
+class Cores:
+    """The cores of one client. Each process starts its own with its first call."""
+
+    def __init__(self, endpoints: Sequence[Endpoint], login: tuple[str, str] | None, timeout: float) -> None:
+        self.endpoints, self.login, self.timeout = endpoints, login, timeout
+        # A forked process keeps those of its ancestors, because their finalizers would use shared sockets.
+        self._by_pid: dict[int, Core] = {}
+        self._is_closed = False
+        atexit.register(self.close)
+
+    def local(self) -> "Core":
+        if core := self._by_pid.get(os.getpid()):
+            return core
+        if self._is_closed:
+            raise closed()
+        new = Core(self)
+        # Another thread or a signal handler may have been faster.
+        if (core := self._by_pid.setdefault(os.getpid(), new)) is not new or self._is_closed:
+            new.close()
+        return core
+
+    def close(self) -> None:
+        self._is_closed = True
+        if core := self._by_pid.get(os.getpid()):
+            core.close()
+        # A finalizer in the client's thread cannot wait for the end.
+        if not core or core.runner.has_ended:
+            atexit.unregister(self.close)
 
 
 class Core:
     """The part of a client that belongs to one process."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, family: Cores) -> None:
+        self.family = family
         self.runner = Runner()
-        members = [Member(self.runner, endpoint, settings.login, settings.timeout) for endpoint in settings.endpoints]
-        self.cluster = Cluster(self.runner, members, settings.timeout)
+        members = [Member(self.runner, endpoint, family.login, family.timeout) for endpoint in family.endpoints]
+        self.cluster = Cluster(self.runner, members, family.timeout)
         self.watches = Watches(Supervisor(self.cluster))
         self.leases = Leases(self.watches)
         self.locks = Locks(self.watches, self.leases)

@@ -1,18 +1,17 @@
 """The parts of the public objects that never wait. They are the same for threads and for asyncio."""
 
-import atexit
+import functools
 import math
 import os
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, ParamSpec, Protocol, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks as callbacks
-from ._arguments import Text
 from ._blocks import Blocks
 from ._caches.fill import Filler
 from ._caches.mirror import Mirror
-from ._core import Core, Settings
+from ._core import Core, Cores
 from ._interrupts import Statement
 from ._leases.hold import Hold, State
 from ._leases.lease import Lease
@@ -20,10 +19,11 @@ from ._locks.taking import Entry
 from ._net import endpoint
 from ._net.tls import Tls
 from ._runtime.clock import now
-from ._runtime.runner import Runner, Work, closed, within
+from ._runtime.runner import Runner, Work, within
 from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss
 
 _T = TypeVar("_T")
+_P = ParamSpec("_P")
 
 
 class Source(Protocol[_T]):
@@ -36,10 +36,23 @@ class Source(Protocol[_T]):
     def stop(self) -> None: ...
 
 
+def _reading_environment(init: Callable[_P, None]) -> Callable[_P, None]:
+    """Tells endpoints that were left out from the same ones that were passed."""
+
+    @functools.wraps(init)
+    def wrapper(*positional: _P.args, **named: _P.kwargs) -> None:
+        if len(positional) == 1:
+            named.setdefault("endpoints", None)
+        init(*positional, **named)
+
+    return wrapper
+
+
 class ClientBase:
+    @_reading_environment
     def __init__(
         self,
-        endpoints: str | Sequence[str] | None = None,
+        endpoints: str | Sequence[str] | None = "127.0.0.1:2379",
         *,
         tls: Tls | None = None,
         user: str | None = None,
@@ -48,41 +61,22 @@ class ClientBase:
     ) -> None:
         """Starts its thread and connects with the first call.
 
-        The default for `endpoints` is the variable TENURE_ENDPOINTS, or else 127.0.0.1:2379. `timeout` is how many
+        Without `endpoints`, or with None, the variable TENURE_ENDPOINTS applies if it is set. `timeout` is how many
         seconds a call tries to reach the cluster.
         """
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
         if login is None and (user, password) != (None, None):
             raise InvalidArgument("pass both `user` and `password` as strings, or neither")
         arguments.milliseconds("timeout", timeout, 0.001)
-        self._settings = Settings(endpoint.parse(endpoints, tls), login, timeout)
-        # By process ID. A forked process keeps those of its ancestors, because their finalizers would use shared sockets.
-        self._cores: dict[int, Core] = {}
-        self._is_closed = False
-        atexit.register(self._close)
+        self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout)
 
     @property
     def _core(self) -> Core:
-        if core := self._cores.get(os.getpid()):
-            return core
-        if self._is_closed:
-            raise closed()
-        new = Core(self._settings)
-        if (core := self._cores.setdefault(os.getpid(), new)) is not new or self._is_closed:
-            new.close()
-        return core
+        return self._cores.local()
 
     @property
     def _runner(self) -> Runner:
         return self._core.runner
-
-    def _close(self) -> None:
-        self._is_closed = True
-        if core := self._cores.get(os.getpid()):
-            core.close()
-        # A finalizer in the client's thread cannot wait for the end.
-        if not core or core.runner.has_ended:
-            atexit.unregister(self._close)
 
 
 class Held:
@@ -252,10 +246,10 @@ class Copy(NamedTuple):
 
 
 class CacheBase:
-    def __init__(self, client: ClientBase, prefix: Text, max_age: float, strict: bool) -> None:
-        self._copies: dict[int, Copy] = {}
-        self._client = client
-        self._options = prefix, max_age, strict
+    def __init__(self, core: Core, mirror: Mirror) -> None:
+        self._copies = {os.getpid(): Copy(core.runner, mirror, Filler(core.leases, mirror))}
+        self._cores = core.family
+        self._options = mirror.prefix, mirror.max_age, mirror.is_strict
         self._is_closed = False
 
     @property
@@ -265,7 +259,7 @@ class CacheBase:
             return copy
         if self._is_closed:
             raise Closed("the cache is closed")
-        core = self._client._core
+        core = self._cores.local()
         mirror = core.mirror(*self._options)
         return self._copies.setdefault(os.getpid(), Copy(core.runner, mirror, Filler(core.leases, mirror)))
 
@@ -281,7 +275,7 @@ class CacheBase:
         return copy if copy and copy.runner.is_usable and not was_closed else None
 
     def __del__(self) -> None:
-        if copy := self._copies.get(os.getpid()):
+        if copy := getattr(self, "_copies", {}).get(os.getpid()):
             copy.runner.post(copy.mirror.stop)
 
     @property

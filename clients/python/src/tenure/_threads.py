@@ -175,7 +175,7 @@ class Leadership(Lock):
         self.release()
 
 
-class Session(SessionBase, _Waits):
+class Session(SessionBase, _Waits, _Closing):
     """A lease that renews itself until it is closed or lost. The last block closes it, and later ones raise `LeaseLost`."""
 
     def __enter__(self) -> Self:
@@ -241,10 +241,10 @@ class Session(SessionBase, _Waits):
             self._runner.insist(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class _Iterator(_Closing, Generic[_T]):
-    def __init__(self, runner: Runner, source: Source[_T]) -> None:
+class _Iterator(Generic[_T]):
+    def __init__(self, runner: Runner, watch: Source[_T]) -> None:
         self._runner = runner
-        self._watch = source
+        self._watch = watch
 
     def __iter__(self) -> Self:
         return self
@@ -261,11 +261,11 @@ class _Iterator(_Closing, Generic[_T]):
     __del__ = close
 
 
-class Watch(_Iterator[_watch.Event]):
+class Watch(_Iterator[_watch.Event], _Closing):
     """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
 
 
-class LeaseWatch(_Iterator[LeaseChanges]):
+class LeaseWatch(_Iterator[LeaseChanges], _Closing):
     """An iterator of changes of leases. It resumes after failures, and ends when it is closed."""
 
 
@@ -361,9 +361,10 @@ class Client(ClientBase, _Closing):
 
     def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Cache:
         """A `strict` cache returns no older value once a write is acknowledged. The prefix must allow that."""
-        cache = Cache(self, prefix, max_age, strict)
-        self._runner.block(cache._mirror.open(), Mirror.close)
-        return cache
+        core = self._core
+        return core.runner.open(
+            core.mirror(prefix, max_age, strict).open(), Mirror.close, functools.partial(Cache, core)
+        )
 
     def allow_caches(self, prefix: Text) -> None:
         """Allows strict caches of a prefix. Each of them can delay writes to it by a few seconds."""
@@ -510,7 +511,7 @@ class Client(ClientBase, _Closing):
 
     def close(self) -> None:
         """Revokes all sessions of this client in this process. This also happens when the program exits."""
-        self._close()
+        self._cores.close()
 
 
 def _check_is_plain(function: object) -> None:

@@ -215,7 +215,7 @@ class Leadership(Lock):
         await self.release()
 
 
-class Session(SessionBase, _Waits):
+class Session(SessionBase, _Waits, _Closing):
     """A lease that renews itself until it is closed or lost. The last block closes it, and later ones raise `LeaseLost`."""
 
     async def __aenter__(self) -> Self:
@@ -268,10 +268,10 @@ class Session(SessionBase, _Waits):
             await self._runner.insist_async(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class _Iterator(_Closing, Generic[_T]):
-    def __init__(self, runner: Runner, source: Source[_T]) -> None:
+class _Iterator(Generic[_T]):
+    def __init__(self, runner: Runner, watch: Source[_T]) -> None:
         self._runner = runner
-        self._watch = source
+        self._watch = watch
 
     def __aiter__(self) -> Self:
         return self
@@ -289,11 +289,11 @@ class _Iterator(_Closing, Generic[_T]):
         self._runner.post(self._watch.stop)
 
 
-class Watch(_Iterator[_watch.Event]):
+class Watch(_Iterator[_watch.Event], _Closing):
     """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
 
 
-class LeaseWatch(_Iterator[LeaseChanges]):
+class LeaseWatch(_Iterator[LeaseChanges], _Closing):
     """An iterator of changes of leases. It resumes after failures, and ends when it is closed."""
 
 
@@ -370,8 +370,8 @@ class Client(ClientBase, _Closing):
 
     def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Opening[Cache]:
         """A `strict` cache returns no older value once a write is acknowledged. The prefix must allow that."""
-        cache = Cache(self, prefix, max_age, strict)
-        return _open(self._runner, cache._mirror.open, Mirror.close, lambda _: cache, repeats=False)
+        mirror = self._core.mirror(prefix, max_age, strict)
+        return _open(self._runner, mirror.open, Mirror.close, functools.partial(Cache, self._core), repeats=False)
 
     async def allow_caches(self, prefix: Text) -> None:
         """Allows strict caches of a prefix. Each of them can delay writes to it by a few seconds."""
@@ -508,4 +508,4 @@ class Client(ClientBase, _Closing):
 
     async def close(self) -> None:
         """Revokes all sessions of this client in this process. This also happens when the program exits."""
-        await asyncio.to_thread(self._close)
+        await asyncio.to_thread(self._cores.close)

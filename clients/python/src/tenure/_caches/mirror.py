@@ -28,7 +28,7 @@ class Mirror:
         self.revision = 0
         # When the last linearizable read was sent whose revision the copy has reached.
         self.confirmed_at = -math.inf
-        self.is_closed = False
+        self.is_closed, self.is_strict = False, right is not None
         self.cluster = watches.cluster
         self._right = right
         self._watches = watches.apart()
