@@ -37,7 +37,7 @@ type member struct {
 	etcd    clientv3.KV
 	kv      pb.KVClient
 	watches pb.WatchClient
-	leases  tenurepb.LeasesClient
+	leases  tenurepb.FullLeasesClient
 }
 
 func newMember(c *Client, endpoint string) (*member, error) {
@@ -52,7 +52,7 @@ func newMember(c *Client, endpoint string) (*member, error) {
 	}
 	calls.conn.Load().Connect()
 	m := &member{link: calls, renewals: renewals, idle: make(chan *renewalStream, idleStreamsMax)}
-	m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewLeasesClient(m)
+	m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewFullLeasesClient(m)
 	m.etcd = clientv3.NewKVFromKVClient(m.kv, nil)
 	return m, nil
 }

@@ -7,3 +7,6 @@ here="$(dirname "${BASH_SOURCE[0]}")"
 
 out="${1:-$here}" options="module=github.com/tenure/tenure/clients/go"
 "$here/../../compat/go/protoc.sh" --go_out="$out" --go_opt="$options" --go-grpc_out="$out" --go-grpc_opt="$options" tenure/v1/leases.proto
+
+# A method that is added to an interface breaks the mocks of programs. So later methods are only in the interface of all_calls.go.
+perl -0pi -e 's{^\t//.*\n(?:\t//.*\n)*\t(?:GrantHolderOnly|Break)\(ctx .*\n}{}mg' "$out/tenurepb/leases_grpc.pb.go"

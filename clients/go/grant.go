@@ -212,11 +212,11 @@ type grantAnswer struct {
 // sendGrant returns one result for each lease.
 func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.NewLease) (grantAnswer, error) {
 	// Older servers ignore fields that they do not know, but refuse these methods.
-	method := tenurepb.LeasesClient.Grant
+	method := tenurepb.FullLeasesClient.Grant
 	if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetHolderOnly) {
-		method = tenurepb.LeasesClient.GrantHolderOnly
+		method = tenurepb.FullLeasesClient.GrantHolderOnly
 	} else if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetReserved) {
-		method = tenurepb.LeasesClient.GrantReserved
+		method = tenurepb.FullLeasesClient.GrantReserved
 	}
 	p := c.usualPace()
 	if ttl := millis(leases[0].TtlMs); ttl > 0 {
