@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import contextlib
 import json
+import queue
 import sys
 import threading
 import time
@@ -227,13 +228,21 @@ def main() -> None:
     flags = parser.parse_args()
     tls = tenure.Tls(flags.cacert, flags.cert, flags.key) if flags.cacert else None
     driver = Driver(tenure.Client(flags.endpoints, tls=tls, user=flags.user, password=flags.password))
+
+    def run() -> None:
+        while True:
+            command: dict[str, Any] = json.loads(lines.get())
+            try:
+                emit("ok", **(getattr(driver, command.pop("op"))(**command) or {}))
+            except Exception as error:
+                kind = next(kind for kind, classes in KINDS.items() if isinstance(error, classes))
+                emit("error", kind=kind, message=str(error))
+
+    # The input can end while a command waits.
+    lines: queue.SimpleQueue[str] = queue.SimpleQueue()
+    background(run)
     for line in sys.stdin:
-        command: dict[str, Any] = json.loads(line)
-        try:
-            emit("ok", **(getattr(driver, command.pop("op"))(**command) or {}))
-        except Exception as error:
-            kind = next(kind for kind, classes in KINDS.items() if isinstance(error, classes))
-            emit("error", kind=kind, message=str(error))
+        lines.put(line)
     # Python aborts if a daemon thread prints while it exits.
     OUTPUT.acquire()
 
