@@ -87,13 +87,16 @@ class Leases:
             raise
         self.revoker.unsettled.difference_update(ids)
         results: list[Lease | TenureError] = []
+        # With fewer objects, renewals miss the CPU's cache less often.
+        shared: dict[Terms, Terms] = {}
         for wish, result in zip(batch, response.results, strict=True):
             if result.HasField("refusal"):
                 results.append(of_refusal(result.refusal))
             elif result.lease.state == wire.STATE_UNSPECIFIED:
                 results.append(LeaseNotFound("the lease ended before its grant was answered. Use a longer ttl."))
             else:
-                lease = Lease(result.lease, Terms(response.header.cluster_id, wish.new.secret), sent_at, wish.parent)
+                terms = Terms(response.header.cluster_id, wish.new.secret, wish.new.ttl_ms if wish.adaptation else 0)
+                lease = Lease(result.lease, shared.setdefault(terms, terms), sent_at, wish.parent)
                 lease.adaptation = wish.adaptation
                 if lease.granted_ttl:
                     self.renewer.add(lease, sent_at, result.lease.remaining_ms / 1000)

@@ -18,7 +18,7 @@ class Terms(NamedTuple):
 
     cluster_id: int
     secret: str = ""
-    # After a change of the TTL, each renewal sets it. A member that hung may apply an old change at any time.
+    # If the TTL changes, each renewal sets it. A member that hung may apply an old change at any time.
     ttl_ms: int = 0
 
 

@@ -4,7 +4,9 @@ import asyncio
 import logging
 import random
 from collections import defaultdict
+from collections.abc import Callable
 from operator import attrgetter
+from typing import TypeVar
 
 from .._net.cluster import PAUSE, Cluster
 from .._net.lines import Lines
@@ -14,12 +16,16 @@ from .._wire import leases as wire
 from ..errors import Cause, Loss, TenureError, Unavailable
 from .lease import LIFETIME_OVER, UNANSWERED, Lease, Terms
 
+_K = TypeVar("_K")
+
 BATCH_MAX = 10_000
 # The time between two renewals has this many slots. A lease is renewed at the start of its slot: up to 15 % early.
 SLOTS = 7
 INTERVAL_MIN = 0.01
 
-_ID, _TTL, _GRANTED_TTL = attrgetter("id"), attrgetter("ttl"), attrgetter("granted_ttl")
+# With these, the loops over all leases run in C.
+_ID, _TERMS, _PARENT = attrgetter("id"), attrgetter("terms"), attrgetter("parent")
+_OWN_TTL, _GRANTED_TTL = attrgetter("own_ttl"), attrgetter("granted_ttl")
 _NOT_PERMITTED = Loss(Cause.REFUSED, "the user lacks the permission to renew it")
 
 
@@ -48,7 +54,7 @@ class Renewer:
         if ttl_ms:
             lease.adaptation = None
             lease.terms = terms._replace(ttl_ms=round(lease.granted_ttl * 1000))
-        if (await self._ask([lease], terms, self._cluster.timeout))[1]:
+        if (await self._ask([lease], terms, lease.ttl, self._cluster.timeout))[1]:
             raise TenureError(f"{lease.name} was not renewed: {_NOT_PERMITTED.detail}")
         lease.terms = terms
 
@@ -69,22 +75,20 @@ class Renewer:
         # The loop may stop before a new task has started.
         if not self._cluster.runner.is_usable:
             return
-        groups: defaultdict[Terms, list[Lease]] = defaultdict(list)
-        for lease in sorted(self._due.pop(due), key=_ID):
-            groups[lease.terms].append(lease)
-        for leases in groups.values():
+        for leases in _grouped(sorted(self._due.pop(due), key=_ID), _TERMS).values():
             for at in range(0, len(leases), BATCH_MAX):
                 self._cluster.runner.spawn(self._renew(leases[at : at + BATCH_MAX]))
 
     async def _renew(self, leases: list[Lease]) -> None:
         began, terms, has_failed = clock.now(), leases[0].terms, False
         while leases := self._living(leases):
-            ttl = min(map(_TTL, leases))
+            ttl = min([min(map(_OWN_TTL, leases)), *(parent.ttl for parent in set(map(_PARENT, leases)) if parent)])
             try:
-                renewed, leases = await self._ask(leases, terms, min(ttl / 2, 10))
+                renewed, leases = await self._ask(leases, terms, ttl, min(ttl / 2, 10))
                 for (sent_at, remaining), group in renewed.items():
                     self._schedule(group, sent_at, remaining)
-                    self._adapt(group, clock.now() - began)
+                    if terms.ttl_ms:
+                        self._adapt(group, clock.now() - began)
             except TenureError as error:
                 threat = Loss(Cause.UNANSWERED if isinstance(error, Unavailable) else Cause.REFUSED, str(error))
                 for lease in leases:
@@ -100,7 +104,7 @@ class Renewer:
             if lease.adaptation and (ttl := lease.adaptation.next_ttl(lease.granted_ttl, took)) != lease.granted_ttl:
                 lease.terms = lease.terms._replace(ttl_ms=round(ttl * 1000))
                 if ttl > lease.granted_ttl:
-                    self._cluster.runner.try_later(self._ask([lease], lease.terms, lease.ttl))
+                    self._cluster.runner.try_later(self._ask([lease], lease.terms, lease.ttl, lease.ttl))
 
     def _living(self, leases: list[Lease]) -> list[Lease]:
         now, living, lost = clock.now(), [], []
@@ -121,22 +125,32 @@ class Renewer:
             log(logging.WARNING, "lost %s: %s", _names(unwanted), unwanted[0].ended)
 
     async def _ask(
-        self, leases: list[Lease], terms: Terms, limit: float
+        self, leases: list[Lease], terms: Terms, ttl: float, limit: float
     ) -> tuple[dict[tuple[float, float], list[Lease]], list[Lease]]:
         """Moves the deadlines. Returns the renewed leases by the start and length of their time, and the refused ones."""
-        expected_ms = terms.ttl_ms or round(max(map(_GRANTED_TTL, leases)) * 1000)
+        by_ttl = {terms.ttl_ms / 1000: leases} if terms.ttl_ms else _grouped(leases, _GRANTED_TTL)
+        expected_ms = round(max(by_ttl) * 1000)
         request = wire.KeepAliveRequest(
             ids=list(map(_ID, leases)), ttl_ms=terms.ttl_ms, secret=terms.secret, expected_ttl_ms=expected_ms
         )
-        sent_at, response = await self.lines.ask(request, terms.cluster_id, min(map(_TTL, leases)), limit)
+        sent_at, response = await self.lines.ask(request, terms.cluster_id, ttl, limit)
         exceptions = {lease.id: lease for lease in response.exceptions}
-        refused_ids, refused = set(response.refused), []
+        renewed, refused = self._sort_out(by_ttl, exceptions, set(response.refused)) if exceptions else (by_ttl, [])
+        for remaining, group in renewed.items():
+            _extend(group, clock.deadline(sent_at, remaining), terms.ttl_ms, exceptions)
+        return {(sent_at, remaining): group for remaining, group in renewed.items()}, refused
+
+    def _sort_out(
+        self, by_ttl: dict[float, list[Lease]], exceptions: dict[int, wire.Lease], refused_ids: set[int]
+    ) -> tuple[dict[float, list[Lease]], list[Lease]]:
+        """Ends the lost leases. Returns the renewed ones by their remaining time, and the refused ones."""
         renewed: defaultdict[float, list[Lease]] = defaultdict(list)
         lost: defaultdict[Cause, list[Lease]] = defaultdict(list)
-        for lease in leases:
+        refused = []
+        for ttl, lease in ((ttl, lease) for ttl, leases in by_ttl.items() for lease in leases):
             exception = exceptions.get(lease.id)
             if exception is None:
-                renewed[terms.ttl_ms / 1000 or lease.granted_ttl].append(lease)
+                renewed[ttl].append(lease)
             elif lease.id in refused_ids:
                 lease.threat = _NOT_PERMITTED
                 refused.append(lease)
@@ -148,9 +162,16 @@ class Renewer:
                 renewed[exception.remaining_ms / 1000].append(lease)
         for cause, group in lost.items():
             self.lose(group, Loss(cause))
-        for remaining, group in renewed.items():
-            _extend(group, clock.deadline(sent_at, remaining), terms.ttl_ms, exceptions)
-        return {(sent_at, remaining): group for remaining, group in renewed.items()}, refused
+        return renewed, refused
+
+
+def _grouped(leases: list[Lease], key: Callable[[Lease], _K]) -> dict[_K, list[Lease]]:
+    if len(keys := set(map(key, leases))) == 1:
+        return {keys.pop(): leases}
+    groups = defaultdict(list)
+    for lease in leases:
+        groups[key(lease)].append(lease)
+    return groups
 
 
 def _extend(leases: list[Lease], deadline: float, ttl_ms: int, exceptions: dict[int, wire.Lease]) -> None:
