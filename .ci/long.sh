@@ -148,6 +148,13 @@ stage_openapi() { programs openapi; }
 # The scenarios of the client libraries, with a new seed and more faults.
 stage_holders() { with_program clients/scenarios/run.sh --long; }
 
+# The Python library under uWSGI, which has no wheel. Needs micromamba.
+stage_uwsgi() {
+	local bin
+	bin="$(scripts/install.sh conda uwsgi=2.0.31 python=3.12)"
+	TENURE_UWSGI="$bin/uwsgi" with_program clients/python/test.sh -k uwsgi
+}
+
 # The files of deploy/, and the release. `compose`, `chart` and `monitoring` need micromamba.
 stage_compose() { in_namespaces compose; }
 stage_chart() { in_namespaces chart; }
