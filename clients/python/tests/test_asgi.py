@@ -11,6 +11,7 @@ from starlette.responses import JSONResponse
 from starlette.routing import Route, WebSocketRoute
 
 import tenure
+from tenure._wire import leases as wire
 from tenure.asgi import Cookie, SessionMiddleware
 from tenure.web_sessions import WebSessions
 
@@ -125,3 +126,79 @@ def test_an_outage_is_not_a_logout(tmp_path):
 def test_bad_cookies(options):
     with pytest.raises(tenure.InvalidArgument, match=next(iter(options))):
         Cookie(**options)
+
+
+@pytest.mark.parametrize(
+    ("user", "name"), [({"sub": "a", "id": 1}, "a"), ({"id": 7}, "7"), ({"name": "a"}, ""), (["a"], ""), (True, "")]
+)
+def test_each_kind_of_user_gets_a_new_token(client, user, name):
+    browser, sessions = Browser(client), WebSessions(client)
+    browser.data(lambda session: session.update(cart="tea"))
+    planted = browser.token
+    browser.data(lambda session: session.update(user=user))
+    assert sessions.get(planted) is None and sessions.get(browser.token).user == name
+    assert browser.data() == {"cart": "tea", "user": user}
+
+
+@pytest.mark.parametrize("user", [str, lambda name: {"id": name}, lambda name: {"name": name}])
+def test_the_data_of_a_user_ends_with_the_user(client, user):
+    browser = Browser(client)
+    browser.data(lambda session: session.update(user=user("alice"), role="member", cart=["tea"]))
+    browser.data(lambda session: (session["cart"].append("milk"), session.update(user=user("bob"), role="member")))
+    assert browser.data() == {"user": user("bob"), "role": "member"}
+    browser.data(lambda session: (session.pop("user"), session.setdefault("message", "bye")))
+    assert browser.data() == {"message": "bye"} and len(client.get_prefix("")) == 1
+
+
+def test_a_login_restarts_the_lifetime_and_keeps_concurrent_changes(client):
+    browser, sessions = Browser(client, lifetime=3600), WebSessions(client)
+    browser.token, old = sessions.create(lifetime=600)
+    browser.data(lambda session: (session.update(user={"id": 1}), sessions.merge(old, {"cart": "tea"})))
+    new, token = sessions.get(browser.token), browser.token
+    (lease,) = client._core.runner.block(client._core.list_leases(wire.ListRequest(ids=[new.lease])))
+    assert lease.lifetime_ms == 3_600_000
+
+    # New details of the same user are no login.
+    browser.data(lambda session: session["user"].update(role="admin"))
+    assert browser.data() == {"cart": "tea", "user": {"id": 1, "role": "admin"}}
+    assert browser.token != token and sessions.get(browser.token).lease == new.lease
+
+
+@pytest.mark.parametrize("user", [{"id": 1}, {"name": "alice"}])
+def test_new_details_of_a_user_do_not_bring_back_an_ended_session(client, user):
+    browser, sessions = Browser(client), WebSessions(client)
+    browser.data(lambda session: session.update(user=user))
+    start, _ = browser.send(lambda session: session["user"].update(ended=sessions.end(sessions.get(browser.token))))
+    assert start["status"] == 409 and client.get_prefix("") == []
+
+
+@pytest.mark.parametrize("data", [{}, {"user": "bob"}])
+def test_a_user_that_another_program_has_signed_in(client, data):
+    browser, sessions = Browser(client), WebSessions(client)
+    browser.token, _ = sessions.create("alice", data, idle=77)
+    assert browser.data(lambda session: session.update(a=1)) == {"user": "alice", "a": 1}
+    (stored,) = sessions.of_user("alice")
+    assert (stored.data, stored.idle) == ({**data, "a": 1}, 77) and "set-cookie" not in browser.headers
+    browser.data(lambda session: session.pop("user"))
+    assert client.get_prefix("") == []
+
+
+def test_dicts_keep_their_order(client):
+    browser = Browser(client)
+    browser.data(lambda session: session.update(z=1, cart={"tea": 1, "milk": 1}))
+    assert json.dumps(browser.data()) == '{"z": 1, "cart": {"tea": 1, "milk": 1}}'
+    browser.data(lambda session: session.update(z=session.pop("z"), cart={"milk": 1, "tea": 1}))
+    assert json.dumps(browser.data()) == '{"cart": {"milk": 1, "tea": 1}, "z": 1}'
+
+
+def test_each_response_varies_with_the_cookie(client):
+    browser = Browser(client)
+    assert browser.data() == {} and browser.headers["vary"] == "Cookie"
+    browser.app = SessionMiddleware(JSONResponse({}, headers={"Vary": "Accept"}), client)
+    assert browser.data() == {} and browser.headers["vary"] == "Accept, Cookie"
+
+
+def test_the_first_cookie_with_a_session_counts(client):
+    browser, (token, _) = Browser(client), WebSessions(client).create("alice", {"a": 1})
+    browser.token = f"{'A' * 22}; session={token}"
+    assert browser.data()["a"] == 1

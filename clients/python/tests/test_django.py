@@ -1,13 +1,14 @@
 """The session backend in a Django project."""
 
 import asyncio
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import django
 import pytest
 from conftest import Cluster, python, until
 from django.conf import settings
 from django.contrib import auth
+from django.contrib.sessions.backends import cache
 from django.contrib.sessions.backends.base import CreateError, UpdateError
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
@@ -94,6 +95,45 @@ def test_set_expiry():
     session.set_expiry(1)
     session.save()
     until(lambda: not session.exists(key))
+
+
+@pytest.mark.parametrize("expiry", [datetime(9999, 12, 31, tzinfo=UTC), 10**12])
+def test_an_expiry_beyond_the_longest_ttl(expiry):
+    for session in SessionStore(), SessionStore(saved(a=1)):
+        session.set_expiry(expiry)
+        session.save()
+        assert web_sessions().get(session.session_key).idle == 9e9
+
+
+@pytest.mark.parametrize("backend", [SessionStore, cache.SessionStore])
+def test_a_session_that_expires_during_a_request_stays_ended_as_in_the_cache_backend(backend):
+    session = backend()
+    session.set_expiry(1)
+    session.save()
+    until(lambda: not session.exists(session.session_key))
+    with pytest.raises(UpdateError):
+        session.save()
+
+
+def test_the_user_and_the_idle_timeout_of_another_program_stay():
+    token, _ = web_sessions().create("alice", idle=77)
+    session = SessionStore(token)
+    session["a"] = 1
+    session.save()
+    assert [(one.data, one.idle) for one in web_sessions().of_user("alice")] == [({"a": 1}, 77)]
+    session.cycle_key()
+    assert web_sessions().get(session.session_key).user == "alice"
+    session.clear()
+    session.save()
+    assert web_sessions().of_user("alice") == []
+
+
+def test_dicts_keep_their_order():
+    session = SessionStore(key := saved(cart={"tea": 1, "milk": 1}))
+    assert list(session["cart"]) == ["tea", "milk"]
+    session["cart"] = {"milk": 1, "tea": 1}
+    session.save()
+    assert list(SessionStore(key)["cart"]) == ["milk", "tea"]
 
 
 def test_the_lifetime_ends_a_session():

@@ -15,6 +15,9 @@ import asyncio, pytest, tenure
 @pytest.mark.parametrize("n", range(4))
 def test_each_test_starts_clean(tenure_client, tenure_aio_client, n):
     assert tenure_client.get_prefix("") == tenure_client.leases() == []
+    # A cluster allows at most 100 prefixes.
+    for i in range(60):
+        tenure_client.allow_caches(f"{n}/{i}/")
     tenure_client.put("expiring", "a", ttl=600)
     with tenure.Client(timeout=60) as default:
         default.put("plain", "b")

@@ -6,7 +6,7 @@ Add it with `app.add_middleware(tenure.asgi.SessionMiddleware, client=client)`, 
 import copy
 import logging
 import re
-from collections.abc import Awaitable, Callable, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -28,6 +28,8 @@ _Application = Callable[[_Message, _Receive, _Send], Awaitable[None]]
 _OUTAGES = (Unavailable, OutcomeUnknown, StoreFull, Closed)
 # The messages that have the headers of a response.
 _STARTS = ("http.response.start", "websocket.accept", "websocket.http.response.start")
+# Browsers send a cookie once for each domain and path that has set it. Each token can cause a read.
+_TOKENS_MAX = 4
 
 
 @dataclass(frozen=True)
@@ -59,11 +61,11 @@ class Cookie:
                 f"max_age must be None or a whole number of seconds, at least 1, not {self.max_age!r}"
             )
 
-    def _token(self, scope: _Message) -> str:
-        """The first value that looks like a token. Other applications on the domain may use the same name."""
+    def _ids(self, scope: _Message) -> list[str]:
+        """The IDs for the values that look like tokens. Other applications on the domain may use the same name."""
         headers = (value.decode("latin-1") for name, value in scope.get("headers", ()) if name.lower() == b"cookie")
         pairs = (pair.strip().partition("=") for header in headers for pair in header.split(";"))
-        return next((value for name, _, value in pairs if name == self.name and web.id_of(value)), "")
+        return [id for name, _, value in pairs if name == self.name and (id := web.id_of(value))][:_TOKENS_MAX]
 
     def _header(self, token: str) -> tuple[bytes, bytes]:
         """An empty token deletes the cookie."""
@@ -80,6 +82,20 @@ class Session(dict[str, Any]):
 
     _is_cleared = False
     _needs_token = False
+    # The entries that this request has set, even to the value that they had. Only they outlast a change of the user.
+    _assigned: frozenset[str] = frozenset()
+
+    def __setitem__(self, name: str, value: Any) -> None:
+        super().__setitem__(name, value)
+        self._assigned |= {name}
+
+    def update(self, *others: Any, **entries: Any) -> None:
+        for name, value in dict(*others, **entries).items():
+            self[name] = value
+
+    def __ior__(self, other: Any) -> "Session":  # type: ignore[override,misc]
+        self.update(other)
+        return self
 
     def clear(self) -> None:
         """Ends the session. If the request then stores new entries, it starts another one."""
@@ -98,9 +114,13 @@ class _Ended(TenureError):
 class SessionMiddleware:
     """Reads the session before each request or websocket, and saves its changes before the response starts.
 
-    user_in: the entry that names the user, with a string or a number. If it changes, the session gets a new token.
+    user_in: the entry for the user. If it changes, the session gets a new token. The user's name is the string or the
+        number in it, or the `sub` or `id` of a dict. It also shows a user that another program has signed in.
     idle: a session ends after this many seconds without a request.
-    lifetime: a session ends after this many seconds even if it is in use.
+    lifetime: a session ends after this many seconds even if it is in use. A login restarts it.
+
+    A login keeps the data of an anonymous visitor. If a user is replaced or removed, only the entries that the request
+    has set are kept. A user without a name counts as replaced whenever the entry changes.
 
     A visitor gets a session and a cookie only once a request stores something. Concurrent requests keep each other's
     changes. If both change the same entry, the last change wins. Changes after the start of the response, or after a
@@ -133,11 +153,11 @@ class SessionMiddleware:
         if scope["type"] not in ("http", "websocket"):
             return await self._app(scope, receive, send)
         try:
-            id = web.id_of(self._cookie._token(scope))
-            old = await self._stores.wait(lambda store: _load(store, id)) if id else None
+            ids = self._cookie._ids(scope)
+            old = await self._stores.wait(lambda store: _load(store, ids)) if ids else None
         except _OUTAGES as error:
             return await _refuse(scope, send, error)
-        session = scope["session"] = Session(copy.deepcopy(old.data) if old else {})
+        session = scope["session"] = Session(copy.deepcopy(self._data(old)) if old else {})
         is_refused = False
 
         async def send_saved(message: _Message) -> None:
@@ -150,38 +170,67 @@ class SessionMiddleware:
                     is_refused = True
                     await _refuse(scope, send, error)
                 else:
-                    message = {**message, "headers": [*message.get("headers", ()), *self._headers(old, token)]}
+                    message = {**message, "headers": self._headers(message.get("headers", ()), token)}
             if not is_refused:
                 await send(message)
 
         await self._app(scope, receive, send_saved)
 
-    def _headers(self, old: WebSession | None, token: str | None) -> list[tuple[bytes, bytes]]:
+    def _data(self, session: WebSession) -> dict[str, Any]:
+        """The data as the application sees it. Other programs set the user without an entry."""
+        if session.user in ("", web.user_in(session.data, self._user_in)):
+            return session.data
+        return {**session.data, self._user_in: session.user}
+
+    def _headers(self, given: Iterable[tuple[bytes, bytes]], token: str | None) -> list[tuple[bytes, bytes]]:
+        headers = list(given)
+        # Shared caches must not give one visitor's page to another. Other middleware may keep only the first `Vary`.
+        vary = [part.strip() for name, value in headers if name.lower() == b"vary" for part in value.split(b",")]
+        ours = {b"vary": b", ".join(dict.fromkeys([*vary, b"Cookie"]))}
         # The old token is never sent again. It could overwrite the new one of a concurrent login.
-        cookie = [] if token is None else [self._cookie._header(token), (b"cache-control", b"no-store")]
-        return [(b"vary", b"Cookie"), *cookie] if old or cookie else []
+        if token is not None:
+            headers.append(self._cookie._header(token))
+            ours[b"cache-control"] = b"no-store"
+        return [*((name, value) for name, value in headers if name.lower() not in ours), *ours.items()]
 
     async def _save(self, old: WebSession | None, data: dict[str, Any], session: Session) -> str | None:
         """Returns the new token, an empty one after a logout, or None if the cookie stays as it is."""
         wanted = web.checked(Content(web.user_in(data, self._user_in), data, self._idle))
         if old is None or session._is_cleared:
             return await self._stores.wait(lambda store: self._replace(store, old, wanted)) if old or data else None
-        token = web.new_token() if session._needs_token or wanted.user != web.user_in(old.data, self._user_in) else None
-        if token is None and documents.is_same(old.data, wanted.data):
+        read = self._data(old)
+        is_same_entry = documents.is_same(read.get(self._user_in), wanted.data.get(self._user_in))
+        if not is_same_entry and not (wanted.user and wanted.user == old.user):
+            assigned = session._assigned if data is session else frozenset(data)
+            own = {name for name in wanted.data if name in assigned or name not in read or name == self._user_in}
+            return await self._stores.wait(lambda store: self._change_user(store, old, wanted, own))
+        token = web.new_token() if session._needs_token or not is_same_entry else None
+        if token is None and web.is_same(read, wanted.data):
             return None
 
         def change(content: Content) -> None:
-            user = web.user_in(content.data, self._user_in)
-            web.apply_changes(content.data, old.data, wanted.data)
-            # Other programs set the user without an entry.
-            if user != (new_user := web.user_in(content.data, self._user_in)):
-                content.user = new_user
+            web.apply_changes(content.data, read, wanted.data)
 
         if not await self._stores.wait(lambda store: store.update(old.id, change, token)):
             raise _Ended
         return token
 
+    async def _change_user(self, store: Store, old: WebSession, wanted: Content, own: set[str]) -> str:
+        """Starts another session. It has the request's `own` entries, and those of an anonymous visitor."""
+        data = {}
+        # Other requests may have changed or ended the session.
+        if current := await store.read_intact(old.id):
+            if not self._data(current.session).get(self._user_in):
+                data = current.session.data
+                web.apply_changes(data, old.data, wanted.data)
+        elif old.data.get(self._user_in) and wanted.data.get(self._user_in) and not (old.user and wanted.user):
+            # Without names, this may be the same user, who has been signed out.
+            raise _Ended
+        data.update((name, value) for name, value in wanted.data.items() if name in own)
+        return await self._replace(store, old, web.checked(Content(wanted.user, data, wanted.idle)))
+
     async def _replace(self, store: Store, old: WebSession | None, wanted: Content) -> str:
+        """Ends the old session first, so that a logout works even if the cluster is full."""
         if old:
             await store.end(old.id)
         token = web.new_token() if wanted.data else ""
@@ -190,10 +239,12 @@ class SessionMiddleware:
         return token
 
 
-async def _load(store: Store, id: str | None) -> WebSession | None:
-    if stored := await store.read_intact(id):
-        await store.touches.touch(stored.session.lease, stored.session.idle)
-    return stored.session if stored else None
+async def _load(store: Store, ids: list[str]) -> WebSession | None:
+    for id in ids:
+        if stored := await store.read_intact(id):
+            await store.touches.touch(stored.session.lease, stored.session.idle)
+            return stored.session
+    return None
 
 
 async def _refuse(scope: _Message, send: _Send, error: TenureError) -> None:

@@ -6,7 +6,8 @@
 
 As with Django's own backends, a session expires `SESSION_COOKIE_AGE` after it was last saved. Concurrent requests keep
 each other's changes. If both change the same entry, the last change wins. During an outage, the session raises
-`Unavailable`, and the visitor keeps the cookie.
+`Unavailable`, and the visitor keeps the cookie. As with the cache backend, a save fails if the session has expired
+since it was read.
 """
 
 import functools
@@ -60,6 +61,8 @@ class SessionStore(SessionBase):
         super().__init__(session_key)
         # The data as it was last read or saved. With None, a save replaces all data.
         self._read: dict[str, Any] | None = None
+        # A user that another program has set, without Django's entry. It stays when the key is cycled.
+        self._other_user = ""
 
     def load(self) -> dict[str, Any]:
         return self._loaded(_stores().block(_read(self.session_key)))
@@ -103,7 +106,7 @@ class SessionStore(SessionBase):
 
     def clear(self) -> None:
         super().clear()
-        self._read = None
+        self._read, self._other_user = None, ""
 
     @classmethod
     def clear_expired(cls) -> None:
@@ -121,11 +124,14 @@ class SessionStore(SessionBase):
             self._session_key = None
             return {}
         self._read = stored.session.data
+        self._other_user = "" if _USER in self._read else stored.session.user
         data: dict[str, Any] = self.serializer().loads(json.dumps(self._read).encode())
         return data
 
     def _saved(self, token: str, data: dict[str, Any]) -> None:
         self._session_key, self._read = token, data
+        if _USER in data:
+            self._other_user = ""
 
     def _content(self) -> Content:
         encoded = self.serializer().dumps(getattr(self, "_session_cache", {}))
@@ -133,7 +139,8 @@ class SessionStore(SessionBase):
             data = documents.decode_object(encoded)
         except ValueError as error:
             raise ImproperlyConfigured(f"SESSION_SERIALIZER must write a JSON object for Tenure: {error}") from None
-        return web.checked(Content(web.user_in(data, _USER), data, max(self._age(data), web.SECONDS_MIN)))
+        idle = min(max(self._age(data), web.SECONDS_MIN), web.SECONDS_MAX)
+        return web.checked(Content(web.user_in(data, _USER) or self._other_user, data, idle))
 
     def _creation(self, token: str, *, checks_token: bool = False) -> "_Saving":
         content, limit_ms = self._content(), lifetime_ms(getattr(settings, "TENURE_SESSION_LIFETIME", None))
@@ -152,11 +159,17 @@ class SessionStore(SessionBase):
             return self._creation(token, checks_token=True)
         wanted, read, id = self._content(), self._read, web.id_of(token)
 
+        def has_changed(entry: str) -> bool:
+            return read is None or read.get(entry) != wanted.data.get(entry)
+
         def change(content: Content) -> None:
             web.apply_changes(content.data, dict(content.data) if read is None else read, wanted.data)
-            content.user = web.user_in(content.data, _USER)
-            # Otherwise, a concurrent request has called `set_expiry`.
-            if content.data.get(_EXPIRY) == wanted.data.get(_EXPIRY):
+            # Other programs and concurrent requests also set the user and the idle timeout.
+            if has_changed(_USER):
+                content.user = wanted.user
+            # A date comes closer, so each save computes its idle timeout again.
+            expiry = wanted.data.get(_EXPIRY)
+            if has_changed(_EXPIRY) or (isinstance(expiry, str) and expiry == content.data.get(_EXPIRY)):
                 content.idle = wanted.idle
 
         async def work(store: Store) -> tuple[str, dict[str, Any]]:

@@ -60,27 +60,31 @@ def tenure_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 @pytest.fixture
 def _tenure_empty_server(tenure_server: Server) -> Server:
     with Client(tenure_server.endpoint, timeout=_PATIENCE) as client:
-        client._core.runner.block(_revoke_all(client._core))
+        client._core.runner.block(_reset(client._core))
         client.delete("", prefix=True)
     return tenure_server
 
 
 @pytest.fixture
 def tenure_client(_tenure_empty_server: Server) -> Iterator[Client]:
-    """A `tenure.Client` of a server that has no keys and no leases."""
+    """A `tenure.Client` of a server that has no keys, leases or prefixes for strict caches."""
     with Client(_tenure_empty_server.endpoint, timeout=_PATIENCE) as client:
         yield client
 
 
 @pytest.fixture
 def tenure_aio_client(_tenure_empty_server: Server) -> Iterator[aio.Client]:
-    """A `tenure.aio.Client` of a server that has no keys and no leases. It works in any event loop of asyncio."""
+    """Like `tenure_client`, but a `tenure.aio.Client`. It works in any event loop of asyncio."""
     client = aio.Client(_tenure_empty_server.endpoint, timeout=_PATIENCE)
     yield client
     client._core.close()
 
 
-async def _revoke_all(core: Core) -> None:
+async def _reset(core: Core) -> None:
+    call = core.cluster.call
+    listed = await call("/tenure.v1.Caches/ListPrefixes", wire.ListPrefixesRequest(), wire.ListPrefixesResponse)
+    for allowed in listed.prefixes:
+        await call("/tenure.v1.Caches/Disallow", wire.AllowRequest(prefix=allowed.prefix), wire.AllowResponse)
     if leases := await core.list_leases(wire.ListRequest()):
         await core.revoke_unheld([lease.id for lease in leases], "the next test starts")
 

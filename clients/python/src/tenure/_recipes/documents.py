@@ -10,13 +10,13 @@ from ..errors import InvalidArgument
 _DEPTH_MAX = 127
 
 
-def encode(what: str, value: object) -> bytes:
-    """Equal values have equal bytes. Unlike `==`, they also tell 1 from True."""
+def encode(what: str, value: object, *, sorts: bool = True) -> bytes:
+    """With `sorts`, equal values have equal bytes. Unlike `==`, they also tell 1 from True."""
     try:
         # The first pass turns all names into strings, which can be sorted.
         plain = decode(json.dumps(value))
         _check(plain)
-        return json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True).encode()
+        return json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=sorts).encode()
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidArgument(f"{what} cannot be stored as JSON: {error}") from None
 

@@ -1,6 +1,7 @@
 """The tokens, keys and values of web sessions. See docs/reference/formats.md."""
 
 import hashlib
+import json
 import re
 import secrets
 from dataclasses import dataclass, field
@@ -15,6 +16,8 @@ SESSIONS = "/sessions/"
 IDLE = 30 * 60
 # The shortest idle timeout and lifetime.
 SECONDS_MIN = 1
+# The longest TTL of a lease.
+SECONDS_MAX = 9_000_000_000
 # A server keeps all sessions in memory.
 _BYTES_MAX = 64 * 1024
 _USER_BYTES_MAX = 256
@@ -86,7 +89,7 @@ def checked(content: Content) -> Content:
     """A valid copy that has only built-in types, so that the client's loop can use it."""
     if not isinstance(content.user, str) or not isinstance(content.data, dict):
         raise InvalidArgument("the user of a session must be a str, and its data a dict")
-    encoded = documents.encode("the session", _document(content))
+    encoded = documents.encode("the session", _document(content), sorts=False)
     if (size := len(content.user.encode())) > _USER_BYTES_MAX:
         raise InvalidArgument(f"the user has {size} bytes, and the limit is {_USER_BYTES_MAX}")
     if len(encoded) > _BYTES_MAX:
@@ -104,7 +107,7 @@ def entries(id: str, content: Content, notes: Any = None) -> dict[str, bytes]:
     """The keys of a session, with their values."""
     document = _document(content) | ({} if notes is None else {"tower": notes})
     listed = {index(content.user) + id: b""} if content.user else {}
-    return {SESSIONS + id: documents.encode("the session", document), **listed}
+    return {SESSIONS + id: documents.encode("the session", document, sorts=False), **listed}
 
 
 def parse(id: str, kv: KeyValue) -> Stored:
@@ -139,11 +142,21 @@ def apply_changes(data: dict[str, Any], read: dict[str, Any], wanted: dict[str, 
     for name in read.keys() - wanted.keys():
         data.pop(name, None)
     for name, value in wanted.items():
-        if name not in read or not documents.is_same(value, read[name]):
+        if name not in read or not is_same(value, read[name]):
             data[name] = value
+        if name in data:
+            # The entries get the order that the request has left.
+            data[name] = data.pop(name)
+
+
+def is_same(one: object, other: object) -> bool:
+    """Compares decoded values. The order in dicts counts, because applications rely on it."""
+    return json.dumps(one) == json.dumps(other)
 
 
 def user_in(data: dict[str, Any], entry: str) -> str:
-    """The user that an entry names with a string or a number."""
+    """The user that an entry names with a string or a number, or with a dict that has one as `sub` or `id`."""
     user = data.get(entry)
+    if isinstance(user, dict):
+        user = user.get("sub", user.get("id"))
     return str(user) if isinstance(user, str | int | float) and not isinstance(user, bool) else ""
