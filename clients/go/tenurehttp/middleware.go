@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -65,17 +64,21 @@ func Sessions(store *tenure.WebSessions, options Options) (func(http.Handler) ht
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			// Shared caches must not give one visitor's page to another.
-			if !slices.Contains(w.Header().Values("Vary"), "Cookie") {
-				w.Header().Add("Vary", "Cookie")
-			}
+			varyByCookie(w.Header())
 			s := &Session{store: store, options: &options, response: &response{ResponseWriter: w}}
 			if err := s.load(r); err != nil {
 				options.OnError(w, r, err)
 				return
 			}
 			defer s.response.begin()
-			next.ServeHTTP(s.response, r.WithContext(context.WithValue(r.Context(), contextKey{}, s)))
+			inner := r.WithContext(context.WithValue(r.Context(), contextKey{}, s))
+			defer func() {
+				// The server removes only the temporary files of the original request.
+				if form := inner.MultipartForm; form != nil && form != r.MultipartForm {
+					_ = form.RemoveAll()
+				}
+			}()
+			next.ServeHTTP(s.response, inner)
 		})
 	}, nil
 }

@@ -1,14 +1,19 @@
 package tenurehttp_test
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
+	"mime/multipart"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -206,5 +211,64 @@ func TestBadOptionsAreRefused(t *testing.T) {
 		if _, err := tenurehttp.Sessions(&tenure.WebSessions{}, bad); !errors.Is(err, tenure.ErrInvalid) {
 			t.Errorf("%+v: got %v", bad, err)
 		}
+	}
+}
+
+func TestVaryOutlastsTheHandlersOwn(t *testing.T) {
+	b := newBrowser(t)
+	b.equal(b.visit(func(http.ResponseWriter, *tenurehttp.Session) {}).Header["Vary"], "[Cookie]")
+	b.equal(b.visit(func(w http.ResponseWriter, _ *tenurehttp.Session) { w.Header().Set("Vary", "Accept") }).Header["Vary"], "[Accept Cookie]")
+}
+
+func TestTheFirstCookieWithASessionCounts(t *testing.T) {
+	b := newBrowser(t)
+	b.change(func(s *tenurehttp.Session) error { return s.SignIn(t.Context(), "ann") })
+	request := httptest.NewRequest("GET", "/", nil)
+	request.Header.Set("Cookie", "session=foreign; session=AAAAAAAAAAAAAAAAAAAAAA; session="+b.cookie.Value)
+	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { b.equal(tenurehttp.From(r).User(), "ann") })
+	b.sessions(handler).ServeHTTP(httptest.NewRecorder(), request)
+}
+
+func TestTheFilesOfAFormAreRemoved(t *testing.T) {
+	b := newBrowser(t)
+	body := "--b\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\ncontent\r\n--b--\r\n"
+	request := httptest.NewRequest("POST", "/", strings.NewReader(body))
+	request.Header.Set("Content-Type", "multipart/form-data; boundary=b")
+	var upload *multipart.FileHeader
+	b.sessions(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		b.is(r.ParseMultipartForm(0), nil)
+		upload = r.MultipartForm.File["f"][0]
+	})).ServeHTTP(httptest.NewRecorder(), request)
+	_, err := upload.Open()
+	b.is(err, fs.ErrNotExist)
+}
+
+func TestAHijackedResponseHasTheNewCookie(t *testing.T) {
+	b := newBrowser(t)
+	const answer = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nHTTP/\n"
+	for user, write := range map[string]func(net.Conn, *bufio.ReadWriter){
+		"direct":   func(conn net.Conn, _ *bufio.ReadWriter) { io.WriteString(conn, answer) },
+		"buffered": func(_ net.Conn, buffer *bufio.ReadWriter) { buffer.WriteString(answer); buffer.Flush() },
+		"bytewise": func(conn net.Conn, _ *bufio.ReadWriter) {
+			io.Copy(conn, iotest.OneByteReader(strings.NewReader(answer)))
+		},
+	} {
+		site := httptest.NewServer(b.sessions(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			b.is(tenurehttp.From(r).SignIn(r.Context(), user), nil)
+			conn, buffer, err := http.NewResponseController(w).Hijack()
+			b.is(err, nil)
+			write(conn, buffer)
+			conn.Close()
+		})))
+		defer site.Close()
+		response, err := site.Client().Get(site.URL)
+		if err != nil || len(response.Cookies()) != 1 {
+			t.Fatal(user, response, err)
+		}
+		rest, _ := io.ReadAll(response.Body)
+		response.Body.Close()
+		b.equal(string(rest), "HTTP/\n")
+		b.cookie = response.Cookies()[0]
+		b.sees(user + "/")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 )
 
@@ -29,16 +30,29 @@ func (r *response) setCookie(cookie *http.Cookie) bool {
 	return !r.hasBegun
 }
 
-// begin is called before the header is sent.
-func (r *response) begin() {
+// begin is called before the header is sent. It returns the cookie if this call has added it.
+func (r *response) begin() *http.Cookie {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.hasBegun && r.cookie != nil {
+	if r.hasBegun {
+		return nil
+	}
+	r.hasBegun = true
+	// The handler may have replaced the field.
+	varyByCookie(r.Header())
+	if r.cookie != nil {
 		http.SetCookie(r.ResponseWriter, r.cookie)
 		// No cache may keep the token.
 		r.Header().Set("Cache-Control", "no-store")
 	}
-	r.hasBegun = true
+	return r.cookie
+}
+
+// varyByCookie keeps shared caches from giving one visitor's page to another.
+func varyByCookie(header http.Header) {
+	if !slices.Contains(header.Values("Vary"), "Cookie") {
+		header.Add("Vary", "Cookie")
+	}
 }
 
 func (r *response) WriteHeader(status int) {
@@ -68,8 +82,13 @@ func (r *response) FlushError() error {
 }
 
 func (r *response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	r.begin()
-	return http.NewResponseController(r.ResponseWriter).Hijack()
+	cookie := r.begin()
+	conn, buffer, err := http.NewResponseController(r.ResponseWriter).Hijack()
+	if err != nil || cookie == nil {
+		return conn, buffer, err
+	}
+	conn = withCookie(conn, cookie)
+	return conn, bufio.NewReadWriter(buffer.Reader, bufio.NewWriter(conn)), nil
 }
 
 // Unwrap is for http.ResponseController.

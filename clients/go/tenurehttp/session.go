@@ -15,6 +15,9 @@ import (
 // ErrResponseBegun means that a call needs a new cookie, but the header of the response was already sent.
 var ErrResponseBegun = errors.New("tenurehttp: the response has begun, so it cannot set a cookie; change the session before you write")
 
+// tokensMax limits the reads for one request. Browsers send a cookie once for each domain and path that has set it.
+const tokensMax = 4
+
 // Session is the session of a request's visitor, who may not have a stored one yet. It is safe for concurrent use.
 //
 // If the session ends during the request, changes fail with [tenure.ErrNoWebSession], and it stays ended.
@@ -28,24 +31,28 @@ type Session struct {
 	stored *tenure.WebSession
 }
 
-// load leaves the cookie of an ended session alone. A concurrent request may just have replaced it.
+// load uses the first cookie that has a session. It leaves the cookie of an ended session alone. A concurrent request may just have
+// replaced it.
 func (s *Session) load(r *http.Request) error {
-	cookie, err := r.Cookie(s.options.CookieName)
-	if err != nil {
-		return nil
+	var ids []tenure.WebSessionID
+	for _, cookie := range r.CookiesNamed(s.options.CookieName) {
+		if token, err := tenure.ParseWebToken(cookie.Value); err == nil && len(ids) < tokensMax {
+			ids = append(ids, token.ID())
+		}
 	}
-	token, err := tenure.ParseWebToken(cookie.Value)
-	if err != nil {
-		return nil
-	}
-	if s.stored, err = s.store.Get(r.Context(), token.ID()); errors.Is(err, tenure.ErrNoWebSession) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	// The session is valid even if this fails, and the next request tries again.
-	if err := s.store.Touch(r.Context(), s.stored); err != nil && r.Context().Err() == nil {
-		s.options.Logger.WarnContext(r.Context(), "cannot renew a web session", "session", s.stored.ID.String(), "error", err)
+	for _, id := range ids {
+		stored, err := s.store.Get(r.Context(), id)
+		if errors.Is(err, tenure.ErrNoWebSession) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		// The session is valid even if this fails, and the next request tries again.
+		if err := s.store.Touch(r.Context(), stored); err != nil && r.Context().Err() == nil {
+			s.options.Logger.WarnContext(r.Context(), "cannot renew a web session", "session", id.String(), "error", err)
+		}
+		s.stored = stored
+		break
 	}
 	return nil
 }
