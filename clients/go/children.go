@@ -20,6 +20,7 @@ type rollCall struct {
 
 	mu       sync.Mutex
 	children map[*Lease]struct{}
+	strays   map[LeaseID]stray
 	timer    *time.Timer
 	// due is when the timer fires, or 0 if it is not set.
 	due       time.Duration
@@ -74,30 +75,25 @@ func (r *rollCall) run() {
 	for _, l := range append(r.ended(ancestors(ended)), ended...) {
 		l.lose(LeaseEnded, nil)
 	}
+	r.revokeStrays()
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.isRunning = false; len(r.children) > 0 {
+	if r.isRunning = false; len(r.children)+len(r.strays) > 0 && r.client.ctx.Err() == nil {
 		r.runWithin(interval)
 	}
 }
 
 // ended returns those leases that the cluster no longer has, in their order. After an error, the next round tries again.
 func (r *rollCall) ended(leases []*Lease) (ended []*Lease) {
-	c := r.client
 	for batch := range slices.Chunk(leases, batchMax) {
-		request := &tenurepb.ListRequest{}
+		var ids []LeaseID
 		for _, l := range batch {
-			request.Ids = append(request.Ids, int64(l.id))
+			ids = append(ids, l.id)
 		}
-		listed, cluster, err := c.list(c.ctx, request)
+		exists, cluster, err := r.existing(ids)
 		if err != nil {
-			c.log.Debug("could not check the children without a TTL", "error", err)
 			break
-		}
-		exists := make(map[LeaseID]bool, len(listed))
-		for _, lease := range listed {
-			exists[LeaseID(lease.Id)] = true
 		}
 		for _, l := range batch {
 			if !exists[l.id] && l.cluster == cluster {
@@ -106,6 +102,22 @@ func (r *rollCall) ended(leases []*Lease) (ended []*Lease) {
 		}
 	}
 	return ended
+}
+
+func (r *rollCall) existing(ids []LeaseID) (exists map[LeaseID]bool, cluster uint64, _ error) {
+	c, request := r.client, &tenurepb.ListRequest{}
+	for _, id := range ids {
+		request.Ids = append(request.Ids, int64(id))
+	}
+	listed, cluster, err := c.list(c.ctx, request)
+	if err != nil {
+		c.log.Debug("could not check the children without a TTL", "error", err)
+	}
+	exists = make(map[LeaseID]bool, len(listed))
+	for _, lease := range listed {
+		exists[LeaseID(lease.Id)] = true
+	}
+	return exists, cluster, err
 }
 
 // ancestors returns the leases above these, each before its children.

@@ -24,6 +24,8 @@ type claim struct {
 	name  string
 	key   []byte
 	mode  mode
+	// child is the grant of the owner, if that is a child.
+	child childGrant
 	// token is the create revision of the key, or 0 while that is unknown.
 	token int64
 	// mayYield is set if the caller queues again when the holder has chosen a later claim as its successor.
@@ -101,12 +103,19 @@ func (c *claim) enter(ctx context.Context, value string, d *doubt) (before *pb.R
 		c.token = response.Header.Revision
 		return read, nil
 	}
-	// An earlier attempt has created the key.
-	c.token = read.Kvs[0].CreateRevision
-	if string(read.Kvs[0].Value) != value || read.Kvs[0].Lease != put.Lease {
-		_, err = c.ifThere(ctx, putOp(put))
+	found := read.Kvs[0]
+	if string(found.Value) == value && found.Lease == put.Lease {
+		// An earlier attempt has created the key.
+		c.token = found.CreateRevision
+		return nil, nil
 	}
-	return nil, err
+	// The key is left from another call. Later claims may hold the lock because of its mode, so it must not change in place.
+	stray := newClaim(c.lease, c.owner, c.name)
+	stray.token = found.CreateRevision
+	if _, err := stray.leave(ctx); err != nil {
+		return nil, err
+	}
+	return c.enter(ctx, value, d)
 }
 
 // wait returns a revision at which the claim held the lock. before is the result of enter, or nil.

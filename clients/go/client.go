@@ -30,20 +30,22 @@ import (
 // etcd's client sends requests to all members in turn, even to one that hangs. So this client opens its own connections to each member,
 // and stays with one that answers. It replaces a connection that has gone silent.
 type Client struct {
-	etcd     *clientv3.Client
-	ownsEtcd bool
-	timeout  time.Duration
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	log      *slog.Logger
-	login    *login
-	dialer   *clientv3.Client
+	etcd    *clientv3.Client
+	timeout time.Duration
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	log     *slog.Logger
+	login   *login
+	dialer  *clientv3.Client
+	// closeEtcd is nil if the program has passed its own client.
+	closeEtcd func() error
 
 	// tasks goes to a goroutine that waits for work.
 	tasks       chan func()
 	keeper      keeper
 	rollCall    rollCall
 	revocations revocations
+	changes     changes
 
 	// calls has a value for each call in progress. answers counts the answered ones.
 	calls   chan struct{}
@@ -51,6 +53,7 @@ type Client struct {
 	// streamCount counts the watches. While there are any, a goroutine probes their member.
 	streamCount  atomic.Int64
 	isMonitoring atomic.Bool
+	isChecking   atomic.Bool
 
 	mu      sync.Mutex
 	members map[string]*member
@@ -97,9 +100,9 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 		return nil, invalid("the logger must not be nil")
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
-	c.login = &login{Auth: etcd.Auth, client: c}
+	c.login = &login{Auth: etcd.Auth, client: c, turn: make(chan struct{}, 1)}
 	c.dialer = dialerWith(etcd, c.login)
-	c.keeper.client, c.rollCall.client, c.revocations.client = c, c, c
+	c.keeper.client, c.rollCall.client, c.revocations.client, c.changes.client = c, c, c, c
 	c.keeper.wake, c.tasks, c.calls = make(chan struct{}, 1), make(chan func()), make(chan struct{}, callsMax)
 	if _, err := c.connect(); err != nil {
 		c.shutDown()
@@ -154,7 +157,9 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, errors.Join(err, etcd.Close())
 	}
-	c.ownsEtcd = true
+	c.closeEtcd = sync.OnceValue(etcd.Close)
+	// The context of the configuration can end the client too.
+	context.AfterFunc(c.ctx, func() { _ = c.closeEtcd() })
 	return c, nil
 }
 
@@ -174,8 +179,8 @@ func (c *Client) Get(ctx context.Context, key string, options ...clientv3.OpOpti
 func (c *Client) Close() error {
 	wasOpen := c.ctx.Err() == nil
 	c.shutDown()
-	if c.ownsEtcd && wasOpen {
-		return c.etcd.Close()
+	if c.closeEtcd != nil && wasOpen {
+		return c.closeEtcd()
 	}
 	return nil
 }
@@ -230,7 +235,14 @@ func signal(channel chan<- struct{}) {
 }
 
 // briefly runs a cleanup in the background, and waits for it unless the cluster is slow.
-func briefly(cleanUp func()) {
+func briefly(cleanUp func()) { brieflyAfter(context.Background(), cleanUp) }
+
+// brieflyAfter is like briefly, but waits less if the deadline of the call has passed.
+func brieflyAfter(call context.Context, cleanUp func()) {
+	limit := time.Second
+	if errors.Is(call.Err(), context.DeadlineExceeded) {
+		limit = 100 * time.Millisecond
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -238,7 +250,7 @@ func briefly(cleanUp func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(time.Second):
+	case <-time.After(limit):
 	}
 }
 

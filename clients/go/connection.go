@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/peer"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
@@ -65,8 +66,12 @@ func (m *member) suspect() {
 
 // reconnect ends the pause after a failed attempt to connect. gRPC would wait for up to two minutes.
 func (m *member) reconnect() {
-	m.conn.Load().ResetConnectBackoff()
-	m.renewals.conn.Load().ResetConnectBackoff()
+	for _, conn := range []*grpc.ClientConn{m.conn.Load(), m.renewals.conn.Load()} {
+		// gRPC reads a map without its mutex here, and writes that map when it begins to connect.
+		if conn.GetState() == connectivity.TransientFailure {
+			conn.ResetConnectBackoff()
+		}
+	}
 }
 
 func (m *member) close() {
@@ -98,7 +103,12 @@ func newLink(c *Client, endpoint string) (*link, error) {
 var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 
 func (l *link) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	err := l.conn.Load().Invoke(ctx, method, request, response, append(options, anySize)...)
+	// gRPC sets the peer only if the call got a stream on a connection.
+	var reached peer.Peer
+	err := l.conn.Load().Invoke(ctx, method, request, response, append(options, anySize, grpc.Peer(&reached))...)
+	if wasSent, _ := ctx.Value(sentFlag{}).(*atomic.Bool); wasSent != nil && (err == nil || reached.Addr != nil) {
+		wasSent.Store(true)
+	}
 	if !isUnanswered(err) {
 		l.answers.Add(1)
 	}

@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	tenure "github.com/tenure/tenure/clients/go"
 	"github.com/tenure/tenure/clients/go/tenurepb"
@@ -204,6 +205,76 @@ func TestEndpointsComeFromTheEnvironment(t *testing.T) {
 	for want, given := range map[int][]string{2: nil, 1: {first}} {
 		client := must(tenure.Connect(clientv3.Config{Endpoints: given}))(t)
 		equal(t, slices.Equal(client.Etcd().Endpoints(), []string{first, second}[:want]), true)
+		ok(t, client.Close())
+	}
+}
+
+func TestTheContextOfTheConfigurationClosesTheConnection(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	life, cancel := context.WithCancel(ctx)
+	conn := c.connect(clientv3.Config{Context: life}).Etcd().ActiveConnection()
+	cancel()
+	c.until("the connection is closed", func() bool { return conn.GetState() == connectivity.Shutdown })
+}
+
+func TestConcurrentStreamsShareOneLogin(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	must(admin.Etcd().UserAdd(ctx, "root", "secret"))(t)
+	must(admin.Etcd().RoleAdd(ctx, "root"))(t)
+	must(admin.Etcd().UserGrantRole(ctx, "root", "root"))(t)
+	must(admin.Etcd().AuthEnable(ctx))(t)
+	var logins atomic.Int32
+	client := c.connect(clientv3.Config{Username: "root", Password: "secret", DialOptions: onCall(func(request any) {
+		if _, isLogin := request.(*pb.AuthenticateRequest); isLogin {
+			logins.Add(1)
+		}
+	})})
+	logins.Store(0)
+	var watches sync.WaitGroup
+	for range 20 {
+		watches.Go(func() {
+			for range client.WatchLeases(ctx, nil) {
+				break
+			}
+		})
+	}
+	watches.Wait()
+	equal(t, logins.Load(), 1)
+}
+
+func TestCachesAndObserversNoticeAnotherCluster(t *testing.T) {
+	c, old, ctx := start(t, 1)
+	next, replacement, _ := start(struct{ testing.TB }{t}, 1)
+	must(old.Etcd().Put(ctx, "c/k", "old"))(t)
+	must(c.session(old).Campaign(ctx, "e", "old"))(t)
+	must(replacement.Etcd().Put(ctx, "c/k", "new"))(t)
+	must(next.session(replacement).Campaign(ctx, "e", "new"))(t)
+	for range 10 {
+		must(replacement.Etcd().Put(ctx, "other", ""))(t)
+	}
+	proxy := c.proxy(0)
+	client := c.connect(clientv3.Config{Endpoints: []string{proxy.address}})
+	cache := must(client.NewCache(ctx, "c/", time.Hour))(t)
+	leaders := make(chan string, 3)
+	go func() {
+		for leader := range client.Observe(ctx, "e") {
+			leaders <- leader.Value
+		}
+	}()
+	equal(t, receive(t, leaders), "old")
+	proxy.leadTo(next.endpoints[0])
+	ok(t, c.members[0].Kill())
+	c.until("the cache has the new value", func() bool { return string(must(cache.Get(ctx, "c/k"))(t).GetValue()) == "new" })
+	equal(t, receive(t, leaders), "new")
+}
+
+// The race detector is the check.
+func TestAReconnectDoesNotRaceWithTheFirstConnection(t *testing.T) {
+	c := &cluster{TB: t, endpoints: []string{freeAddress(), freeAddress(), freeAddress()}}
+	for range 20 {
+		client := c.connect(clientv3.Config{}, tenure.WithRequestTimeout(20*time.Millisecond))
+		fails(t, errOf(client.Get(t.Context(), "k")), tenure.ErrUnavailable)
+		fails(t, errOf(client.NewSession(t.Context())), tenure.ErrUnavailable)
 		ok(t, client.Close())
 	}
 }

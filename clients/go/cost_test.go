@@ -139,8 +139,7 @@ func TestCancelledLockCallsLeaveNothingBehind(t *testing.T) {
 	c, client, _ := start(struct{ testing.TB }{t}, 1)
 	c.cancelledLocks(client)(400)
 	c.until("only the guards of the held locks are left", func() bool {
-		stacks := make([]byte, 1<<22)
-		all := string(stacks[:runtime.Stack(stacks, true)])
-		return strings.Count(all, ".requestProgress(") == 8 && !strings.Contains(all, ".(*Session).") && !strings.Contains(all, ".abandon(")
+		all := stacks()
+		return strings.Count(all, ".(*claim).guard(") == 8 && !strings.Contains(all, ".(*Session).") && !strings.Contains(all, ".abandon(")
 	})
 }

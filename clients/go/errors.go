@@ -171,7 +171,9 @@ func isHeld(refusal *tenurepb.Refusal) bool {
 
 // cancellation restores the error for which the server has cancelled a watch.
 func cancellation(reason string) error {
-	for _, err := range []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken} {
+	for _, err := range []error{
+		rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision,
+	} {
 		if strings.Contains(reason, rpctypes.ErrorDesc(err)) {
 			return err
 		}
@@ -189,6 +191,8 @@ func typed(err error) error {
 		kind = ErrPermission
 	case c == codes.ResourceExhausted && strings.Contains(err.Error(), "space exceeded"):
 		kind = ErrStoreFull
+	case c == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max"):
+		kind = ErrInvalid
 	case c == codes.InvalidArgument, c == codes.OutOfRange && !is(err, rpctypes.ErrCompacted):
 		kind = ErrInvalid
 	case c == codes.Unimplemented:

@@ -193,12 +193,13 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 			}
 		}
 	})
-	answers := first.answers.Load()
+	answersBefore := first.answers.Load()
 	// A request that is answered in time costs only one timer.
 	defer time.AfterFunc(min(p.headStart, p.timeout), func() {
 		defer cancel()
 		ctx, stop := context.WithTimeout(ctx, p.timeout-p.headStart)
 		defer stop()
+		answers := answersBefore
 		for waited := p.headStart; waited < p.patience && first.answers.Load() != answers; waited += p.headStart {
 			if answers = first.answers.Load(); !sleep(ctx, p.headStart) {
 				return
@@ -217,6 +218,10 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 
 	mu.Lock()
 	defer mu.Unlock()
+	if winner == nil && outer.Err() != nil && first.answers.Load() == answersBefore {
+		// The caller may have given up before the head start was over, and its next call may do so too.
+		c.checkMember()
+	}
 	switch {
 	case winner != nil:
 		if winner != first {
@@ -235,8 +240,33 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 	return value, fmt.Errorf("%w: %v", ErrUnavailable, lastErr)
 }
 
+// findMember makes a member that answers the current one.
+func (c *Client) findMember(ctx context.Context) error {
+	_, err := call(ctx, c, func(ctx context.Context, m *member) (any, error) {
+		if err := ping(ctx, m.leases); c.isTransient(err) {
+			return nil, err
+		}
+		return nil, nil
+	})
+	return err
+}
+
+// checkMember runs findMember in the background, unless it does so already.
+func (c *Client) checkMember() {
+	if c.ctx.Err() == nil && !c.isChecking.Swap(true) {
+		go func() {
+			defer c.isChecking.Store(false)
+			_ = c.findMember(c.ctx)
+		}()
+	}
+}
+
 // doubt counts the attempts of a write that have no answer. A member can apply them at any later time.
-type doubt struct{ unanswered atomic.Int32 }
+type doubt struct {
+	unanswered atomic.Int32
+	// wasSent says that an attempt that has ended may have reached a member.
+	wasSent atomic.Bool
+}
 
 func (d *doubt) isSettled() bool { return d.unanswered.Load() == 0 }
 
@@ -250,11 +280,15 @@ func tracked[T any](d *doubt, attempt attemptFunc[T]) attemptFunc[T] {
 		}
 		var value T
 		done := make(chan error, 1)
-		detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		var wasSent atomic.Bool
+		detached, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), sentFlag{}, &wasSent))
 		m.client.spawn(func() {
 			defer cancel()
 			var err error
-			if value, err = attempt(detached, m); !isUnanswered(err) {
+			if value, err = attempt(detached, m); wasSent.Load() {
+				d.wasSent.Store(true)
+			}
+			if !wasSent.Load() || !isUnanswered(err) {
 				d.unanswered.Add(-1)
 			}
 			done <- err
@@ -298,7 +332,7 @@ func (c *Client) isTransient(err error) bool {
 	return isUnanswered(err) || errors.Is(err, errOtherCluster) || isDeclined(err)
 }
 
-// subscribe opens a stream at a member that answers, and passes it to read. open must wait for the first response. The stream is
+// subscribe opens a stream at a member that answers, and passes it to read. open should wait for the first response. The stream is
 // cancelled when the client moves to another member. subscribe returns nil if the stream should be opened again.
 func subscribe[S any](ctx context.Context, c *Client, open attemptFunc[S], read func(context.Context, S) error) error {
 	streams, cancel := context.WithCancel(ctx)

@@ -96,7 +96,7 @@ func (l *Lease) revive(ctx context.Context) (*Lease, error) {
 	}
 	spec := l.spec
 	spec.Resource = ""
-	recovered := l.client.hold(spec, renewed, l.cluster, answer.sent)
+	recovered := l.client.hold(spec, l.client.held(spec.Parent), renewed, l.cluster, answer.sent)
 	recovered.mu.Lock()
 	recovered.terms.setsTTL = recovered.terms.setsTTL || t.setsTTL
 	recovered.mu.Unlock()

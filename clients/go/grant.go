@@ -99,7 +99,7 @@ func (c *Client) Grant(ctx context.Context, spec Spec) (*Lease, error) {
 	}
 	revision, err := l.claim.wait(ctx, nil, false)
 	if err != nil {
-		briefly(func() { _ = l.Revoke(c.ctx, "gave up waiting") })
+		brieflyAfter(ctx, func() { _ = l.Revoke(c.ctx, "gave up waiting") })
 		return nil, err
 	}
 	go l.claim.guard(l.ctx, revision, l.loseClaim)
@@ -132,7 +132,8 @@ func (c *Client) GrantBatch(ctx context.Context, specs []Spec) ([]*Lease, error)
 }
 
 // GrantDetached grants a lease that this client does not renew. The lease and its keys outlive the program, and end after the TTL or
-// with the parent. It never waits for a resource. Without an answer, the error is [ErrUnknownOutcome].
+// with the parent. It never waits for a resource. A grant with keys or a resource, or without a TTL, is sent once: without an answer,
+// the error is [ErrUnknownOutcome].
 func (c *Client) GrantDetached(ctx context.Context, spec Spec) (LeaseID, error) {
 	if spec.Adapt != (TTLRange{}) || spec.HolderOnly && spec.Secret == "" {
 		return 0, invalid("a detached lease cannot adapt its TTL, and needs a Secret if it is holder-only")
@@ -142,11 +143,8 @@ func (c *Client) GrantDetached(ctx context.Context, spec Spec) (LeaseID, error) 
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return 0, err
 	}
-	var d doubt
-	answer, err := c.sendGrant(ctx, &d, lease)
-	if err != nil && (!d.isSettled() || ctx.Err() != nil) {
-		return 0, fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
-	} else if err != nil {
+	answer, err := c.sendUnheldGrant(ctx, lease)
+	if err != nil {
 		return 0, err
 	} else if refusal := answer.Results[0].GetRefusal(); refusal != nil {
 		return 0, refused(spec, refusal)
@@ -161,7 +159,8 @@ func (c *Client) PutWithTTL(ctx context.Context, key, value string, ttl time.Dur
 }
 
 func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refusals []error, err error) {
-	requests := make([]*tenurepb.NewLease, len(specs))
+	// A parent can be lost before the answer arrives.
+	requests, parents := make([]*tenurepb.NewLease, len(specs)), make([]*Lease, len(specs))
 	// Leases with the same secret are renewed in one message.
 	secret := cryptorand.Text()
 	for i := range specs {
@@ -173,7 +172,7 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 			return nil, nil, err
 		}
 		// The server does not say when others renew the parent, so the child would have no deadline.
-		if spec.TTL == 0 && c.held(spec.Parent) == nil {
+		if parents[i] = c.held(spec.Parent); spec.TTL == 0 && parents[i] == nil {
 			return nil, nil, invalid("this client does not hold the parent %x, or has lost it; give the child a TTL", spec.Parent)
 		}
 	}
@@ -183,7 +182,7 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 	d := new(doubt)
 	answer, err := c.sendGrant(ctx, d, requests...)
 	if err != nil {
-		if ctx.Err() != nil || errors.Is(err, ErrUnavailable) {
+		if ctx.Err() != nil || errors.Is(err, ErrUnavailable) || !d.isSettled() {
 			go c.abandon(d, requests...)
 		}
 		return nil, nil, err
@@ -194,13 +193,14 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 			refusals[i] = refused(specs[i], refusal)
 			continue
 		}
-		l := c.hold(specs[i], result.GetLease(), answer.Header.GetClusterId(), answer.sent)
+		l := c.hold(specs[i], parents[i], result.GetLease(), answer.Header.GetClusterId(), answer.sent)
 		if refusals[i] = l.Err(); refusals[i] == nil {
 			leases[i] = l
 		} else {
 			c.revocations.add(revocation{reason: "lost before its grant was answered", release: true, secret: l.Secret()}, int64(l.id))
 		}
 	}
+	c.rollCall.addStrays(d, requests...)
 	return leases, refusals, nil
 }
 
@@ -209,8 +209,26 @@ type grantAnswer struct {
 	sent time.Duration
 }
 
-// sendGrant returns one result for each lease.
+// sendGrant asks other members too if one does not answer.
 func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.NewLease) (grantAnswer, error) {
+	p := c.usualPace()
+	if ttl := millis(leases[0].TtlMs); ttl > 0 {
+		// A slow grant uses up the TTL, so short leases ask the other members earlier.
+		p.headStart, p.patience = min(p.headStart, ttl/4), min(p.patience, ttl/4)
+	}
+	return callAt(ctx, c, p, tracked(d, grantAttempt(leases...)))
+}
+
+// sendUnheldGrant repeats only the grant of an empty lease that expires. A late attempt could bring back keys that were deleted since.
+func (c *Client) sendUnheldGrant(ctx context.Context, lease *tenurepb.NewLease) (grantAnswer, error) {
+	if lease.TtlMs > 0 && len(lease.Keys) == 0 && len(lease.Resource) == 0 {
+		return c.sendGrant(ctx, new(doubt), lease)
+	}
+	return once(ctx, c, grantAttempt(lease))
+}
+
+// grantAttempt returns one result for each lease.
+func grantAttempt(leases ...*tenurepb.NewLease) attemptFunc[grantAnswer] {
 	// Older servers ignore fields that they do not know, but refuse these methods.
 	method := tenurepb.FullLeasesClient.Grant
 	if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetHolderOnly) {
@@ -218,22 +236,16 @@ func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.Ne
 	} else if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetReserved) {
 		method = tenurepb.FullLeasesClient.GrantReserved
 	}
-	p := c.usualPace()
-	if ttl := millis(leases[0].TtlMs); ttl > 0 {
-		// A slow grant uses up the TTL, so short leases ask the other members earlier.
-		p.headStart, p.patience = min(p.headStart, ttl/4), min(p.patience, ttl/4)
-	}
-	answer, err := callAt(ctx, c, p, tracked(d, func(ctx context.Context, m *member) (grantAnswer, error) {
+	return func(ctx context.Context, m *member) (grantAnswer, error) {
 		// The first renewal must not wait for its connection.
 		m.renewals.conn.Load().Connect()
 		sent := now()
 		response, err := method(m.leases, ctx, &tenurepb.GrantRequest{Leases: leases})
+		if err == nil && len(response.Results) != len(leases) {
+			err = fmt.Errorf("tenure: the server has answered %d grants with %d results", len(leases), len(response.Results))
+		}
 		return grantAnswer{response, sent}, err
-	}))
-	if err == nil && len(answer.Results) != len(leases) {
-		err = fmt.Errorf("tenure: the server has answered %d grants with %d results", len(leases), len(answer.Results))
 	}
-	return answer, err
 }
 
 func (c *Client) held(id LeaseID) *Lease {
@@ -254,7 +266,7 @@ func refused(spec Spec, refusal *tenurepb.Refusal) error {
 }
 
 // hold starts to renew a lease that was just granted.
-func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent time.Duration) *Lease {
+func (c *Client) hold(spec Spec, parent *Lease, granted *tenurepb.Lease, cluster uint64, sent time.Duration) *Lease {
 	spec.Keys = nil
 	ttl := millis(granted.GetTtlMs())
 	l := &Lease{client: c, id: LeaseID(granted.GetId()), cluster: cluster, spec: spec, risk: make(chan struct{}), slowest: ttl / delaysPerTTL}
@@ -268,7 +280,7 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 		}
 	}
 
-	l.parent = c.held(spec.Parent)
+	l.parent = parent
 	l.follows = l.parent != nil && spec.TTL == 0
 	if spec.TTL != 0 {
 		l.renewed(ttl, sent, sent, millis(granted.GetRemainingMs()))
@@ -282,7 +294,7 @@ func (c *Client) hold(spec Spec, granted *tenurepb.Lease, cluster uint64, sent t
 	}
 	c.mu.Unlock()
 
-	if parent := l.parent; parent != nil {
+	if parent != nil {
 		parent.mu.Lock()
 		if parent.children == nil {
 			parent.children = map[*Lease]struct{}{}

@@ -16,8 +16,8 @@ const campaignPause = 200 * time.Millisecond
 // with [ErrAtRisk] while a third of the TTL is left. work must return then. Lead ignores that result, and campaigns again with a new
 // session. It never runs two calls at once, and waits through outages.
 //
-// If work returns for another reason, Lead resigns and returns its result. Lead also returns when ctx ends, and after errors that
-// retries cannot fix.
+// If work resigns, or returns for another reason, Lead gives the leadership up and returns the result of work. Lead also returns when
+// ctx ends, and after errors that retries cannot fix.
 func (c *Client) Lead(
 	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...SessionOption,
 ) error {
@@ -68,12 +68,15 @@ func (c *Client) serveTerm(
 	}
 	term, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	leadership.endTerm = stop
 	defer context.AfterFunc(leadership.ctx, func() { stop(context.Cause(leadership.ctx)) })()
 	defer session.OnRisk(func() { stop(ErrAtRisk) })()
 	c.log.Info("leading", "election", name)
 	result := work(termContext{term, leadership.Lock, stop}, leadership)
 	// A guarded write can fail before the context has ended.
-	if err := cmp.Or(context.Cause(term), leadership.Err()); err != nil {
+	err = cmp.Or(context.Cause(term), leadership.Err())
+	lost, _ := errors.AsType[*LostError](err)
+	if hasResigned := lost != nil && *lost == (LostError{Lease: session.id, Lock: name, Loss: Released}); err != nil && !hasResigned {
 		return false, err
 	}
 	return true, result

@@ -190,7 +190,7 @@ func (l *Lease) Txn(ctx context.Context) clientv3.Txn {
 }
 
 // Revoke ends the context, and then revokes the lease with its children, keys and locks. The reason is shown to people and may be
-// empty. If the cluster does not answer or ctx ends, Revoke returns an error and continues in the background.
+// empty. If the cluster does not answer or permit it, or ctx ends, Revoke returns an error and continues in the background.
 func (l *Lease) Revoke(ctx context.Context, reason string) error {
 	if err := checkText("reason", reason); err != nil {
 		return err

@@ -30,6 +30,8 @@ type holding struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	guard   *time.Timer
+	// endTerm is set by [Client.Lead]. It ends the context of the work, which is not derived from ctx.
+	endTerm context.CancelCauseFunc
 
 	mu      sync.Mutex
 	entries int
@@ -120,7 +122,9 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	s, c := l.session, l.claim
 	l.guard.Stop()
 	released := c.lost(Released)
-	l.cancel(released)
+	if l.cancel(released); l.endTerm != nil {
+		l.endTerm(context.Cause(l.ctx))
+	}
 	// The caller may pass the context of the lock, or one derived from it.
 	if context.Cause(ctx) == released {
 		ctx = context.WithoutCancel(ctx)

@@ -25,6 +25,8 @@ type login struct {
 	clientv3.Auth
 	client *Client
 	last   atomic.Pointer[loginResult]
+	// turn has a value during a login. Callers that wait for it share its result.
+	turn chan struct{}
 }
 
 type loginResult struct {
@@ -44,7 +46,17 @@ func dialerWith(etcd *clientv3.Client, auth clientv3.Auth) *clientv3.Client {
 
 // Authenticate is called before each stream, and after a call whose token was refused.
 func (l *login) Authenticate(ctx context.Context, name, password string) (*clientv3.AuthenticateResponse, error) {
-	if last := l.last.Load(); last != nil && now()-last.at < tokenAgeMax && ctx.Value(opensStream{}) != nil {
+	oldest := now()
+	if ctx.Value(opensStream{}) != nil {
+		oldest -= tokenAgeMax
+	}
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if last := l.last.Load(); last != nil && last.at > oldest {
 		return last.response, last.err
 	}
 	// The call that needs the token may have taken the last turn.

@@ -73,7 +73,7 @@ func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
 	if c == nil {
 		s.left(l, nil)
 	} else {
-		briefly(func() { s.leaveSurely(l, c) })
+		brieflyAfter(ctx, func() { s.leaveSurely(l, c) })
 	}
 	if isTaken && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrUnavailable) {
 		err = &LockedError{Name: r.name, Err: context.DeadlineExceeded}
@@ -105,13 +105,15 @@ func (s *Session) enter(ctx context.Context, l *line, r lockRequest) (c *claim, 
 		}
 	}
 	owner := s.id
+	var child childGrant
 	if !s.takeKey(l) {
-		if owner, err = s.grantChild(ctx, persist); err != nil {
+		if child, err = s.grantChild(ctx, persist); err != nil {
 			return nil, nil, err
 		}
+		owner = LeaseID(child.request.Id)
 	}
 	c = newClaim(s.Lease, owner, r.name)
-	c.mode, c.mayYield = r.mode, r.mode == exclusive
+	c.child, c.mode, c.mayYield = child, r.mode, r.mode == exclusive
 	d := new(doubt)
 	err = persist(func() (err error) {
 		before, err = c.enter(ctx, cmp.Or(string(r.mode), r.value), d)
@@ -124,28 +126,32 @@ func (s *Session) enter(ctx context.Context, l *line, r lockRequest) (c *claim, 
 	return c, before, err
 }
 
-func (s *Session) grantChild(ctx context.Context, persist func(func() error) error) (LeaseID, error) {
+// childGrant is the grant of a child that exists only for one claim.
+type childGrant struct {
+	request *tenurepb.NewLease
+	doubt   *doubt
+}
+
+func (s *Session) grantChild(ctx context.Context, persist func(func() error) error) (child childGrant, err error) {
 	spec := Spec{Parent: s.id, Holder: s.spec.Holder, Reserved: s.spec.Reserved, Forget: true}
-	child, err := spec.request()
-	if err != nil {
-		return 0, err
+	if child.request, err = spec.request(); err != nil {
+		return child, err
 	}
 	var answer grantAnswer
-	d := new(doubt)
+	child.doubt = new(doubt)
 	err = persist(func() (err error) {
-		answer, err = s.client.sendGrant(ctx, d, child)
+		answer, err = s.client.sendGrant(ctx, child.doubt, child.request)
 		return err
 	})
 	if err != nil {
-		go s.client.abandon(d, child)
-		return 0, err
-	}
-	if refusal := answer.Results[0].GetRefusal(); refusal != nil {
+		go s.client.abandon(child.doubt, child.request)
+	} else if refusal := answer.Results[0].GetRefusal(); refusal != nil {
+		s.client.rollCall.addStrays(child.doubt, child.request)
 		if err = refused(spec, refusal); errors.Is(err, ErrLost) {
 			s.lose(LeaseEnded, nil)
 		}
 	}
-	return LeaseID(child.Id), err
+	return child, err
 }
 
 // join adds a contender, and says whether there were others.
@@ -188,6 +194,7 @@ func (s *Session) stopContending(l *line) {
 // left removes a user whose claim is gone, or who had none.
 func (s *Session) left(l *line, c *claim) {
 	if c != nil && c.owner != s.id {
+		s.client.rollCall.addStrays(c.child.doubt, c.child.request)
 		s.client.revocations.add(revocation{release: true}, int64(c.owner))
 	}
 	s.mu.Lock()
@@ -206,14 +213,15 @@ func (s *Session) left(l *line, c *claim) {
 // leaveSurely tries to delete a claim until the session is lost.
 func (s *Session) leaveSurely(l *line, c *claim) {
 	if c.owner != s.id {
+		s.client.rollCall.addStrays(c.child.doubt, c.child.request)
 		// This continues in the background if it fails.
 		_ = s.client.release(s.ctx, revocation{release: true}, []int64{int64(c.owner)})
 		s.left(l, nil)
 		return
 	}
 	for s.Err() == nil {
-		// If the user may not enter the queue, there is no claim.
-		if _, err := c.leave(s.ctx); err == nil || c.token == 0 && errors.Is(err, ErrPermission) {
+		// If the user may not enter the queue, or the name is too long, there is no claim.
+		if _, err := c.leave(s.ctx); err == nil || c.token == 0 && (errors.Is(err, ErrPermission) || errors.Is(err, ErrInvalid)) {
 			break
 		}
 		sleep(s.ctx, headStart)

@@ -3,10 +3,14 @@
 package tenure_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"io"
+	"log/slog"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -139,4 +143,37 @@ func TestTheLeaderLoopGoesOnAfterALossAndARisk(t *testing.T) {
 	idle := func(context.Context, *tenure.Leadership) error { return nil }
 	fails(t, client.Lead(ctx, "e", "", idle, tenure.WithTTL(1)), tenure.ErrInvalid)
 	fails(t, client.Lead(ctx, "e", "", idle, tenure.WithParent(1)), tenure.ErrLost)
+}
+
+func TestTheLeaderLoopEndsAfterResign(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	terms := 0
+	ok(t, client.Lead(ctx, "e", "", func(term context.Context, leadership *tenure.Leadership) error {
+		terms++
+		equal(t, terms, 1)
+		limited, cancel := context.WithTimeout(term, patience)
+		defer cancel()
+		return leadership.Resign(limited)
+	}))
+	c.untilKeys(client, "e/", 0)
+}
+
+func TestTheLeaderLoopReturnsTheErrorsOfOtherSessions(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	other := c.session(client)
+	ok(t, other.Close())
+	for _, want := range []error{other.Err(), tenure.ErrClosed, tenure.ErrUnavailable} {
+		equal(t, client.Lead(ctx, "e", "", func(context.Context, *tenure.Leadership) error { return want }), want)
+	}
+}
+
+func TestTheLeaderLoopLogsWhyItHasNoSession(t *testing.T) {
+	c := &cluster{TB: t, endpoints: []string{freeAddress()}}
+	log, writer := io.Pipe()
+	defer log.Close()
+	logger := slog.New(slog.NewTextHandler(writer, nil))
+	client := c.connect(clientv3.Config{}, tenure.WithRequestTimeout(200*time.Millisecond), tenure.WithLogger(logger))
+	go client.Lead(t.Context(), "e", "", func(context.Context, *tenure.Leadership) error { return nil })
+	line := must(background(t, func() (string, error) { return bufio.NewReader(log).ReadString('\n') })())(t)
+	equal(t, strings.Contains(line, "campaigning again") && strings.Contains(line, c.endpoints[0]), true)
 }

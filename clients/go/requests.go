@@ -43,7 +43,7 @@ type unheld struct {
 // grantUnheld is like [Client.GrantDetached], for callers that need the answer. It sets the ID in the request.
 func (c *Client) grantUnheld(ctx context.Context, request *tenurepb.NewLease) (unheld, error) {
 	request.Id = rand.Int64N(math.MaxInt64) + 1
-	answer, err := c.sendGrant(ctx, new(doubt), request)
+	answer, err := c.sendUnheldGrant(ctx, request)
 	if err != nil {
 		return unheld{}, err
 	} else if refusal := answer.Results[0].GetRefusal(); refusal != nil {

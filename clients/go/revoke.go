@@ -1,4 +1,4 @@
-// Revokes leases. What this program has given up is revoked in the background until the cluster answers.
+// Revokes leases. What this program has given up is revoked in the background until that succeeds.
 
 package tenure
 
@@ -8,9 +8,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
+
+// refusalPause is the pause before a revocation that was not permitted is repeated.
+const refusalPause = 2 * time.Second
 
 // revocation is what the leases in one request have in common.
 type revocation struct {
@@ -65,7 +69,7 @@ func (c *Client) revoke(ctx context.Context, reason string, own []*Lease, others
 	return c.sendRevocation(ctx, revocation{reason: reason}, others)
 }
 
-// release continues in the background if it gets no answer.
+// release continues in the background if it gets no answer, or is not permitted.
 func (c *Client) release(ctx context.Context, r revocation, ids []int64) error {
 	err := c.sendRevocation(ctx, r, ids)
 	if err != nil && (ctx.Err() != nil || mayPassLater(err)) {
@@ -74,7 +78,10 @@ func (c *Client) release(ctx context.Context, r revocation, ids []int64) error {
 	return err
 }
 
-func mayPassLater(err error) bool { return errors.Is(err, ErrUnavailable) }
+// mayPassLater includes refusals, because an operator can restore a permission or a password.
+func mayPassLater(err error) bool {
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrPermission)
+}
 
 func (c *Client) sendRevocation(ctx context.Context, r revocation, ids []int64) error {
 	for batch := range slices.Chunk(ids, batchMax) {
@@ -115,11 +122,14 @@ func (q *revocations) run() {
 	for groups := q.take(); len(groups) > 0; groups = q.take() {
 		for r, ids := range groups {
 			err := c.sendRevocation(c.ctx, r, ids)
-			for mayPassLater(err) && sleep(c.ctx, retryPause) {
+			for errors.Is(err, ErrUnavailable) && sleep(c.ctx, retryPause) {
 				err = c.sendRevocation(c.ctx, r, ids)
 			}
 			if err != nil && c.ctx.Err() == nil {
 				c.log.Warn("could not revoke leases", "lease_count", len(ids), "error", err)
+				if mayPassLater(err) {
+					time.AfterFunc(refusalPause, func() { q.add(r, ids...) })
+				}
 			}
 		}
 	}
@@ -136,29 +146,4 @@ func (q *revocations) take() map[revocation][]int64 {
 		q.waiting = nil
 	}
 	return groups
-}
-
-// abandon revokes what a grant without an answer has granted, or grants later. A child without a TTL would never expire. So abandon
-// looks for the leases until all attempts have been answered, or no such child can appear any more.
-func (c *Client) abandon(d *doubt, leases ...*tenurepb.NewLease) {
-	request, secrets, parents := &tenurepb.ListRequest{}, map[int64]string{}, map[LeaseID]bool{}
-	for _, lease := range leases {
-		request.Ids, secrets[lease.Id] = append(request.Ids, lease.Id), lease.Secret
-		// The children for locks have nothing that could block others.
-		if lease.TtlMs == 0 && (len(lease.Resource) > 0 || len(lease.Keys) > 0) {
-			parents[LeaseID(lease.Parent)] = true
-		}
-	}
-	attemptsEnd := now() + c.timeout
-	for pause := retryPause; sleep(c.ctx, pause); pause = min(2*pause, rollCallIntervalMax) {
-		maps.DeleteFunc(parents, func(id LeaseID, _ bool) bool { return c.held(id) == nil })
-		isLast := d.isSettled() || len(parents) == 0 && now() > attemptsEnd
-		granted, err := c.List(c.ctx, request)
-		for _, lease := range granted {
-			c.revocations.add(revocation{reason: "the grant got no answer", secret: secrets[lease.Id], release: true}, lease.Id)
-		}
-		if isLast && !mayPassLater(err) {
-			return
-		}
-	}
 }

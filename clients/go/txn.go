@@ -3,13 +3,11 @@
 package tenure
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/connectivity"
 )
 
 // Active returns a comparison that holds if the lease is active, and has more than this time left on the server. A negative time counts
@@ -75,35 +73,7 @@ func (t *transaction) Else(ops ...clientv3.Op) clientv3.Txn {
 func (t *transaction) Commit() (*clientv3.TxnResponse, error) { return t.commit(t) }
 
 func (c *Client) commit(ctx context.Context, t *transaction) (*clientv3.TxnResponse, error) {
-	if err := context.Cause(ctx); err != nil {
-		return nil, err
-	}
-	m, _ := c.member()
-	if m.state() != connectivity.Ready {
-		if err := c.findMember(ctx); err != nil {
-			return nil, err
-		}
-		m, _ = c.member()
-	}
-	limited, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	// If the member hangs, the next transaction goes to another one.
-	defer time.AfterFunc(headStart, func() { _ = c.findMember(c.ctx) }).Stop()
-	response, err := m.etcd.Txn(limited).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
-	if isUnanswered(err) {
-		// Not the cause of the context: a LostError would say that nothing was written.
-		return nil, fmt.Errorf("%w: %w: %s: %v", ErrUnknownOutcome, cmp.Or(ctx.Err(), ErrUnavailable), m.endpoint, err)
-	}
-	return response, typed(err)
-}
-
-// findMember makes a member that answers the current one.
-func (c *Client) findMember(ctx context.Context) error {
-	_, err := call(ctx, c, func(ctx context.Context, m *member) (any, error) {
-		if err := ping(ctx, m.leases); c.isTransient(err) {
-			return nil, err
-		}
-		return nil, nil
+	return once(ctx, c, func(ctx context.Context, m *member) (*clientv3.TxnResponse, error) {
+		return m.etcd.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
 	})
-	return err
 }

@@ -3,6 +3,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,11 @@ func prefixSpan(prefix string) span {
 	return span{[]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))}
 }
 
+func (s span) watchAfter(revision, id int64) *pb.WatchRequest {
+	create := &pb.WatchCreateRequest{WatchId: id, Key: s.key, RangeEnd: s.end, StartRevision: revision + 1}
+	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
+}
+
 // WatchPrefix yields the changes of the keys with a prefix after a revision, such as that of a [Client.Get]. With 0, it starts at the
 // current revision. Unlike a watch of etcd's client, it leaves a member that hangs, and a compaction does not end it while it is quiet.
 //
@@ -56,7 +62,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 			revision = header.GetRevision()
 		}
 		if err == nil {
-			err = c.watch(ctx, []span{keys}, revision, nil, func(events []*clientv3.Event, _ int64) bool {
+			err = c.watch(ctx, []span{keys}, 0, revision, nil, func(events []*clientv3.Event, _ int64) bool {
 				return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return !yield(event, nil) })
 			})
 		}
@@ -66,30 +72,11 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 	}
 }
 
-// changed waits until one of the keys has changed after the revision, or until this history was compacted.
-func (c *Client) changed(ctx context.Context, revision int64, keys ...[]byte) error {
-	var spans []span
-	for _, key := range keys {
-		spans = append(spans, span{key: key})
-	}
-	return c.changedIn(ctx, revision, spans, func([]byte) bool { return true })
-}
-
-// changedIn is like changed, for those keys in the spans that matter.
-func (c *Client) changedIn(ctx context.Context, revision int64, spans []span, matters func(key []byte) bool) error {
-	err := c.watch(ctx, spans, revision, nil, func(events []*clientv3.Event, _ int64) bool {
-		return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return matters(event.Kv.Key) })
-	})
-	if errors.Is(err, errEnough) || errors.Is(err, errCompacted) {
-		return nil
-	}
-	return err
-}
-
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false. A value in
 // progress asks for a call without events. The events of different spans can arrive in any order, and the revision is the lowest of all.
+// cluster is the one that the revision is from, or 0 for the first one that answers.
 func (c *Client) watch(
-	ctx context.Context, spans []span, revision int64, progress <-chan struct{}, handle func([]*clientv3.Event, int64) bool,
+	ctx context.Context, spans []span, cluster uint64, revision int64, progress <-chan struct{}, handle func([]*clientv3.Event, int64) bool,
 ) error {
 	type opened struct {
 		pb.Watch_WatchClient
@@ -104,10 +91,8 @@ func (c *Client) watch(
 				return opened{}, err
 			}
 			for i, s := range spans {
-				create := &pb.WatchCreateRequest{WatchId: int64(i + 1), Key: s.key, RangeEnd: s.end, StartRevision: after[i] + 1}
 				// After io.EOF, Recv returns the reason.
-				err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
-				if err != nil && err != io.EOF {
+				if err := stream.Send(s.watchAfter(after[i], int64(i+1))); err != nil && err != io.EOF {
 					return opened{}, err
 				}
 			}
@@ -118,8 +103,11 @@ func (c *Client) watch(
 			c.monitor(ctx)
 			go requestProgress(ctx, stream, progress)
 			for response := stream.first; err == nil; response, err = stream.Recv() {
+				answering := response.Header.GetClusterId()
+				cluster = cmp.Or(cluster, answering)
 				switch events := response.Events; {
-				case response.CompactRevision != 0:
+				case response.CompactRevision != 0, answering != 0 && answering != cluster:
+					// The revisions of another cluster say nothing about the changes that are missing.
 					return errCompacted
 				case response.Canceled:
 					return cancellation(response.CancelReason)

@@ -1,0 +1,198 @@
+// Waits for changes of keys. All waits of a client share one stream, because servers and proxies limit the streams of a connection.
+
+package tenure
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// changed waits until one of the keys has changed after the revision, or until this history was compacted.
+func (c *Client) changed(ctx context.Context, revision int64, keys ...[]byte) error {
+	var spans []span
+	for _, key := range keys {
+		spans = append(spans, span{key: key})
+	}
+	return c.changedIn(ctx, revision, spans, func([]byte) bool { return true })
+}
+
+// changedIn is like changed, for those keys in the spans that matter.
+func (c *Client) changedIn(ctx context.Context, revision int64, spans []span, matters func(key []byte) bool) error {
+	done := make(chan error, 1)
+	for _, s := range spans {
+		id := c.changes.add(&wait{span: s, after: revision, matters: matters, done: done})
+		defer c.changes.remove(id)
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-c.ctx.Done():
+		return ErrClosed
+	}
+}
+
+// wait is one watch on the shared stream. A new stream repeats it from the same revision.
+type wait struct {
+	span
+	after   int64
+	matters func(key []byte) bool
+	done    chan<- error
+}
+
+func (w *wait) end(err error) {
+	select {
+	case w.done <- err:
+	default:
+	}
+}
+
+// changes keeps a stream open while there are waits.
+type changes struct {
+	client *Client
+
+	mu     sync.Mutex
+	waits  map[int64]*wait
+	lastID int64
+	stop   context.CancelFunc
+	// outbox belongs to the latest stream.
+	outbox *outbox
+}
+
+// outbox has what one stream must still send, and what it expects. changes.mu guards it.
+type outbox struct {
+	// unsent has the IDs of watches to create, and of created ones to cancel.
+	unsent map[int64]bool
+	// creating has the IDs of the requests without a response, in their order. A refusal does not name its ID.
+	creating []int64
+	wake     chan struct{}
+}
+
+func newOutbox() *outbox { return &outbox{unsent: map[int64]bool{}, wake: make(chan struct{}, 1)} }
+
+func (s *changes) add(w *wait) (id int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.waits == nil {
+		ctx, stop := context.WithCancel(s.client.ctx)
+		s.waits, s.stop, s.outbox = map[int64]*wait{}, stop, newOutbox()
+		go s.run(ctx)
+	}
+	s.lastID++
+	s.waits[s.lastID], s.outbox.unsent[s.lastID] = w, true
+	signal(s.outbox.wake)
+	return s.lastID
+}
+
+func (s *changes) remove(id int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if delete(s.waits, id); len(s.waits) == 0 {
+		s.stop()
+		s.waits, s.outbox = nil, nil
+	} else if s.outbox.unsent[id] {
+		delete(s.outbox.unsent, id)
+	} else {
+		s.outbox.unsent[id] = true
+		signal(s.outbox.wake)
+	}
+}
+
+func (s *changes) run(ctx context.Context) {
+	// Opening a stream does not show that its member answers. The monitor does.
+	s.client.monitor(ctx)
+	open := func(ctx context.Context, m *member) (pb.Watch_WatchClient, error) { return m.watches.Watch(ctx) }
+	for ctx.Err() == nil {
+		if err := subscribe(ctx, s.client, open, s.read); err != nil {
+			s.mu.Lock()
+			if ctx.Err() == nil {
+				for _, w := range s.waits {
+					w.end(err)
+				}
+			}
+			s.mu.Unlock()
+			sleep(ctx, retryPause)
+		}
+	}
+}
+
+func (s *changes) read(ctx context.Context, stream pb.Watch_WatchClient) error {
+	box := newOutbox()
+	s.mu.Lock()
+	if ctx.Err() == nil {
+		s.outbox = box
+		for id := range s.waits {
+			box.unsent[id] = true
+		}
+	}
+	s.mu.Unlock()
+	go s.send(ctx, stream, box)
+	for {
+		response, err := stream.Recv()
+		if err == nil {
+			err = s.deliver(box, response)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *changes) send(ctx context.Context, stream pb.Watch_WatchClient, box *outbox) {
+	for {
+		for _, request := range s.take(box) {
+			// The reader of the stream gets the error too.
+			_ = stream.Send(request)
+		}
+		select {
+		case <-box.wake:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *changes) take(box *outbox) (requests []*pb.WatchRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(box.unsent)) {
+		if w := s.waits[id]; w != nil {
+			requests, box.creating = append(requests, w.watchAfter(w.after, id)), append(box.creating, id)
+		} else {
+			cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}
+			requests = append(requests, &pb.WatchRequest{RequestUnion: cancel})
+		}
+	}
+	box.unsent = map[int64]bool{}
+	return requests
+}
+
+// deliver returns an error if the stream must be opened again, for example because its token has expired.
+func (s *changes) deliver(box *outbox, response *pb.WatchResponse) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := response.WatchId
+	if response.Created && len(box.creating) > 0 {
+		id, box.creating = box.creating[0], box.creating[1:]
+	}
+	switch w := s.waits[id]; {
+	case w == nil:
+	case response.CompactRevision != 0:
+		w.end(nil)
+	case response.Canceled:
+		err := cancellation(response.CancelReason)
+		if s.client.isTransient(err) {
+			return err
+		}
+		w.end(typed(err))
+	case slices.ContainsFunc(response.Events, func(event *clientv3.Event) bool { return w.matters(event.Kv.Key) }):
+		w.end(nil)
+	}
+	return nil
+}

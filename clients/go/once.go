@@ -1,0 +1,45 @@
+// Writes that are not safe to repeat, and how the client knows that a request was never sent.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/connectivity"
+)
+
+// sentFlag is the key of an *atomic.Bool in the context of a call. It is set if the request may have left this process.
+type sentFlag struct{}
+
+// once sends a write to a member that answers. It repeats the write only if it was never sent.
+func once[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (none T, _ error) {
+	for end := now() + c.timeout; ctx.Err() == nil; sleep(ctx, retryPause) {
+		m, _ := c.member()
+		if m.state() != connectivity.Ready {
+			if err := c.findMember(ctx); err != nil {
+				return none, err
+			}
+			m, _ = c.member()
+		}
+		var wasSent atomic.Bool
+		limited, cancel := context.WithTimeout(context.WithValue(ctx, sentFlag{}, &wasSent), c.timeout)
+		// If the member hangs, the next write goes to another one.
+		slow := time.AfterFunc(headStart, c.checkMember)
+		value, err := attempt(limited, m)
+		slow.Stop()
+		if cancel(); !isUnanswered(err) {
+			return value, typed(err)
+		}
+		if c.checkMember(); wasSent.Load() {
+			// Not the cause of the context: a LostError would say that nothing was written.
+			return none, fmt.Errorf("%w: %w: %s: %v", ErrUnknownOutcome, cmp.Or(ctx.Err(), ErrUnavailable), m.endpoint, err)
+		} else if now() > end {
+			return none, fmt.Errorf("%w: %s: %v", ErrUnavailable, m.endpoint, err)
+		}
+	}
+	return none, context.Cause(ctx)
+}
