@@ -51,7 +51,8 @@ func TestAStrayClaimOfAnotherKindIsNotAdopted(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	session, other := c.session(client), c.session(client)
 	stray := func(name, value string) int64 {
-		return must(client.Etcd().Put(ctx, fmt.Sprintf("%s/%x", name, session.ID()), value, clientv3.WithLease(session.ID())))(t).Header.Revision
+		key := fmt.Sprintf("%s/%x", name, session.ID())
+		return must(client.Etcd().Put(ctx, key, value, clientv3.WithLease(session.ID())))(t).Header.Revision
 	}
 	stray("a", "\x00shared")
 	must(other.LockShared(ctx, "a"))(t)
