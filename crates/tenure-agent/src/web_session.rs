@@ -28,6 +28,7 @@ mod cached;
 mod stored;
 mod token;
 mod touches;
+mod verbatim;
 
 #[cfg(feature = "tower-sessions")]
 mod changes;

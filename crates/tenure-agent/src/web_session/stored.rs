@@ -12,7 +12,8 @@ use tenure_client::{
 };
 
 use super::{
-    Content, DATA_BYTES_MAX, IDLE_MIN, SessionId, WebSession, WebSessionError, WebSessions, in_ms, index, key,
+    Content, DATA_BYTES_MAX, IDLE_MIN, SessionId, WebSession, WebSessionError, WebSessions, in_ms, index,
+    key, verbatim::rewrite,
 };
 
 /// The shortest lifetime that the server accepts.
@@ -22,6 +23,8 @@ const LIFETIME_MIN_MS: u64 = 100;
 pub(super) struct Stored {
     pub(super) session: WebSession,
     pub(super) notes: Value,
+    /// The value of its key.
+    text: Bytes,
 }
 
 /// The value of a session's key.
@@ -65,11 +68,15 @@ impl WebSessions {
         content: Content,
         notes: &Value,
     ) -> Result<Option<WebSession>, WebSessionError> {
-        let Stored { session: old, notes: old_notes } = old;
-        let (before, after) = (entries(old.id, &old.content, old_notes)?, entries(id, &content, notes)?);
+        let Stored { session: old, notes: old_notes, text } = old;
+        let (before, mut after) = (entries(old.id, &old.content, old_notes)?, entries(id, &content, notes)?);
         if before == after {
             return Ok(Some(old.clone()));
         }
+        after.entry(key(id).into()).and_modify(|value| {
+            let new = serde_json::from_slice(value).expect("`entries` has read it");
+            *value = rewrite(&String::from_utf8_lossy(text), &new).into();
+        });
         let lease = self.lease_for(old, content.idle).await?;
         let moves = lease != old.lease;
         let mut txn = Txn::new().when(Compare::mod_revision(key(old.id)).equal(old.revision));
@@ -156,5 +163,6 @@ pub(super) fn parse(id: SessionId, kv: &KeyValue) -> Result<Stored, WebSessionEr
     Ok(Stored {
         session: WebSession { id, content, lease: LeaseId(kv.lease), revision: kv.mod_revision },
         notes,
+        text: kv.value.clone(),
     })
 }

@@ -267,3 +267,28 @@ fn values_outside_the_limits_are_refused_with_the_reason() {
         assert_eq!(error.to_string(), format!("the key {key} is not a web session: it has no lease"));
     });
 }
+
+#[test]
+fn a_change_keeps_the_text_and_the_order_of_other_fields() {
+    let server = Server::start();
+    block_on(async {
+        let (client, sessions) = (server.client(), WebSessions::new(server.client()));
+        let id = create(&sessions, "").await.id();
+        let stored = |rest: &str| {
+            let data = r#""z":1180591620717411303425,"n":{"y":1.10,"x":[1e2"#;
+            format!(r#"{{"user":"","idle_ms":1800000,"data":{{{data}{rest}}}}}"#)
+        };
+        let put = Put::new(format!("/sessions/{id}"), stored(r#"]},"gone":1"#)).ignore_lease();
+        client.put(put).await.expect("written");
+        let session = sessions.get(id).await.expect("an answer").expect("it lives");
+        let change = |content: &mut Content| {
+            content.data["n"]["x"].as_array_mut().expect("an array").push(2.into());
+            content.data.remove("gone");
+            content.data.insert("a".to_owned(), true.into());
+        };
+        let changed = sessions.change(session, change).await.expect("an answer").expect("it lives");
+        let (token, _) = sessions.rotate(changed).await.expect("an answer").expect("it lives");
+        let found = client.get(Get::key(format!("/sessions/{}", token.id()))).await.expect("an answer");
+        assert_eq!(found.kvs[0].value, stored(r#",2]},"a":true"#));
+    });
+}
