@@ -1,10 +1,8 @@
 //! `watch`.
 
-use std::time::Duration;
-
 use anyhow::Result;
 use tenure_client::{Client, Filter, Notice, Watch};
-use tokio::{sync::watch::Receiver, time::sleep};
+use tokio::sync::watch::Receiver;
 
 use super::{key_range, prefix_hint};
 use crate::{
@@ -12,10 +10,6 @@ use crate::{
     print::{self, Colour, Format, Out, shown},
     view,
 };
-
-/// A watch without events asks for its progress this often. Otherwise, it would resume at an old revision after a lost connection, and fail
-/// if that was compacted. With `--progress`, the server chooses the interval, because each answer is printed.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<()> {
     if let Some(hint) = prefix_hint(&args.keys) {
@@ -42,10 +36,6 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
             biased;
             () = outages.changed() => continue,
             notice = watcher.next() => notice?,
-            () = sleep(PROGRESS_INTERVAL), if !args.progress && !outages.is_lost => {
-                watcher.request_progress();
-                continue;
-            }
         };
         // The note about the new connection must come before its events.
         outages.tell();
