@@ -15,6 +15,7 @@ class Proxy:
         self._is_open = threading.Event()
         self._is_open.set()
         self._is_down = False
+        self._to_lose: bytes | None = None
         # The sockets whose data is forwarded.
         self._sockets: set[socket.socket] = set()
         self._targets = {free_port(): target for target in targets}
@@ -48,6 +49,10 @@ class Proxy:
     def forget(self) -> None:
         """All connections stay open, but their data is dropped. New ones work."""
         self._sockets.clear()
+
+    def lose(self, text: str) -> None:
+        """The next message with this text is dropped, and its connection is closed."""
+        self._to_lose = text.encode()
 
     def move(self, host: str) -> None:
         """Closes all connections, and listens on the same ports of another loopback address."""
@@ -84,6 +89,9 @@ class Proxy:
         with suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
+                if self._to_lose and self._to_lose in data:
+                    self._to_lose = None
+                    break
                 self._is_open.wait()
                 if source in self._sockets:
                     sink.sendall(data)

@@ -51,8 +51,8 @@ class Servers(Cluster):
         member = next(member for member in self.members if member != self._failed)
         return wait_for(path, lambda: _post(member, path, body))
 
-    def put(self, key: str, value: str) -> None:
-        self.post("/v3/kv/put", key=_encode(key), value=_encode(value))
+    def put(self, key: str, value: str, lease: int = 0) -> None:
+        self.post("/v3/kv/put", key=_encode(key), value=_encode(value), lease=lease)
 
     def delete(self, key: str) -> None:
         self.post("/v3/kv/deleterange", key=_encode(key))
@@ -83,6 +83,10 @@ class Servers(Cluster):
 
     def live(self, ids: list[int]) -> list[Any]:
         return list(self.post("/tenure/v1/leases/list", ids=ids).get("leases", []))
+
+    def grant_child(self, child: int, parent: int, resource: str) -> None:
+        lease = {"id": child, "parent": parent, "resource": _encode(resource)}
+        assert "lease" in self.post("/tenure/v1/leases/grant", leases=[lease])["results"][0]
 
     def revoke(self, lease: int, reason: str = "") -> None:
         self.post("/tenure/v1/leases/revoke", ids=[lease], reason=reason)

@@ -1,5 +1,7 @@
 """Locks and elections while nothing fails."""
 
+import pytest
+
 from waiting import wait_for
 
 
@@ -59,6 +61,27 @@ def test_readers_share_a_lock_and_do_not_overtake_a_writer(servers, start, langu
         writer.call("unlock", name=name)
     for reader in late:
         reader.ok()
+
+
+@pytest.mark.parametrize(
+    ("stray", "kind"),
+    [("\0shared", {}), ("\0permitted", {}), ("", {"shared": True}), ("\0shared", {"permits": 2})],
+    ids=["shared-exclusive", "permit-exclusive", "exclusive-shared", "shared-permit"],
+)
+def test_a_stray_claim_of_another_kind_is_not_taken_up(servers, start, language, name, stray, kind):
+    driver, other = start(language), start(language)
+    leases = [other.open(), driver.open()]
+    servers.put(f"{name}/{leases[1]:x}", stray, leases[1])
+    # If it can, it holds the lock together with the stray claim.
+    other.send("lock", name=name, **{"\0shared": {"shared": True}, "\0permitted": {"permits": 2}, "": {}}[stray])
+    servers.wait_for_queue(name, leases[::-1])
+
+    driver.send("lock", name=name, **kind)
+    servers.wait_for_queue(name, leases)
+    token = other.ok()["token"]
+    assert driver.is_waiting()
+    other.call("unlock", name=name)
+    assert driver.ok()["token"] > token
 
 
 def test_a_semaphore_has_as_many_holders_as_permits(servers, start, languages, name):

@@ -100,6 +100,20 @@ def test_lock_calls_and_revokes_outlast_an_outage(servers, start, new_proxy, lan
         waiter.ok()
 
 
+def test_a_child_that_a_late_grant_brings_back_is_revoked(servers, start, new_proxy, language, name):
+    proxy = new_proxy()
+    driver = start(language, endpoints=proxy.addresses)
+    parent = driver.open()
+    proxy.lose(name)
+    [child] = driver.call("grant", count=1, ttl_ms=0, parent=parent, resource=name)["ids"]
+    servers.outlast(3000)
+    assert servers.queue(name) == [child], "it is in use"
+    driver.call("revoke", id=child)
+    # A member that hung applies the first attempt.
+    servers.grant_child(child, parent, name)
+    servers.wait_for_queue(name, [])
+
+
 def test_a_session_recovers_in_its_grace_period_without_its_locks(servers, start, new_proxy, languages, name):
     proxy = new_proxy()
     drivers = [start(language, endpoints=proxy.addresses) for language in languages]

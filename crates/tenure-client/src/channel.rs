@@ -4,22 +4,24 @@
 //! A member can hang: when its process or machine is stopped, the kernel still accepts connections for it. Therefore, if there are several
 //! endpoints, a connection counts only after the member has answered a request. If a member is silent during a request, the client checks
 //! whether it still answers at all. A slow member that answers is waited for. Renewals and watches cannot wait that long, and ask other
-//! members meanwhile (`failover`).
+//! members meanwhile (`failover`). Many streams need further connections to the same endpoint (`lanes`).
 
 mod client_channel;
 pub(crate) mod cluster_check;
 mod endpoint;
 mod environment;
 mod failover;
+mod lanes;
 mod link;
 mod login;
+mod patience;
 pub(crate) mod renewal_stream;
 pub(crate) mod subscription;
 
 use std::{
     fmt,
     future::Future,
-    pin::{Pin, pin},
+    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -29,6 +31,7 @@ use tonic::{Code, Request, Response, Status, metadata::MetadataValue, transport:
 
 use self::endpoint::Endpoint;
 use crate::{
+    doubtful_children::DoubtfulChildren,
     error::{ClientError, Failure, Outcome, Reason},
     tls::Tls,
 };
@@ -41,6 +44,7 @@ pub(crate) use failover::Probe;
 pub(crate) use link::Link;
 
 use client_channel::Token;
+use lanes::Lane;
 use link::Connection;
 use login::Account;
 
@@ -50,11 +54,6 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// If an endpoint has not answered after this time, the next one is tried in parallel. The first that answers is used.
 const HEAD_START: Duration = Duration::from_millis(250);
-
-/// How long a member may be silent during a request, and then during the check whether it still answers. Within these limits, it is
-/// a fraction of the request timeout, so that enough time is left for the other members.
-const SILENCE_MIN: Duration = Duration::from_millis(250);
-const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum size of a message. tonic's default of 4 MiB is too small for large ranges. This is the maximum of gRPC.
 pub(crate) const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
@@ -80,6 +79,8 @@ pub struct Client {
     account: Option<Account>,
     /// See [`Client::with_lease_secret`].
     pub(crate) lease_secret: Option<Arc<str>>,
+    /// Shared by the clients with the same endpoints and login.
+    pub(crate) doubtful_children: Arc<DoubtfulChildren>,
 }
 
 struct Shared {
@@ -88,7 +89,7 @@ struct Shared {
     tls: Option<Tls>,
     slot: Mutex<Slot>,
     /// Held by the task that connects for all others.
-    connecting: AsyncMutex<()>,
+    connecting: Arc<AsyncMutex<()>>,
     /// For each endpoint, the connection on which it is asked while the current member is silent.
     spares: Vec<AsyncMutex<Weak<Connection>>>,
 }
@@ -189,7 +190,7 @@ impl Client {
 
     /// The same client without its login.
     pub fn without_login(&self) -> Client {
-        Client { account: None, ..self.clone() }
+        Client { account: None, doubtful_children: Arc::default(), ..self.clone() }
     }
 
     /// Whether it has a login or a certificate of its own.
@@ -199,7 +200,7 @@ impl Client {
 
     /// The other client with the login and the lease secret of this one.
     fn beside(&self, other: Client) -> Client {
-        Client { shared: other.shared, ..self.clone() }
+        Client { shared: other.shared, doubtful_children: other.doubtful_children, ..self.clone() }
     }
 
     fn of<E: AsRef<str>>(
@@ -220,8 +221,13 @@ impl Client {
         }
         let slot = Mutex::new(Slot { next: 0, current: None });
         let spares = endpoints.iter().map(|_| AsyncMutex::default()).collect();
-        let shared = Shared { endpoints, options, tls, slot, connecting: AsyncMutex::default(), spares };
-        Ok(Client { shared: Arc::new(shared), account: None, lease_secret: None })
+        let shared = Shared { endpoints, options, tls, slot, connecting: Arc::default(), spares };
+        Ok(Client {
+            shared: Arc::new(shared),
+            account: None,
+            lease_secret: None,
+            doubtful_children: Arc::default(),
+        })
     }
 
     pub fn options(&self) -> Options {
@@ -285,14 +291,24 @@ impl Client {
     /// The current connection, or a new one to the first endpoint that accepts it. If there are several endpoints, it must also
     /// answer.
     async fn connected(&self) -> Result<Link, ClientError> {
+        if let Some(link) = self.current() {
+            return Ok(link);
+        }
+        let connecting = Arc::clone(&self.shared.connecting).lock_owned().await;
+        if let Some(link) = self.current() {
+            return Ok(link);
+        }
+        // In a task, so that it gets past a member that hangs even if each caller gives up sooner.
+        let client = self.clone();
+        let connected = tokio::spawn(async move {
+            let _connecting = connecting;
+            client.connect().await
+        });
+        connected.await.unwrap_or(Err(ClientError::SHUT_DOWN))
+    }
+
+    async fn connect(&self) -> Result<Link, ClientError> {
         let shared = &*self.shared;
-        if let Some(link) = self.current() {
-            return Ok(link);
-        }
-        let _connecting = shared.connecting.lock().await;
-        if let Some(link) = self.current() {
-            return Ok(link);
-        }
         let next = self.slot().next;
         let count = shared.endpoints.len();
         let mut to_try = 0..count;
@@ -313,7 +329,7 @@ impl Client {
                 }
             };
             let Some(ended) = ended else { break };
-            let (step, ended) = ended.expect("the task neither panics nor is aborted");
+            let (step, ended) = ended.map_err(|_| ClientError::SHUT_DOWN)?;
             match ended {
                 Ok(link) => return Ok(self.slot().current.get_or_insert(link).clone()),
                 Err(why) => {
@@ -335,6 +351,19 @@ impl Client {
         ended.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
     }
 
+    /// A connection with room for a stream, with the endpoint and the login of the link.
+    async fn lane(&self, link: &Link) -> Result<(ClientChannel, Lane), ClientError> {
+        let Connection { lanes, index, .. } = &*link.connection;
+        let dial = async { Ok(self.dial(*index).await?.connection.lanes.first().clone()) };
+        let lane = lanes
+            .take(dial)
+            .await
+            .map_err(|why| ClientError::Connect { tried: vec![(link.endpoint.clone(), why)] })?;
+        let mut channel = ClientChannel::new(Channel::clone(&lane));
+        channel.token.clone_from(&link.channel.token);
+        Ok((channel, lane))
+    }
+
     fn slot(&self) -> MutexGuard<'_, Slot> {
         self.shared.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -347,38 +376,6 @@ impl Client {
     /// Sends the next requests on this connection.
     pub(crate) fn prefer(&self, link: &Link) {
         self.slot().current = Some(link.without_login());
-    }
-
-    /// How long a member may be silent. `None` if there is no other one.
-    fn silence(&self) -> Option<Duration> {
-        let count = u32::try_from(self.shared.endpoints.len()).unwrap_or(u32::MAX);
-        let part = self.shared.options.request_timeout / count.saturating_mul(2);
-        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX))
-    }
-
-    /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried. A member
-    /// also hangs if it does not apply what the cluster has committed, because its disk has stalled.
-    pub(crate) async fn patiently<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
-        let Some(silence) = self.silence() else { return Some(answer.await) };
-        let mut answer = pin!(answer);
-        let mut behind = None;
-        loop {
-            if let Ok(answer) = time::timeout(silence, &mut answer).await {
-                return Some(answer);
-            }
-            let is_there = time::timeout(silence, link.greet());
-            tokio::select! {
-                biased;
-                answer = &mut answer => return Some(answer),
-                told = is_there => {
-                    let before = std::mem::replace(&mut behind, told.as_ref().ok().and_then(|told| *told.as_ref().ok()?));
-                    if told.is_err() || (behind.is_some() && behind == before) {
-                        tracing::debug!(endpoint = link.endpoint, "the member hangs");
-                        return None;
-                    }
-                }
-            }
-        }
     }
 
     /// Reports that the member failed. The next request uses the next endpoint.

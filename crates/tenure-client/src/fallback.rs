@@ -124,8 +124,8 @@ impl Client {
 
     /// Ends a lease as its holder, on any server. It is no error if the lease has ended already.
     ///
-    /// If the cluster does not answer or the future is dropped, the client keeps trying in the background, until the lease would have
-    /// expired. A child without a TTL has no such limit.
+    /// If the cluster does not answer or denies the permission, or if the future is dropped, the client keeps trying in the background,
+    /// until the lease would have expired. A child without a TTL has no such limit.
     pub async fn release_any(&self, grant: &AnyGrant, reason: &str) -> Result<(), ClientError> {
         let (client, lifespan) = match grant.details() {
             Some(granted) => (granted.holder(self), lifespan(granted.lease.ttl_ms, granted.lease.grace_ms)),

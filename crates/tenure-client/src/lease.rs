@@ -102,6 +102,7 @@ impl Client {
         id: LeaseId,
         repeat: Repeat,
     ) -> Result<pb::LeaseRevokeResponse, ClientError> {
+        self.doubtful_children.give_up([id]);
         self.unary(repeat, |channel| async move {
             lease(channel).lease_revoke(pb::LeaseRevokeRequest { id: id.0 }).await
         })

@@ -18,10 +18,11 @@
 //! ```
 
 pub(crate) mod abandoned;
+mod strays;
 
 use std::{
     collections::HashSet,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -37,6 +38,7 @@ use crate::{
         renewal_stream::{Renewal, RenewalStream},
     },
     clock::{Deadline, Moment},
+    doubtful_children::Child,
     error::ClientError,
     lease::LeaseId,
 };
@@ -107,6 +109,8 @@ impl Client {
     }
 
     /// Grants a lease. If its ID is 0, this client chooses one, so that an attempt without an answer can be repeated.
+    ///
+    /// A grant with `keys` is not repeated, like other writes: a member that hangs could apply the first attempt after the lease has ended.
     pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
         result.expect("there is one result per lease").map_err(|Refusal { code, message, .. }| {
@@ -117,33 +121,52 @@ impl Client {
     /// Grants up to [`LEASES_PER_REQUEST_MAX`] leases in one log entry. Returns one result per lease, in order.
     ///
     /// If the future is dropped or the outcome is unknown, the caller does not learn the IDs that this client has chosen. Leases that
-    /// would block a resource or never expire are then released in the background.
+    /// would block a resource or never expire are then released in the background. If an attempt without an answer brings back a child
+    /// without a TTL, the client revokes it again.
     pub async fn grant_all(
         &self,
         mut leases: Vec<NewLease>,
     ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
         let (mut ids, mut longest) = (Vec::new(), Duration::ZERO);
-        for lease in leases.iter_mut().filter(|lease| lease.id == 0) {
+        let mut children = Vec::new();
+        for (at, lease) in leases.iter_mut().enumerate().filter(|(_, lease)| lease.id == 0) {
             // Without leading zeros, which the keys of claims would leave out.
             lease.id = rand::random_range(1 << 60..=i64::MAX);
+            if lease.ttl_ms == 0 && lease.parent != 0 {
+                children.push((at, LeaseId(lease.id), LeaseId(lease.parent)));
+            }
             if lease.ttl_ms == 0 || !lease.resource.is_empty() {
                 ids.push(LeaseId(lease.id));
                 longest = longest.max(lifespan(lease.ttl_ms, lease.grace_ms));
             }
         }
         if ids.is_empty() {
-            return self.send_grant(leases, &AtomicBool::default()).await;
+            return self.send_grant(leases, &AtomicUsize::default()).await;
         }
         let unclaimed =
             ReleaseOnDrop { client: self.clone(), ids, reason: ABANDONED.to_owned(), lifespan: longest };
         // In a task, so that the release follows the answer, and cannot overtake the grant.
         let granting = tokio::spawn(async move {
-            let was_sent = AtomicBool::default();
-            let results = unclaimed.client.send_grant(leases, &was_sent).await;
-            (results, was_sent.into_inner(), unclaimed)
+            let attempt_count = AtomicUsize::default();
+            let results = unclaimed.client.send_grant(leases, &attempt_count).await;
+            let attempt_count = attempt_count.into_inner();
+            let is_unknown = attempt_count > 0 && results.as_ref().is_err_and(ClientError::is_transient);
+            if is_unknown || attempt_count > 1 {
+                let child = |(at, id, parent): (usize, _, _)| {
+                    (
+                        id,
+                        Child {
+                            parent,
+                            is_wanted: results.as_ref().is_ok_and(|results| results[at].is_ok()),
+                        },
+                    )
+                };
+                strays::expect(&unclaimed.client, children.into_iter().map(child));
+            }
+            (results, is_unknown, unclaimed)
         });
-        let (results, was_sent, unclaimed) = granting.await.map_err(|_| ClientError::SHUT_DOWN)?;
-        if !(was_sent && results.as_ref().is_err_and(ClientError::is_transient)) {
+        let (results, is_unknown, unclaimed) = granting.await.map_err(|_| ClientError::SHUT_DOWN)?;
+        if !is_unknown {
             unclaimed.cancel();
         }
         results
@@ -152,7 +175,7 @@ impl Client {
     async fn send_grant(
         &self,
         mut leases: Vec<NewLease>,
-        was_sent: &AtomicBool,
+        attempt_count: &AtomicUsize,
     ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
         // A retry must have the same secret.
         let secret = self.lease_secret.as_deref().map_or_else(random_secret, str::to_owned);
@@ -163,10 +186,11 @@ impl Client {
         // Older servers would ignore these fields.
         let has_secrets = leases.iter().any(needs_secret);
         let reserves = leases.iter().any(|lease| lease.reserved);
+        let writes_keys = leases.iter().any(|lease| !lease.keys.is_empty());
         let request = pb::GrantRequest { leases };
         let (sent_at, response) = self
-            .unary(Repeat::Idempotent, |channel| {
-                was_sent.store(true, Ordering::Relaxed);
+            .unary(if writes_keys { Repeat::Never } else { Repeat::Idempotent }, |channel| {
+                attempt_count.fetch_add(1, Ordering::Relaxed);
                 let (sent_at, request) = (Moment::now(), request.clone());
                 async move {
                     let mut service = self::leases(channel);
@@ -258,6 +282,7 @@ impl Client {
         request: pb::RevokeRequest,
         repeat: Repeat,
     ) -> Result<RevokeResponse, ClientError> {
+        self.doubtful_children.give_up(request.ids.iter().copied().map(LeaseId));
         self.unary(repeat, |channel| {
             let request = request.clone();
             async move { leases(channel).revoke(request).await }

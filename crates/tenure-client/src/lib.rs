@@ -49,6 +49,7 @@ pub mod channel;
 mod claim_key;
 mod clock;
 mod cluster;
+mod doubtful_children;
 pub mod error;
 mod fallback;
 #[doc(hidden)]

@@ -420,7 +420,7 @@ impl Lock {
     /// Releases the lock, unless it is still [re-entered](LockRequest::reenter). First stop the work that it protects.
     ///
     /// It fails with [`ClientError::LockLost`] if the lock was broken or its session has ended, unless the program has closed the session.
-    /// If the cluster does not answer, the client keeps trying in the background.
+    /// If the cluster does not answer or refuses the request, the client keeps trying in the background.
     pub async fn release(self) -> Result<(), ClientError> {
         let Some(claim) = Arc::into_inner(self.0) else { return Ok(()) };
         let session = claim.session.clone();

@@ -12,7 +12,7 @@ use tenure_proto::{
 use tokio::sync::watch;
 use tonic::{Status, transport::Channel};
 
-use super::{client_channel::ClientChannel, endpoint::Endpoint};
+use super::{client_channel::ClientChannel, endpoint::Endpoint, lanes::Lanes};
 use crate::error::{
     ClientError, Failure, Outcome, Reason,
     reason::{is_timeout, words},
@@ -29,12 +29,14 @@ pub(crate) struct Link {
 /// What all links on a connection share. The connection is closed with the last of them.
 #[derive(Debug)]
 pub(super) struct Connection {
-    channel: Channel,
+    pub(super) lanes: Lanes,
     endpoint: String,
     /// The place of the endpoint in the client's list.
     pub(super) index: usize,
     /// Whether the member has answered a request on it.
     spoke: AtomicBool,
+    /// A request was cancelled, and the member has not answered since.
+    pub(super) is_in_doubt: AtomicBool,
     is_given_up: AtomicBool,
     /// Probes then no longer ask for the status, because the member would log the refusals.
     refuses_status: AtomicBool,
@@ -74,10 +76,11 @@ impl Link {
 
     pub(super) fn new(channel: Channel, endpoint: &Endpoint, index: usize) -> Link {
         Link::on(Arc::new(Connection {
-            channel,
+            lanes: Lanes::new(channel),
             endpoint: endpoint.name.clone(),
             index,
             spoke: AtomicBool::new(false),
+            is_in_doubt: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             refuses_status: AtomicBool::new(false),
             has_failed: Mutex::default(),
@@ -85,7 +88,7 @@ impl Link {
     }
 
     pub(super) fn on(connection: Arc<Connection>) -> Link {
-        let channel = ClientChannel::new(connection.channel.clone());
+        let channel = ClientChannel::new(connection.lanes.first().clone());
         Link { channel, endpoint: connection.endpoint.clone(), connection }
     }
 
@@ -113,6 +116,7 @@ impl Link {
 
     pub(crate) fn answered(&self) {
         self.connection.spoke.store(true, Ordering::Relaxed);
+        self.connection.is_in_doubt.store(false, Ordering::Relaxed);
     }
 
     /// Sends a request that the member answers by itself. Any answer shows that it does not hang. Returns its applied index if it

@@ -8,7 +8,10 @@ use tokio::{sync::mpsc, time};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Client, ClientChannel, Link, cluster_check::ClusterCheck, require_leader};
+use super::{
+    Client, ClientChannel, Link, cluster_check::ClusterCheck, lanes::Lane, patience::Unanswered,
+    require_leader,
+};
 use crate::{
     clock::Moment,
     error::{ClientError, Outcome},
@@ -65,6 +68,7 @@ pub(crate) struct RenewalStream<R: Renewal> {
 #[derive(Debug)]
 struct Open<R: Renewal> {
     link: Link,
+    _lane: Lane,
     requests: mpsc::Sender<R>,
     answers: Streaming<R::Answer>,
 }
@@ -104,12 +108,14 @@ impl<R: Renewal> RenewalStream<R> {
             let (client, cluster, renewal) = (self.client.clone(), self.cluster.clone(), renewal.clone());
             move |link| ask_other(client.clone(), cluster.clone(), link, renewal.clone())
         };
+        let unanswered = Unanswered::new(&self.client, first.as_ref());
         let answered = tokio::select! {
             biased;
             answered = ask_first(&self.client, open, &mut asked, renewal) => answered,
             answered = self.client.ask_others(first.as_ref(), head_start, copy) => Ok(answered),
             () = time::sleep(patience) => Err(timed_out(&self.client, asked.as_ref(), patience)),
         };
+        unanswered.settle();
         let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));
         let may_be_copied = began.until(Moment::now()) >= head_start;
         self.is_settled = answered.is_ok() && !may_be_copied;
@@ -189,11 +195,11 @@ async fn ask_with_login<R: Renewal>(
     link: Link,
     renewal: R,
 ) -> Result<Answered<R>, ClientError> {
-    match Open::start(link.clone(), renewal.clone()).await {
+    match Open::start(client, link.clone(), renewal.clone()).await {
         Err(error) if client.logs_in_again(&error) => {
             // This member answers, and the current one may hang.
             client.prefer(&link);
-            Open::start(client.logged_in(link).await?, renewal).await
+            Open::start(client, client.logged_in(link).await?, renewal).await
         }
         answered => answered,
     }
@@ -210,7 +216,8 @@ fn timed_out(client: &Client, asked: Option<&Link>, patience: Duration) -> Clien
 }
 
 impl<R: Renewal> Open<R> {
-    async fn start(link: Link, renewal: R) -> Result<Answered<R>, ClientError> {
+    async fn start(client: &Client, link: Link, renewal: R) -> Result<Answered<R>, ClientError> {
+        let (channel, lane) = client.lane(&link).await?;
         let sent_at = Moment::now();
         // The first request waits in the queue before the stream is opened: a server may send the head of its answer only with the
         // first answer. One place, because there is never more than one renewal on its way.
@@ -218,10 +225,10 @@ impl<R: Renewal> Open<R> {
         requests.try_send(renewal).expect("the queue is new and has one place");
         let mut request = Request::new(ReceiverStream::new(queue));
         require_leader(&mut request);
-        let opened = R::stream(link.channel.clone(), request).await;
+        let opened = R::stream(channel, request).await;
         let response = opened.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
         link.answered();
-        Open { link, requests, answers: response.into_inner() }.answer(sent_at).await
+        Open { link, _lane: lane, requests, answers: response.into_inner() }.answer(sent_at).await
     }
 
     async fn ask(self, renewal: R) -> Result<Answered<R>, ClientError> {

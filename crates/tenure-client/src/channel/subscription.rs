@@ -6,7 +6,7 @@ use tenure_proto::etcdserverpb::ResponseHeader;
 use tokio::{sync::watch, time};
 use tonic::{Code, Status, Streaming};
 
-use super::{Client, ClientChannel, Link, Probe, cluster_check::ClusterCheck};
+use super::{Client, ClientChannel, Link, Probe, cluster_check::ClusterCheck, lanes::Lane};
 use crate::error::{ClientError, Outcome, Reason};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
@@ -61,6 +61,7 @@ pub(crate) struct Subscription<P: Position> {
 #[derive(Debug)]
 struct Stream<P: Position> {
     link: Link,
+    _lane: Lane,
     probe: Probe,
     requests: P::Requests,
     answers: Streaming<P::Answer>,
@@ -193,13 +194,14 @@ impl<P: Position> Subscription<P> {
 
     async fn open(&mut self) -> Result<Stream<P>, ClientError> {
         let link = self.client.link().await?;
-        let opened = self.position.open(link.channel.clone());
+        let (channel, lane) = self.client.lane(&link).await.inspect_err(|_| self.client.give_up(&link))?;
+        let opened = self.position.open(channel);
         let error = match self.client.patiently(&link, opened).await {
             Some(Ok((requests, answers))) => {
                 link.answered();
                 let probe = self.client.probe(&link);
                 let quiet = time::interval(PROGRESS_INTERVAL);
-                return Ok(Stream { link, probe, requests, answers, has_begun: false, quiet });
+                return Ok(Stream { link, _lane: lane, probe, requests, answers, has_begun: false, quiet });
             }
             Some(Err(status)) => link.error(&status, Outcome::NothingChanged),
             None => link.hangs(),

@@ -40,7 +40,7 @@ impl ReleaseOnDrop {
     /// Returns the result of the first attempt. If that may be different later, further attempts follow in the background.
     pub(crate) async fn release(self) -> Result<(), ClientError> {
         let released = release(&self.client, &self.ids, &self.reason).await;
-        if !released.as_ref().is_err_and(ClientError::is_transient) {
+        if !released.as_ref().is_err_and(may_succeed_later) {
             self.cancel();
         }
         released
@@ -68,12 +68,16 @@ async fn keep_releasing(client: Client, ids: Vec<LeaseId>, reason: String, until
     let mut pause = RETRY_PAUSE_MIN;
     while let Err(error) = release(&client, &ids, &reason).await {
         tracing::debug!(%error, leases = ids.len(), "release failed");
-        if !error.is_transient() || Moment::now() >= until {
+        if !may_succeed_later(&error) || Moment::now() >= until {
             return;
         }
         time::sleep(pause).await;
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
     }
+}
+
+fn may_succeed_later(error: &ClientError) -> bool {
+    error.is_transient() || error.is_permission_denied() || error.refuses_token()
 }
 
 /// On any server. It is no error if a lease has ended already.

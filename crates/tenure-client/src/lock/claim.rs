@@ -53,7 +53,7 @@ struct Obstacle {
 }
 
 impl Claim {
-    /// Joins the queues. If the session has these places from an earlier process or request, it keeps them.
+    /// Joins the queues. If the session has places of this kind from an earlier process or request, it keeps them.
     pub(crate) async fn enter(
         session: Session,
         names: Vec<Bytes>,
@@ -103,15 +103,8 @@ impl Claim {
             Mode::Shared => SHARED.into(),
             Mode::Permits => PERMITTED.into(),
         };
-        let txn = self.keys().fold(Txn::new(), |txn, key| {
-            let put = Put::new(key.clone(), value.clone()).lease(self.lease());
-            txn.when(Compare::create_revision(key.clone()).equal(0))
-                .then(put.clone())
-                .otherwise(put)
-                .otherwise(Get::key(key).keys_only())
-        });
         loop {
-            let entered = self.try_enter(txn.clone()).await;
+            let entered = self.try_enter(&value).await;
             // A late request cannot use a child that was revoked.
             if entered.as_ref().is_err_and(ClientError::is_transient) && self.lease() == self.session.id() {
                 self.session.expect_strays(&self.names);
@@ -131,22 +124,36 @@ impl Claim {
         }
     }
 
-    /// Returns the token, or `None` after deleting places that cannot be kept: those that the session has used before, and those of
-    /// different ages, which could have another order in another queue.
-    async fn try_enter(&self, txn: Txn) -> Result<Option<i64>, ClientError> {
-        let response = self.session.client().txn(txn).await?;
+    /// Returns the token, or `None` after deleting places that cannot be kept: those of another kind, behind which others may hold the
+    /// lock, those that the session has used before, and those of different ages, which could have another order in another queue.
+    async fn try_enter(&self, value: &Bytes) -> Result<Option<i64>, ClientError> {
+        let client = self.session.client();
+        let put = |key| Put::new(key, value.clone()).lease(self.lease());
+        // A late copy of this request must not change a key that exists.
+        let txn = self.keys().fold(Txn::new(), |txn, key| {
+            txn.when(Compare::create_revision(key.clone()).equal(0))
+                .then(put(key.clone()))
+                .otherwise(Get::key(key))
+        });
+        let response = client.txn(txn).await?;
         if response.succeeded {
             self.session.used_tokens().created(revision(&response));
             return Ok(Some(revision(&response)));
         }
-        let existing = |at| records(&response, 2 * at + 1).first().map(|kv| kv.create_revision);
-        if (1..self.names.len()).all(|at| existing(at) == existing(0))
-            && existing(0).is_some_and(|token| self.session.used_tokens().adopt(&self.names, token))
+        let existing: Vec<_> =
+            (0..self.names.len()).filter_map(|at| records(&response, at).first()).collect();
+        let token = existing.first().map_or(0, |kv| kv.create_revision);
+        if existing.len() == self.names.len()
+            && existing.iter().all(|kv| kv.create_revision == token && Mode::of(kv) == self.mode)
+            && self.session.used_tokens().adopt(&self.names, token)
         {
-            return Ok(existing(0));
+            let update = self.keys().fold(Txn::new(), |txn, key| {
+                txn.when(Compare::create_revision(key.clone()).equal(token)).then(put(key))
+            });
+            return Ok(client.txn(update).await?.succeeded.then_some(token));
         }
-        let deletions = self.keys().enumerate().filter_map(|(at, key)| Some(deletion(key, existing(at)?)));
-        self.session.client().txn(deletions.fold(Txn::new(), Txn::then)).await?;
+        let deletions = existing.iter().map(|kv| deletion(kv.key.clone(), kv.create_revision));
+        client.txn(deletions.fold(Txn::new(), Txn::then)).await?;
         Ok(None)
     }
 
@@ -390,12 +397,15 @@ impl Drop for Claim {
             && self.token != 0
             && let Ok(runtime) = runtime::Handle::try_current()
         {
-            let (session, deletion) = (self.session.clone(), self.deletion());
+            let (session, names, deletion) = (self.session.clone(), self.names.clone(), self.deletion());
             runtime.spawn(async move {
                 while !session.remaining().is_zero()
                     && let Err(error) = session.client().txn(deletion.clone()).await
-                    && error.is_transient()
                 {
+                    if !error.is_transient() {
+                        // The permission may come back. Until then, the next lock call must fail, and not wait for its turn.
+                        return session.expect_strays(&names);
+                    }
                     time::sleep(PAUSE).await;
                 }
                 drop(turns);

@@ -35,7 +35,8 @@ impl SessionOptions {
     /// Runs `work` whenever this process leads the election, until `work` returns. `value` identifies the leader to observers.
     ///
     /// The work is stopped as in [`LockRequest::run`]. Then this campaigns again with a new session. It waits through outages, and fails
-    /// only if a retry is useless, for example without a permission. Dropping the future resigns.
+    /// only if a retry is useless, for example without a permission. Dropping the future resigns. So does closing the session of the lock:
+    /// work that has not returned by then is stopped, and the result is [`LockError::Lost`].
     pub async fn lead<T>(
         self,
         election: impl Into<Bytes>,
@@ -43,14 +44,26 @@ impl SessionOptions {
         mut work: impl AsyncFnMut(&Lock) -> T,
     ) -> Result<T, LockError> {
         let (election, value) = (election.into(), value.into());
+        let mut logged = String::new();
         loop {
             let led = match self.clone().open().await {
-                Ok(session) => session.lock(election.clone()).value(value.clone()).run(&mut work).await,
+                Ok(session) => {
+                    logged.clear();
+                    let led = session.lock(election.clone()).value(value.clone()).run(&mut work).await;
+                    if session.is_closed() {
+                        return led;
+                    }
+                    led
+                }
                 Err(error) => Err(error.into()),
             };
             match led {
                 Err(error) if matches!(error, LockError::Lost(_)) || error.is_transient() => {
-                    tracing::debug!(?election, %error, "campaigning again");
+                    let error = error.to_string();
+                    if error != logged {
+                        tracing::warn!(?election, error, "campaigning again");
+                        logged = error;
+                    }
                 }
                 led => return led,
             }

@@ -297,7 +297,8 @@ impl Session {
         })))
     }
 
-    /// Ends the session for all clones, and releases their locks. If the cluster does not answer, the client keeps trying in the background.
+    /// Ends the session for all clones, and releases their locks. If the cluster does not answer or denies the permission, the client
+    /// keeps trying in the background.
     pub async fn close(self) -> Result<(), ClientError> {
         self.0.is_closed.store(true, Ordering::Relaxed);
         self.client().release_any(&self.0.grant, "").await
@@ -340,7 +341,7 @@ impl Session {
         &self.0.owner.used_tokens
     }
 
-    /// A request for claims on these names has got no answer, so it may still be applied at any time.
+    /// Claims on these names may be left over: a request to enter has got no answer, or a request to leave was refused.
     pub(crate) fn expect_strays(&self, names: &[Bytes]) {
         names.iter().for_each(|name| self.0.strays.expect(&self.0.owner, name));
     }

@@ -37,7 +37,7 @@ pub(crate) struct Owner {
     pub(crate) used_tokens: UsedTokens,
 }
 
-/// One task for each name that has had a request without an answer. Dropping this value stops them.
+/// One task for each name whose claim may be left over. Dropping this value stops them.
 #[derive(Default)]
 pub(crate) struct Strays(Mutex<HashMap<Bytes, AbortHandle>>);
 

@@ -6,6 +6,7 @@ use tenure_client::{
     Client, Get, Hold, LeaseId, Login, Notice, Options, Put, Watch, etcdserverpb::WatchResponse,
     leases::NewLease,
 };
+use tokio::time::timeout;
 
 use crate::{
     client, client_with,
@@ -147,4 +148,20 @@ async fn a_watch_is_retried_while_the_server_has_too_many_requests() {
     until(|| member.script().streams > 1).await;
     member.script().watch_refusal = None;
     within(watching).await.expect("no panic").expect("watching");
+}
+
+#[tokio::test]
+async fn calls_that_are_cancelled_early_leave_a_member_that_hangs() {
+    let members = members::<2>();
+    let (reader, renewer) = (connected(&members, None).await, connected(&members, None).await);
+    let unconnected = client(&[&members[0], &members[1]]);
+    let _hang = members[0].hang();
+    let soon = Duration::from_millis(200);
+    within(async {
+        for client in [reader, unconnected] {
+            while !matches!(timeout(soon, client.get(Get::key("k"))).await, Ok(Ok(_))) {}
+        }
+        while !matches!(timeout(soon, renewer.renewals().renew(IDS, None)).await, Ok(Ok(_))) {}
+    })
+    .await;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_client::{
     ClientError, Hold, LeaseId, Loss,
-    leases::{Lease, ListRequest, NewLease, State, WatchRequest},
+    leases::{KeyValue, Lease, ListRequest, NewLease, State, WatchRequest},
 };
 use tenure_proto::leases::WatchResponse;
 use tokio::sync::oneshot;
@@ -188,4 +188,13 @@ async fn conditions_that_an_older_server_ignores_are_checked_again() {
         request.page = page.next_page;
     }
     assert_eq!(pages, [vec![297, 298], vec![299]]);
+}
+
+#[tokio::test]
+async fn a_grant_that_writes_keys_is_not_repeated() {
+    let member = with(Table { grants_to_lose: 1, ..Table::default() });
+    let lease = NewLease { keys: vec![KeyValue { key: "k".into(), value: "v".into() }], ..lasting(250) };
+    let error = client(&[&member]).grant_lease(lease).await.expect_err("nobody knows");
+    assert!(error.is_unknown(), "{error:?}");
+    assert_eq!(member.script().table.grants.len(), 1);
 }

@@ -12,7 +12,7 @@ use std::{
 use tenure_client::{Cache, Client, ClientError, Delete, Get, KeyRange, Options, Put};
 use tokio::{sync::oneshot, task::JoinSet, time::timeout};
 
-use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually, in_time, runtime};
+use crate::harness::{Endpoints, PATIENCE, Proxy, Server, block_on, eventually, in_time, runtime};
 
 const LONG: Duration = Duration::from_secs(3600);
 
@@ -191,5 +191,25 @@ fn if_a_caller_fails_gives_up_or_dies_another_one_fills() {
         let given_up = cache.get_or_fill("a/1", LONG, pending::<Result<&str, ClientError>>);
         timeout(Duration::from_millis(300), given_up).await.expect_err("it waits forever");
         assert_eq!(fill(&cache, &AtomicUsize::new(8)).await, "8");
+    });
+}
+
+#[test]
+fn a_cache_is_loaded_again_from_another_cluster_with_a_higher_revision() {
+    let old = Server::start();
+    let (endpoint, proxy) = (old.endpoint.clone(), Proxy::to(&old.endpoint));
+    block_on(async {
+        put(&old.client(), "a/old", "one").await;
+        let cache = proxy.client().cache("a/").max_stale(LONG).open().await.expect("opened");
+        proxy.set_reachable(false);
+        drop(old);
+        let _new =
+            Server::start_with(&[&format!("--listen-client-urls={endpoint}"), "--initial-cluster-token=new"]);
+        for key in ["a/new", "b", "b", "b"] {
+            put(&endpoint.client(), key, "two").await;
+        }
+        proxy.set_reachable(true);
+        eventually("it has the new key", async || text(&cache, "a/new").await).await;
+        assert_eq!(text(&cache, "a/old").await, None);
     });
 }

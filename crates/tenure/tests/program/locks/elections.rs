@@ -150,3 +150,18 @@ fn a_leader_can_choose_the_next_one() {
         assert_eq!(terms[0].1, 3, "{terms:?}");
     });
 }
+
+#[test]
+fn a_leader_that_closes_its_session_does_not_campaign_again() {
+    let server = Server::start_any();
+    block_on(async {
+        let mut term_count = 0;
+        let led = server.client().session("tester").lead("a", "me", async |term: &Lock| {
+            term_count += 1;
+            assert_eq!(term_count, 1);
+            term.session().clone().close().await.expect("closed");
+            std::future::pending::<()>().await;
+        });
+        assert!(matches!(in_time("it ends", led).await, Err(LockError::Lost(_))));
+    });
+}

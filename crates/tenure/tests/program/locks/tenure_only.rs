@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use tenure_client::{Client, Options, Put, leases::ListRequest};
-use tokio::time::timeout;
+use tenure_client::{Client, Options, Put, Watch, leases::ListRequest};
+use tokio::{task::JoinSet, time::timeout};
 
-use crate::harness::{Endpoints, PATIENCE, Proxy, Server, ServerProcess, block_on, eventually};
+use super::open;
+use crate::harness::{Endpoints, PATIENCE, Proxy, Server, ServerProcess, block_on, eventually, in_time};
 
 #[test]
 fn another_process_can_resume_a_session() {
@@ -75,5 +76,31 @@ fn a_cache_answers_while_the_server_is_down_and_follows_it_again_afterwards() {
         other.compact(revision, false).await.expect("compacted");
         timeout(PATIENCE, cache.changed(revision - 1)).await.expect("it hears of the change");
         assert_eq!(cache.get("a").await.expect("an answer").value.expect("it is there").value, "new");
+    });
+}
+
+#[test]
+fn locks_and_sessions_do_not_use_up_the_streams_of_a_connection() {
+    let server = Server::start_with(&["--max-concurrent-streams=100"]);
+    block_on(async {
+        let client = server.client();
+        let (mut renewals, mut watchers) = (Vec::new(), Vec::new());
+        let (holder, waiter) = (open(&client).await, open(&client).await);
+        let (mut held, mut waiting) = (Vec::new(), JoinSet::new());
+        for number in 0..120 {
+            let name = format!("a/{number}");
+            held.push(holder.lock(name.clone()).acquire().await.expect("it is free"));
+            waiting.spawn(waiter.lock(name.clone()).acquire());
+            watchers.push(client.watch(Watch::key(name)).await.expect("a watch"));
+            let mut stream = client.renewals();
+            stream.renew(&[holder.id()], None).await.expect("renewed");
+            renewals.push(stream);
+        }
+        for lock in held {
+            lock.release().await.expect("released");
+        }
+        for lock in in_time("all have their locks", waiting.join_all()).await {
+            drop(lock.expect("a lock"));
+        }
     });
 }

@@ -1,0 +1,101 @@
+//! Decides whether a member that is silent during a request hangs, or is only slow.
+
+use std::{mem, pin::pin, sync::atomic::Ordering, time::Duration};
+
+use tokio::{runtime, time};
+
+use super::{Client, link::Link};
+
+/// How long a member may be silent during a request, and then during the check whether it still answers. Within these limits, it is
+/// a fraction of the request timeout, so that enough time is left for the other members.
+const SILENCE_MIN: Duration = Duration::from_millis(250);
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A request without an answer. If it is dropped, its member is checked in the background. Otherwise, callers that give up early would stay
+/// with a member that hangs.
+pub(super) struct Unanswered<'a>(Option<(&'a Client, &'a Link)>);
+
+impl Client {
+    /// How long a member may be silent. `None` if there is no other one.
+    pub(super) fn silence(&self) -> Option<Duration> {
+        let count = u32::try_from(self.shared.endpoints.len()).unwrap_or(u32::MAX);
+        let part = self.shared.options.request_timeout / count.saturating_mul(2);
+        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX))
+    }
+
+    /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.
+    pub(crate) async fn patiently<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
+        let Some(silence) = self.silence() else { return Some(answer.await) };
+        let unanswered = Unanswered::new(self, Some(link));
+        let mut answer = pin!(answer);
+        let mut behind = None;
+        let answer = loop {
+            if let Ok(answer) = time::timeout(silence, &mut answer).await {
+                break Some(answer);
+            }
+            tokio::select! {
+                biased;
+                answer = &mut answer => break Some(answer),
+                hangs = hangs(link, silence, &mut behind) => if hangs {
+                    break None;
+                }
+            }
+        };
+        unanswered.settle();
+        answer
+    }
+
+    /// Gives the member up if it answers no other request meanwhile, and hangs.
+    async fn check(self, link: Link, silence: Duration) {
+        let is_in_doubt = &link.connection.is_in_doubt;
+        let mut behind = None;
+        time::sleep(silence).await;
+        if !is_in_doubt.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut has_failed = hangs(&link, silence, &mut behind).await;
+        if behind.is_some() {
+            time::sleep(silence).await;
+            has_failed = hangs(&link, silence, &mut behind).await;
+        }
+        is_in_doubt.store(false, Ordering::Relaxed);
+        if has_failed {
+            self.give_up(&link);
+        }
+    }
+}
+
+/// A member also hangs if it does not apply what the cluster has committed, because its disk has stalled. `behind` is its applied index
+/// at the last check, if it was behind.
+async fn hangs(link: &Link, silence: Duration, behind: &mut Option<u64>) -> bool {
+    let told = time::timeout(silence, link.greet()).await;
+    let before = mem::replace(behind, told.as_ref().ok().and_then(|told| *told.as_ref().ok()?));
+    let hangs = told.is_err() || (behind.is_some() && *behind == before);
+    if hangs {
+        tracing::debug!(endpoint = link.endpoint, "the member hangs");
+    }
+    hangs
+}
+
+impl<'a> Unanswered<'a> {
+    pub(super) fn new(client: &'a Client, link: Option<&'a Link>) -> Unanswered<'a> {
+        Unanswered(link.map(|link| (client, link)))
+    }
+
+    /// The caller has waited for the outcome.
+    pub(super) fn settle(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some((client, link)) = self.0
+            && let Some(silence) = client.silence()
+            && let Ok(runtime) = runtime::Handle::try_current()
+            && !link.connection.is_in_doubt.swap(true, Ordering::Relaxed)
+        {
+            runtime.spawn(client.clone().check(link.clone(), silence));
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Revokes children without a TTL that a late grant has brought back. They would last as long as their parents.
+
+use std::{collections::HashSet, mem};
+
+use tokio::time;
+
+use super::{LEASES_PER_REQUEST_MAX, ListRequest, wire_ids};
+use crate::{channel::Client, doubtful_children::Child, error::ClientError, lease::LeaseId};
+
+const SWEEP_INTERVAL: time::Duration = time::Duration::from_secs(2);
+
+/// Checks these children regularly, until their parents have ended.
+pub(super) fn expect(client: &Client, children: impl Iterator<Item = (LeaseId, Child)>) {
+    let mut table = client.doubtful_children.table();
+    table.children.extend(children);
+    if !table.children.is_empty() && !mem::replace(&mut table.is_swept, true) {
+        tokio::spawn(keep_sweeping(client.clone()));
+    }
+}
+
+async fn keep_sweeping(client: Client) {
+    loop {
+        time::sleep(SWEEP_INTERVAL).await;
+        let children: Vec<_> = {
+            let mut table = client.doubtful_children.table();
+            if table.children.is_empty() {
+                table.is_swept = false;
+                return;
+            }
+            table.children.iter().map(|(id, child)| (*id, *child)).collect()
+        };
+        // Each child may have another parent.
+        for children in children.chunks(LEASES_PER_REQUEST_MAX / 2) {
+            if let Err(error) = sweep(&client, children).await {
+                tracing::debug!(%error, "cannot check for children that came back");
+            }
+        }
+    }
+}
+
+async fn sweep(client: &Client, children: &[(LeaseId, Child)]) -> Result<(), ClientError> {
+    let ids: HashSet<_> = children.iter().flat_map(|(id, child)| [*id, child.parent]).collect();
+    let mut request = ListRequest { ids: wire_ids(&Vec::from_iter(ids)), ..ListRequest::default() };
+    let mut live = HashSet::new();
+    loop {
+        let page = client.list_leases(request.clone()).await?;
+        live.extend(page.leases.iter().map(|lease| LeaseId(lease.id)));
+        if page.next_page.is_empty() {
+            break;
+        }
+        request.page = page.next_page;
+    }
+    let mut strays = Vec::new();
+    for (id, child) in children {
+        if !live.contains(&child.parent) {
+            client.doubtful_children.table().children.remove(id);
+        } else if !live.contains(id) {
+            client.doubtful_children.give_up([*id]);
+        } else if !child.is_wanted {
+            strays.push(*id);
+        }
+    }
+    if !strays.is_empty() {
+        client.revoke_all(&strays, "its grant arrived late").await?;
+    }
+    Ok(())
+}
