@@ -1,18 +1,22 @@
 """Members that hang or restart, requests that arrive late, a full store, TLS and logins."""
 
 import asyncio
+import shutil
 import subprocess
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
-from conftest import BIN, Cluster, until
+from conftest import BIN, PATIENCE, Cluster, until
 from ports import free_address
+from test_locks import run
 
 import tenure
 from tenure import Cause, State
 from tenure._locks.claim import Claim
 from tenure._net.member import Member
+from tenure._runtime.gate import Gate
 
 
 def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
@@ -98,6 +102,97 @@ def test_a_request_that_enters_the_queue_after_the_release_is_undone(client, mon
     # The search for such keys goes on, and is no reason for a timeout.
     for _ in range(20):
         session.lock("a", timeout=0).release()
+
+
+def delay_first_grant(monkeypatch):
+    """Returns a function that delivers it."""
+    call, late = Member.call, []
+
+    async def delay(member, method, *arguments, **options):
+        if method.endswith("/Grant") and not late:
+            late.extend((member, method, *arguments))
+            raise tenure.Unavailable("no answer")
+        return await call(member, method, *arguments, **options)
+
+    monkeypatch.setattr(Member, "call", delay)
+    return lambda: asyncio.run_coroutine_threadsafe(call(*late), late[0].runner.loop).result()
+
+
+def test_a_child_that_is_granted_after_its_revoke_is_revoked_again(client, monkeypatch):
+    session, deliver = client.session(600), delay_first_grant(monkeypatch)
+    client.grant(tenure.LeaseSpec(None, parent=session, resource="a")).close()
+    assert deliver().results[0].lease.claims
+    until(lambda: client.leader("a") is None)
+
+
+def test_an_expiring_key_without_an_answer_is_not_written_again(client, monkeypatch):
+    delay_first_grant(monkeypatch)
+    with pytest.raises(tenure.OutcomeUnknown):
+        client.put("k", "v", ttl=60)
+
+
+def test_cancelled_grants_that_wait_for_their_turn_are_never_sent(client, server):
+    async def scenario(aio):
+        core = aio._core
+        core.cluster.for_leases = Gate(0)
+        granting = asyncio.create_task(aio.session())
+        await asyncio.to_thread(until, lambda: core.leases.revoker.unsettled)
+        granting.cancel()
+        await asyncio.to_thread(until, lambda: not core.leases.revoker.unsettled and not core.leases._granting)
+
+    run(server, scenario)
+
+
+def test_a_grant_during_the_close_of_its_client_fails_and_leaves_nothing(client, server, monkeypatch):
+    call, is_sent, is_revoked = Member.call, threading.Event(), asyncio.Event()
+
+    async def overtake(member, method, *arguments, **options):
+        if method.endswith("/Grant"):
+            is_sent.set()
+            await is_revoked.wait()
+        response = await call(member, method, *arguments, **options)
+        if method.endswith("/Revoke"):
+            is_revoked.set()
+        return response
+
+    monkeypatch.setattr(Member, "call", overtake)
+    with ThreadPoolExecutor() as pool, server.client() as other:
+        granting = pool.submit(other.grant, tenure.LeaseSpec(600, resource="a"))
+        assert is_sent.wait(PATIENCE)
+    assert isinstance(granting.exception(), tenure.Closed) and client.leader("a") is None
+
+
+def test_refused_releases_and_revokes_are_repeated(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.cli("user", "add", "root:secret", "--role", "root")
+        cluster.cli("role", "add", "shop")
+        cluster.cli("role", "grant-permission", "shop", "readwrite", "shop/", "--prefix")
+        cluster.cli("user", "add", "shop:secret", "--role", "shop")
+        cluster.cli("auth", "enable")
+        with cluster.client(user="shop", password="secret") as client:
+            session = client.session(600)
+            lock, child = session.lock("shop/a"), client.grant(tenure.LeaseSpec(None, None, session, resource="shop/b"))
+            cluster.cli("--user=root:secret", "user", "revoke-role", "shop", "shop")
+            for give_up in lock.release, child.close:
+                with pytest.raises(tenure.PermissionDenied):
+                    give_up()
+            cluster.cli("--user=root:secret", "user", "grant-role", "shop", "shop")
+            until(lambda: not client.get_prefix("shop/"))
+
+
+def test_a_cache_notices_a_server_that_has_started_again_with_other_data(tmp_path):
+    with Cluster(tmp_path) as cluster, cluster.client() as client:
+        client.put("c/k", "old")
+        cache, may_go_on = client.cache("c/"), threading.Event()
+        until(lambda: cache._mirror._watch.start_count)
+        client._runner.post(may_go_on.wait, PATIENCE)
+        cluster.stop()
+        shutil.rmtree(cluster.data_dir(cluster.members[0]))
+        cluster.start()
+        cluster.cli("put", "c/k", "new")
+        cluster.cli("put", "other", "v")
+        may_go_on.set()
+        until(lambda: cache.get("c/k").value == b"new")
 
 
 def test_a_read_without_an_answer_does_not_hide_that_the_lock_was_broken(client, monkeypatch):

@@ -1,7 +1,12 @@
 """Keys, transactions, watches, caches, and wrong arguments."""
 
+import asyncio
+import contextlib
+import itertools
+
 import pytest
 from conftest import until
+from test_locks import run
 
 import tenure
 from tenure import Compare, Delete, Get, LeaseSpec, Put
@@ -78,6 +83,15 @@ def test_a_cache_follows_its_prefix(client):
         (lambda c: c.grant(LeaseSpec(None)), "parent"),
         (lambda c: c.grant(LeaseSpec(parent=5)), "must be a session"),
         (lambda c: c.revoke([5]), "must be a session"),
+        (lambda c: c.revoke(c.session()), "must be a list"),
+        (lambda c: c.grant_many(None), "must be a list"),
+        (lambda c: c.get("\udc80"), "surrogate"),
+        (lambda c: c.session(holder="\udc80"), "surrogate"),
+        (lambda c: c.session().close("\udc80"), "surrogate"),
+        (lambda c: c.leases(holder="\udc80"), "surrogate"),
+        (lambda c: tenure.Client(user="a", password="\udc80"), "surrogate"),
+        (lambda c: tenure.Client(tls=tenure.Tls(ca=5)), "paths of files"),
+        (lambda c: c.lock("", timeout=10**400), "is empty"),
         (lambda c: c.lock(""), "is empty"),
         (lambda c: c.lock("a\0b"), "zero byte"),
         (lambda c: c.lock("a", timeout=-1), "timeout"),
@@ -115,3 +129,19 @@ def test_a_cache_catches_up_beside_watches_that_start_in_the_future(client):
         assert cache.revision >= lock.token
         stream = cache._mirror._watches._feed.stream
     until(lambda: not stream.is_open)
+
+
+def test_timeouts_neither_lose_nor_reorder_events(client, server):
+    async def scenario(aio):
+        watch, values = await aio.watch("k"), []
+        writing = asyncio.create_task(asyncio.to_thread(lambda: [client.put("k", str(at)) for at in range(500)]))
+        for attempt in itertools.count():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(attempt % 8 / 10_000):
+                    values.append(int((await anext(watch)).kv.value))
+            if len(values) == 500:
+                break
+        await writing
+        assert values == list(range(500))
+
+    run(server, scenario)

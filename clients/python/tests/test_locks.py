@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -226,3 +227,13 @@ def test_both_clients_have_the_same_methods():
     for name in set(tenure.aio.__all__) - {"Opening"}:
         threads, aio = ({m for m in dir(getattr(module, name)) if m[0] != "_"} for module in (tenure, tenure.aio))
         assert threads == aio
+
+
+def test_a_lock_without_a_handle_keeps_out_other_callers_of_its_session(client):
+    session = client.session(600)
+    session.campaign("a", "first")
+    client.get("a")
+    gc.collect()
+    with pytest.raises(tenure.LockTimeout):
+        session.campaign("a", "second", timeout=0)
+    assert client.leader("a").value == b"first"

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import PATIENCE, Cluster, until
+from ports import free_address
 from test_locks import queue_has, run
 
 import tenure
@@ -130,6 +131,28 @@ def test_the_leader_loop_ends_with_its_work(client):
     with pytest.raises(ZeroDivisionError):
         client.lead("a", lambda _: 1 / 0, ttl=60)
     assert client.get("k") and client.leader("a") is None
+
+
+def test_the_leader_loop_passes_on_the_errors_of_other_sessions_and_clients(client, server):
+    session, other = client.session(), server.client()
+    session.close()
+    other.close()
+    for fail, error in (session.check, tenure.LeaseLost), (lambda: other.get("k"), tenure.Closed):
+
+        async def work(_, fail=fail):
+            fail()
+
+        with pytest.raises(error):
+            client.lead("a", lambda _, fail=fail: fail(), ttl=60)
+        with pytest.raises(error):
+            run(server, lambda aio, work=work: aio.lead("a", work, ttl=60))
+    client.lead("a", lambda leadership: leadership.resign(), ttl=10**4)
+
+
+def test_the_leader_loop_logs_why_it_cannot_campaign(caplog):
+    with ThreadPoolExecutor() as pool, tenure.Client(endpoint := free_address(), timeout=0.1) as client:
+        pool.submit(client.lead, "a", print)
+        until(lambda: "cannot campaign" in caplog.text and endpoint in caplog.text)
 
 
 def test_a_leader_is_cancelled_while_its_lease_is_at_risk_and_leads_again_after_the_outage(tmp_path):

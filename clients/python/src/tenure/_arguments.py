@@ -1,15 +1,29 @@
 """Checks and converts the arguments of callers."""
 
 import math
+import sys
+from collections.abc import Iterable
+from typing import TypeVar
 
 from .errors import InvalidArgument
 
 Text = str | bytes
+_T = TypeVar("_T")
+
+
+def text(what: str, value: str) -> str:
+    if not isinstance(value, str):
+        raise InvalidArgument(f"{what} must be a str, not {type(value).__name__}")
+    data(what, value)
+    return value
 
 
 def data(what: str, value: Text) -> bytes:
     if isinstance(value, str):
-        return value.encode()
+        try:
+            return value.encode()
+        except UnicodeEncodeError as error:
+            raise InvalidArgument(f"{what} has half of a surrogate pair at position {error.start}") from None
     if isinstance(value, bytes):
         return value
     raise InvalidArgument(f"{what} must be str or bytes, not {type(value).__name__}")
@@ -38,7 +52,7 @@ def candidate(value: Text) -> bytes:
 def seconds(what: str, value: float, least: float = 0) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not value >= least:
         raise InvalidArgument(f"{what} must be a number of seconds, at least {least}, not {value!r}")
-    return value
+    return value if value <= sys.float_info.max else math.inf
 
 
 def timeout(value: float | None) -> float:
@@ -59,6 +73,12 @@ def number(what: str, value: int, least: int = 0) -> int:
 
 def lease_id(value: int) -> int:
     return number("lease (the `id` of a session)", value, -(2**63))
+
+
+def several(what: str, values: Iterable[_T]) -> list[_T]:
+    if not isinstance(values, Iterable):
+        raise InvalidArgument(f"{what} must be a list, not {type(values).__name__}")
+    return list(values)
 
 
 def function(value: object) -> None:

@@ -123,6 +123,9 @@ class Core:
             runner.check()
         raise InvalidArgument(f"{session!r} must be a session of this client")
 
+    def leases_of(self, sessions: Iterable[HasLease]) -> list[Lease]:
+        return list(map(self.lease_of, arguments.several("sessions", sessions)))
+
     async def grant(self, specs: Iterable[LeaseSpec]) -> list[Lease | TenureError]:
         return await self.leases.grant(list(map(self.wish, specs)))
 

@@ -3,8 +3,9 @@
 import functools
 import math
 import os
+from collections import deque
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, ParamSpec, Protocol, TypeVar
+from typing import Generic, NamedTuple, ParamSpec, Protocol, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks as callbacks
@@ -19,6 +20,7 @@ from ._locks.taking import Entry
 from ._net import endpoint
 from ._net.tls import Tls
 from ._runtime.clock import now
+from ._runtime.log import LOGGER
 from ._runtime.runner import Runner, Work, within
 from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss
 
@@ -27,13 +29,36 @@ _P = ParamSpec("_P")
 
 
 class Source(Protocol[_T]):
-    """A watch of keys or of leases."""
+    """A watch of keys or of leases. Its reader takes each item itself, so a cancelled wait cannot lose or reorder one."""
 
-    async def next(self) -> _T: ...
+    unread: deque[_T]
 
-    async def unread(self, item: _T, /) -> None: ...
+    async def fill(self) -> None:
+        """Waits until there is an unread item."""
 
     def stop(self) -> None: ...
+
+
+class IteratorBase(Generic[_T]):
+    def __init__(self, runner: Runner, watch: Source[_T]) -> None:
+        self._runner = runner
+        self._watch = watch
+        self._is_closed = False
+
+    def _take(self) -> _T | None:
+        self._runner.check()
+        if self._is_closed:
+            raise Closed("the watch is closed")
+        try:
+            return self._watch.unread.popleft()
+        except IndexError:
+            return None
+
+    def _stop(self) -> None:
+        self._is_closed = True
+        self._runner.post(self._watch.stop)
+
+    __del__ = _stop
 
 
 def _reading_environment(init: Callable[_P, None]) -> Callable[_P, None]:
@@ -67,6 +92,7 @@ class ClientBase:
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
         if login is None and (user, password) != (None, None):
             raise InvalidArgument("pass both `user` and `password` as strings, or neither")
+        login = login and (arguments.text("user", login[0]), arguments.text("password", login[1]))
         arguments.milliseconds("timeout", timeout, 0.001)
         self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout)
 
@@ -235,6 +261,16 @@ class LockBase(Held):
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r}, token {self.token}, {self.state.value}>"
+
+
+def leads_again(core: Core, leadership: LockBase | None, error: Closed | LeaseLost) -> bool:
+    """Whether a leader loop goes on after an error. Raises it if it comes from another session or client."""
+    if not core.runner.is_usable:
+        return False
+    if isinstance(error, Closed) or (leadership and leadership.loss == Loss(Cause.RELEASED)):
+        raise error
+    LOGGER.warning("%s. Campaigning again.", error)
+    return True
 
 
 class Copy(NamedTuple):

@@ -4,7 +4,7 @@ import contextlib
 import functools
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Generic, ParamSpec, Self, TypeVar
+from typing import ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks, _watch
@@ -14,7 +14,7 @@ from ._blocks import Block, Place
 from ._caches.fill import Mark
 from ._caches.mirror import Mirror
 from ._core import Core
-from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, Source
+from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, SessionBase, leads_again
 from ._interrupts import Exit, Guard, Statement, is_for_with
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
@@ -25,8 +25,7 @@ from ._leases.table import LeaseChanges, LeaseInfo
 from ._locks import queue
 from ._locks.queue import Request
 from ._locks.taking import Entry
-from ._runtime.log import LOGGER
-from ._runtime.runner import Runner, Undo, Work
+from ._runtime.runner import Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
 _T = TypeVar("_T")
@@ -241,24 +240,20 @@ class Session(SessionBase, _Waits, _Closing):
             self._runner.insist(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class _Iterator(Generic[_T]):
-    def __init__(self, runner: Runner, watch: Source[_T]) -> None:
-        self._runner = runner
-        self._watch = watch
-
+class _Iterator(IteratorBase[_T]):
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> _T:
         try:
-            return self._runner.block(self._watch.next(), self._watch.unread)
+            while (item := self._take()) is None:
+                self._runner.block(self._watch.fill())
         except Closed:
             raise StopIteration from None
+        return item
 
     def close(self) -> None:
-        self._runner.post(self._watch.stop)
-
-    __del__ = close
+        self._stop()
 
 
 class Watch(_Iterator[_watch.Event], _Closing):
@@ -319,8 +314,8 @@ class Cache(CacheBase, _Closing):
 class Client(ClientBase, _Closing):
     """A connection to a cluster. Keys and values are bytes, or strings that are stored as UTF-8. Times are in seconds.
 
-    `timeout` limits how long a call tries to reach the cluster. A lock call tries until its own timeout. A timeout, a
-    cancellation or an exception from a signal handler removes a waiter from the queue.
+    `timeout` limits how long a call tries to reach the cluster. A lock call tries until its own timeout, if that is
+    longer. A timeout, a cancellation or an exception from a signal handler removes a waiter from the queue.
 
     `close()` and a normal exit of the process revoke all sessions, and wait at most 2 s for that. A `__del__` method
     may call `release` and `close`. Other calls raise `RuntimeError` if the garbage collector runs it in the client's
@@ -384,12 +379,12 @@ class Client(ClientBase, _Closing):
         def wrap(results: list[Lease | TenureError]) -> list[Session | TenureError]:
             return [result if isinstance(result, TenureError) else Session(core, result) for result in results]
 
-        return core.runner.open(core.grant(list(specs)), core.revoke, wrap)
+        return core.runner.open(core.grant(arguments.several("specs", specs)), core.revoke, wrap)
 
     def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
         core = self._core
-        core.runner.insist(lambda leases: core.revoke(leases, reason), list(map(core.lease_of, sessions)))
+        core.runner.insist(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
 
     def leases(
         self,
@@ -479,21 +474,20 @@ class Client(ClientBase, _Closing):
         The leadership counts as lost once a third of the TTL is left. `work` must then return, so it should loop on
         `while not leadership.wait_lost(1)`, or write only through the leadership.
 
-        Returns if `work` returns while it still leads, or if the client is closed. Passes on other errors than losses.
+        Returns if `work` returns while it still leads, or if the client is closed. Passes on all errors but its own loss.
         """
         _check_is_plain(work)
         core, request = self._core, Request.of(name, None, value=value)
         wishes = core.wishes(LeaseSpec(ttl, holder))
-        with contextlib.suppress(Closed):
-            while True:
-                try:
-                    with _open(
-                        core, core.locks.campaign(wishes, request), core.locks.release, Leadership
-                    ) as leadership:
-                        work(leadership)
+        while True:
+            leadership = None
+            try:
+                with _open(core, core.locks.campaign(wishes, request), core.locks.release, Leadership) as leadership:
+                    work(leadership)
+                return
+            except (Closed, LeaseLost) as error:
+                if not leads_again(core, leadership, error):
                     return
-                except LeaseLost as error:
-                    LOGGER.warning("%s. Campaigning again.", error)
 
     def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""

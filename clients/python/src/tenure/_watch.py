@@ -159,13 +159,15 @@ class Watch:
     def __init__(self, watches: Watches, span: Span, start: int) -> None:
         # All earlier events have been returned. 0: the watch starts when the server confirms it.
         self.next_revision = start
+        # How often the server has confirmed it.
+        self.start_count = 0
         self._watches = watches
         self._span = span
         self._place: tuple[_Feed, int] | None = None
         self._inbox: asyncio.Queue[etcd.WatchResponse | TenureError] = asyncio.Queue()
         # The last response in the inbox, if it only reports progress.
         self._progress: etcd.WatchResponse | None = None
-        self._events: deque[Event] = deque()
+        self.unread: deque[Event] = deque()
         self._is_stopped = False
         self._reader = asyncio.Lock()
 
@@ -226,21 +228,17 @@ class Watch:
             self._inbox.put_nowait(self._progress)
 
     def _note(self, response: etcd.WatchResponse) -> list[Event]:
+        self.start_count += response.created
         if response.events:
             self.next_revision = response.events[-1].kv.mod_revision + 1
         elif not (response.created and self.next_revision):
             self.next_revision = max(self.next_revision, response.header.revision + 1)
         return [Event(key_value(event.kv), event.type == etcd.Event.DELETE) for event in response.events]
 
-    async def next(self) -> Event:
+    async def fill(self) -> None:
         async with self._reader:
-            while not self._events:
-                self._events.extend(await self.advance())
-            return self._events.popleft()
-
-    async def unread(self, event: Event) -> None:
-        """Takes back an event whose reader was cancelled."""
-        self._events.appendleft(event)
+            while not self.unread:
+                self.unread.extend(await self.advance())
 
     def request_progress(self) -> None:
         if self._place:
@@ -253,7 +251,7 @@ class Watch:
 
     def stop(self) -> None:
         self._is_stopped = True
-        self._events.clear()
+        self.unread.clear()
         self._leave(_closed())
 
     async def close(self) -> None:

@@ -10,7 +10,7 @@ import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType
-from typing import Any, Generic, ParamSpec, Self, TypeVar
+from typing import Any, ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks, _watch
@@ -19,7 +19,7 @@ from ._arguments import Text
 from ._blocks import Block, Place
 from ._caches.mirror import Mirror
 from ._core import Core
-from ._handles import CacheBase, ClientBase, Held, LockBase, SessionBase, Source
+from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, SessionBase, leads_again
 from ._interrupts import Statement
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
@@ -29,7 +29,6 @@ from ._leases.table import LeaseChanges, LeaseInfo
 from ._locks import queue
 from ._locks.queue import Request
 from ._locks.taking import Entry
-from ._runtime.log import LOGGER
 from ._runtime.runner import Runner, Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
@@ -268,25 +267,20 @@ class Session(SessionBase, _Waits, _Closing):
             await self._runner.insist_async(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class _Iterator(Generic[_T]):
-    def __init__(self, runner: Runner, watch: Source[_T]) -> None:
-        self._runner = runner
-        self._watch = watch
-
+class _Iterator(IteratorBase[_T]):
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> _T:
         try:
-            return await self._runner.wait(self._watch.next(), self._watch.unread)
+            while (item := self._take()) is None:
+                await self._runner.wait(self._watch.fill())
         except Closed:
             raise StopAsyncIteration from None
+        return item
 
     async def close(self) -> None:
-        self._runner.post(self._watch.stop)
-
-    def __del__(self) -> None:
-        self._runner.post(self._watch.stop)
+        self._stop()
 
 
 class Watch(_Iterator[_watch.Event], _Closing):
@@ -387,13 +381,13 @@ class Client(ClientBase, _Closing):
 
     async def grant_many(self, specs: Iterable[LeaseSpec]) -> list[Session | TenureError]:
         """Opens up to 10,000 sessions for each request. Returns a session or its refusal for each, in order."""
-        results = await self._runner.wait(self._core.grant(list(specs)), self._core.revoke)
+        results = await self._runner.wait(self._core.grant(arguments.several("specs", specs)), self._core.revoke)
         return [result if isinstance(result, TenureError) else Session(self._core, result) for result in results]
 
     async def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
         core = self._core
-        await core.runner.insist_async(lambda leases: core.revoke(leases, reason), list(map(core.lease_of, sessions)))
+        await core.runner.insist_async(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
 
     async def leases(
         self,
@@ -478,19 +472,20 @@ class Client(ClientBase, _Closing):
         """Runs `work` whenever this process leads the election. After a loss, it campaigns again with a new session.
 
         `work` is cancelled once a third of the TTL is left. This returns if `work` returns while it still leads, or if
-        the client is closed. It passes on other errors than losses.
+        the client is closed. It passes on all errors but its own loss.
         """
         arguments.function(work)
         core, request = self._core, Request.of(name, None, value=value)
         campaign = functools.partial(core.locks.campaign, core.wishes(LeaseSpec(ttl, holder)), request)
-        with contextlib.suppress(Closed):
-            while True:
-                try:
-                    async with _take(core, campaign, Leadership) as leadership:
-                        await work(leadership)
+        while True:
+            leadership = None
+            try:
+                async with _take(core, campaign, Leadership) as leadership:
+                    await work(leadership)
+                return
+            except (Closed, LeaseLost) as error:
+                if not leads_again(core, leadership, error):
                     return
-                except LeaseLost as error:
-                    LOGGER.warning("%s. Campaigning again.", error)
 
     async def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""

@@ -162,8 +162,14 @@ class Mirror:
                     break
 
     async def _follow(self) -> None:
+        """Ends if all keys must be read again."""
+        start_count = 1
         while True:
             changes = {event.kv.key: None if event.deleted else event.kv for event in await self._watch.advance()}
+            if self._watch.start_count > start_count:
+                start_count = self._watch.start_count
+                if not await self._has_same_history():
+                    return
             # Readers must see whole revisions, so deleted keys are first only marked.
             self._keys.update(changes)
             for key in [key for key, kv in changes.items() if not kv]:
@@ -175,6 +181,13 @@ class Mirror:
             if self._right:
                 self._right.moved(self.revision, has_changed=bool(changes))
 
+    async def _has_same_history(self) -> bool:
+        """A server that starts again without its data has the same cluster ID, and may soon have a higher revision."""
+        request = etcd.RangeRequest(key=self._span[0], range_end=self._span[1], revision=self.revision, limit=1)
+        request.sort_target, request.sort_order = etcd.RangeRequest.MOD, etcd.RangeRequest.DESCEND
+        found = await self.cluster.read(request)
+        return found.count == len(self._keys) and all(key_value(kv) == self._keys.get(kv.key) for kv in found.kvs)
+
     async def _keep_fresh(self) -> None:
         """Asks regularly, so that readers need not wait. Ends if all keys must be read again."""
         while True:
@@ -184,6 +197,6 @@ class Mirror:
                 sent_at, newest = await self._ask()
             except Unavailable:
                 continue
-            if newest.revision < reached:  # The data was replaced by a backup.
+            if newest.cluster_id != self._cluster_id or newest.revision < reached:  # The data was replaced.
                 return
             await self.reach(sent_at, newest)

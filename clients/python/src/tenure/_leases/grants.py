@@ -7,17 +7,19 @@ import secrets
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from .. import _arguments as arguments
 from .._net.member import Member
-from .._net.reasons import of_refusal
+from .._net.reasons import NotSent, of_refusal
 from .._runtime.clock import now
-from .._runtime.runner import outcome
+from .._runtime.runner import closed, outcome
 from .._watch import Watches
 from .._wire import leases as wire
-from ..errors import Cause, InvalidArgument, LeaseLost, LeaseNotFound, Loss, TenureError, Unavailable
+from ..errors import Cause, Closed, InvalidArgument, LeaseLost, LeaseNotFound, Loss, Refused, TenureError, Unavailable
 from .lease import Adaptation, Lease, Terms
 from .renewer import BATCH_MAX, Renewer
 from .revoker import Revoker
 from .sentry import Sentry
+from .strays import Strays
 
 # A grant of this many bytes is below the server's default limit for requests.
 GRANT_BYTES_MAX = 1_000_000
@@ -32,6 +34,15 @@ class Wish:
     is_watched: bool = False
 
 
+@dataclass
+class _Attempts:
+    """The attempts to send one grant."""
+
+    sent_count: int = 0
+    # A member that hangs may apply these at any time.
+    unanswered_count: int = 0
+
+
 class Leases:
     def __init__(self, watches: Watches) -> None:
         self.cluster = watches.cluster
@@ -40,6 +51,9 @@ class Leases:
         self.renewer = Renewer(self.cluster)
         self.revoker = Revoker(self.cluster, self._secret)
         self._sentry = Sentry(watches, self.renewer, lambda leases: self.give_up(leases, "its claim was deleted"))
+        self._strays = Strays(self.cluster, self.revoker)
+        self._granting: set[asyncio.Task[None]] = set()
+        self._is_closed = False
 
     async def hold(self, wish: Wish) -> Lease:
         (result,) = await self.grant([wish])
@@ -56,35 +70,55 @@ class Leases:
             wish.new.secret = self._secret if wish.new.holder_only else ""
         results: list[Lease | TenureError] = []
 
-        async def grant(batch: list[Wish]) -> None:
-            results.extend(await self._grant(batch))
+        async def grant(batch: list[Wish], attempts: _Attempts) -> None:
+            try:
+                results.extend(await self._grant(batch, attempts))
+            finally:
+                if attempts.unanswered_count:
+                    self._expect_late_copies(batch, results)
 
-        async def undo(granting: asyncio.Task[None], batch: list[Wish]) -> None:
+        async def undo(granting: asyncio.Task[None], batch: list[Wish], attempts: _Attempts) -> None:
             # A revoke that overtakes the grant would find nothing.
+            if not attempts.sent_count:
+                granting.cancel()
             await asyncio.wait([granting])
             self.give_up([lease for lease in results if isinstance(lease, Lease)], "the grant was given up")
-            if not granting.cancelled() and isinstance(granting.exception(), Unavailable):
+            ids = [wish.new.id for wish in batch]
+            if not attempts.sent_count:
+                self.revoker.unsettled.difference_update(ids)
+            elif granting.cancelled() or isinstance(granting.exception(), Unavailable):
                 left = max(_time_left(wish.new.ttl_ms / 1000, wish.new.grace_ms / 1000) for wish in batch)
-                self.revoker.release([wish.new.id for wish in batch], "the grant was given up", 0, left)
+                self.revoker.release(ids, "the grant was given up", 0, left)
 
         for batch in _batches(wishes):
             self.revoker.unsettled.update(wish.new.id for wish in batch)
-            granting = self.cluster.runner.try_later(grant(batch))
+            granting = self.cluster.runner.try_later(grant(batch, attempts := _Attempts()))
+            self._granting.add(granting)
+            granting.add_done_callback(self._granting.discard)
             try:
                 await outcome(granting)
             except BaseException:
-                self.cluster.runner.try_later(undo(granting, batch))
+                if not self._is_closed:
+                    self.cluster.runner.try_later(undo(granting, batch, attempts))
                 raise
         return results
 
-    async def _grant(self, batch: list[Wish]) -> list[Lease | TenureError]:
+    def _expect_late_copies(self, batch: list[Wish], results: list[Lease | TenureError]) -> None:
+        held = {lease.id: lease for lease in results if isinstance(lease, Lease)}
+        for wish in batch:
+            if wish.parent and not wish.new.ttl_ms:
+                self._strays.add(wish.new.id, wish.parent, held.get(wish.new.id))
+
+    async def _grant(self, batch: list[Wish], attempts: _Attempts) -> list[Lease | TenureError]:
         ids = [wish.new.id for wish in batch]
         try:
-            sent_at, response = await self._send([wish.new for wish in batch])
+            sent_at, response = await self._send([wish.new for wish in batch], attempts)
         except TenureError as error:
-            if not isinstance(error, Unavailable):
+            if not isinstance(error, Unavailable | Closed):
                 self.revoker.unsettled.difference_update(ids)
             raise
+        if self._is_closed:
+            raise closed()
         self.revoker.unsettled.difference_update(ids)
         results: list[Lease | TenureError] = []
         # With fewer objects, renewals miss the CPU's cache less often.
@@ -105,22 +139,34 @@ class Leases:
                 results.append(lease)
         return results
 
-    async def _send(self, leases: list[wire.NewLease]) -> tuple[float, wire.GrantResponse]:
-        # Older servers would ignore these fields in `Grant`.
-        kind = "Reserved" if any(new.reserved for new in leases) else ""
-        kind = "HolderOnly" if any(new.holder_only for new in leases) else kind
-        request = wire.GrantRequest(leases=leases)
+    async def _send(self, leases: list[wire.NewLease], attempts: _Attempts) -> tuple[float, wire.GrantResponse]:
+        method, request = _method(leases), wire.GrantRequest(leases=leases)
 
         async def attempt(member: Member) -> tuple[float, wire.GrantResponse]:
             await member.prepare(member.calls)
-            return now(), await member.call(f"/tenure.v1.Leases/Grant{kind}", request, wire.GrantResponse)
+            if self._is_closed:
+                raise closed()
+            attempts.sent_count += 1
+            attempts.unanswered_count += 1
+            try:
+                answer = now(), await member.call(method, request, wire.GrantResponse)
+            except (NotSent, Refused, InvalidArgument):
+                attempts.unanswered_count -= 1
+                raise
+            attempts.unanswered_count -= 1
+            return answer
 
         return await self.cluster.ask(attempt, self.cluster.for_leases)
 
     async def grant_unheld(self, new: wire.NewLease) -> tuple[int, int]:
         """Grants a lease that nobody renews. Returns its ID and the revision."""
         new.id = new.id or _new_id()
-        _, response = await self._send([new])
+        if new.keys:
+            # A late copy would write the keys again, after the program has changed or deleted them.
+            request = wire.GrantRequest(leases=[new])
+            response = await self.cluster.call_once(_method([new]), request, wire.GrantResponse)
+        else:
+            _, response = await self._send([new], _Attempts())
         if response.results[0].HasField("refusal"):
             raise of_refusal(response.results[0].refusal)
         return new.id, response.header.revision
@@ -152,18 +198,30 @@ class Leases:
 
     async def revoke(self, leases: Sequence[Lease], reason: str) -> None:
         """Raises if the first attempt fails. The revoke goes on then, and after a cancellation."""
-        if not isinstance(reason, str) or len(reason.encode()) > 256:
+        if len(arguments.text("a reason", reason).encode()) > 256:
             raise InvalidArgument("a reason must be a str of at most 256 bytes")
         for attempt in self.give_up(leases, reason):
             await asyncio.shield(attempt)
 
     async def close(self, patience: float) -> None:
-        ids = {*self.renewer.leases, *self.revoker.unsettled}
+        self._is_closed = True
+        ids, granting = {*self.renewer.leases, *self.revoker.unsettled}, set(self._granting)
         for lease in list(self.renewer.leases.values()):
             self.let_go(lease, "the client was closed")
         with contextlib.suppress(TenureError, TimeoutError):
             async with asyncio.timeout(patience):
                 await self.revoker.send(list(ids), "the client was closed", is_own=True)
+                # The revoke may have overtaken these grants.
+                if granting:
+                    await asyncio.wait(granting)
+                    await self.revoker.send(list(self.revoker.unsettled), "the client was closed", is_own=True)
+
+
+def _method(leases: Sequence[wire.NewLease]) -> str:
+    """Older servers would ignore these fields in `Grant`."""
+    if any(new.holder_only for new in leases):
+        return "/tenure.v1.Leases/GrantHolderOnly"
+    return "/tenure.v1.Leases/GrantReserved" if any(new.reserved for new in leases) else "/tenure.v1.Leases/Grant"
 
 
 def _new_id() -> int:

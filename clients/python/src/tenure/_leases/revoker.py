@@ -1,4 +1,4 @@
-"""Revokes leases. A revoke that gets no answer is repeated for as long as one of its leases may exist."""
+"""Revokes leases. A revoke that fails is repeated for as long as one of its leases may exist."""
 
 import asyncio
 import logging
@@ -10,10 +10,12 @@ from .._runtime.clock import now
 from .._runtime.log import log
 from .._runtime.runner import ignore
 from .._wire import leases as wire
-from ..errors import TenureError, Unavailable
+from ..errors import LoginFailed, PermissionDenied, TenureError, Unavailable
 from .renewer import BATCH_MAX
 
 RETRY_PAUSE = 0.5
+# An operator may restore the permission or the password.
+REFUSAL_PAUSE = 2
 
 
 class Revoker:
@@ -38,9 +40,9 @@ class Revoker:
                     if not first_attempt.done():
                         log(logging.WARNING, "cannot revoke the lease %016x: %s", ids[0], error)
                         first_attempt.set_exception(error)
-                    if not isinstance(error, Unavailable) or now() > end:
+                    if not isinstance(error, Unavailable | PermissionDenied | LoginFailed) or now() > end:
                         break
-                await asyncio.sleep(RETRY_PAUSE)
+                    await asyncio.sleep(RETRY_PAUSE if isinstance(error, Unavailable) else REFUSAL_PAUSE)
             self.unsettled.difference_update(ids)
             if not first_attempt.done():
                 first_attempt.set_result(None)

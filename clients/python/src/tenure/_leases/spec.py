@@ -57,11 +57,11 @@ def new_lease(spec: LeaseSpec, holder: str) -> wire.NewLease:
         raise InvalidArgument(f"a lease is described by a LeaseSpec, not by {type(spec).__name__}")
     if spec.ttl is None and spec.parent is None:
         raise InvalidArgument("only a lease with a parent can do without a ttl")
-    if not isinstance(spec.holder, str | None) or not isinstance(spec.keys, Mapping):
-        raise InvalidArgument("holder must be a str, and keys a dict")
+    if not isinstance(spec.keys, Mapping):
+        raise InvalidArgument(f"keys must be a dict, not {type(spec.keys).__name__}")
     return wire.NewLease(
         ttl_ms=0 if spec.ttl is None else arguments.milliseconds("ttl", spec.ttl, TTL_MIN),
-        holder=holder if spec.holder is None else spec.holder,
+        holder=holder if spec.holder is None else arguments.text("holder", spec.holder),
         keys=[wire.KeyValue(key=arguments.key(k), value=arguments.data("a value", v)) for k, v in spec.keys.items()],
         resource=b"" if spec.resource is None else arguments.name(spec.resource),
         only_if_free=spec.resource is not None,

@@ -109,11 +109,9 @@ def _ids(ids: Iterable[int] | None) -> list[int]:
 def list_request(
     ids: Iterable[int] | None, holder: str, resource: Text, key_prefix: Text, parent: int, ended: bool, keys: bool
 ) -> wire.ListRequest:
-    if not isinstance(holder, str):
-        raise InvalidArgument("holder must be a str")
     return wire.ListRequest(
         ids=_ids(ids),
-        holder=holder,
+        holder=arguments.text("holder", holder),
         resource=arguments.data("resource", resource),
         key_prefix=arguments.data("key_prefix", key_prefix),
         parent=arguments.lease_id(parent),
@@ -140,7 +138,7 @@ class LeaseWatch:
         self._request = wire.WatchRequest(ids=_ids(ids), key_prefix=arguments.data("key_prefix", key_prefix))
         self._stream: Stream[wire.WatchResponse] | None = None
         self._inbox: asyncio.Queue[wire.WatchResponse | TenureError] = asyncio.Queue()
-        self._unread: deque[LeaseChanges] = deque()
+        self.unread: deque[LeaseChanges] = deque()
         self._is_stopped = self._has_gap = False
         self._reader = asyncio.Lock()
 
@@ -156,16 +154,15 @@ class LeaseWatch:
             raise
         return self
 
-    async def next(self) -> LeaseChanges:
+    async def fill(self) -> None:
         async with self._reader:
-            while not self._unread:
+            while not self.unread:
                 began = now()
                 try:
                     await self._advance()
                 except Unavailable:
                     self._has_gap = True
                     await asyncio.sleep(began + PAUSE - now())
-            return self._unread.popleft()
 
     async def _advance(self) -> None:
         if self._stream is None and not self._is_stopped:
@@ -180,20 +177,16 @@ class LeaseWatch:
             raise response
         self._request.after = response.position
         if response.leases or response.history_lost or self._has_gap:
-            self._unread.append(LeaseChanges(list(map(info, response.leases)), response.history_lost or self._has_gap))
+            self.unread.append(LeaseChanges(list(map(info, response.leases)), response.history_lost or self._has_gap))
             self._has_gap = False
 
     def _tick(self) -> None:
         if self._stream and self._inbox.qsize() > BACKLOG_MAX:
             self._stream.close()
 
-    async def unread(self, changes: LeaseChanges) -> None:
-        """Takes back changes whose reader was cancelled."""
-        self._unread.appendleft(changes)
-
     def stop(self) -> None:
         self._is_stopped = True
-        self._unread.clear()
+        self.unread.clear()
         if self._stream:
             self._stream.close(Closed("the watch is closed"))
 

@@ -10,7 +10,7 @@ from .._net.cluster import PAUSE
 from .._runtime.gate import Gate
 from .._runtime.runner import first
 from .._watch import Watches
-from ..errors import TenureError
+from ..errors import Refused, TenureError
 from .claim import Attempt, Claim, is_open
 
 
@@ -23,6 +23,8 @@ class Door:
         self._watches = watches
         # Unanswered attempts to create the key.
         self._strays: list[Attempt] = []
+        # The cluster has refused to delete the key.
+        self._is_left_behind = False
         self._sweeper: asyncio.Task[None] | None = None
         self._is_sweeping = False
 
@@ -41,15 +43,18 @@ class Door:
         self._strays += filter(is_open, claim.entries)
         try:
             return await claim.delete()
+        except Refused:
+            self._is_left_behind |= bool(claim.token or self._strays)
+            raise
         finally:
             self.is_key_used = False
-            if self._strays:
+            if self._strays or self._is_left_behind:
                 self._sweeper = self._watches.cluster.runner.spawn(self._sweep(claim))
                 claim.lease.bind(self._sweeper)
 
     async def _sweep(self, claim: Claim) -> None:
         """Deletes the key whenever it appears, until no request is left that could create it."""
-        while self._strays:
+        while self._strays or self._is_left_behind:
             strays = list(filter(is_open, self._strays))
             try:
                 self._is_sweeping = True
@@ -57,6 +62,7 @@ class Door:
                     revision = await claim.sweep()
                 finally:
                     self._is_sweeping = False
+                self._is_left_behind = False
                 # One that will never be answered stands for all.
                 self._strays = [stray for stray in strays if stray.done() and is_open(stray)][:1] or strays
                 if strays:

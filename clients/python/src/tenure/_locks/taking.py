@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import logging
 import math
 import weakref
 from collections.abc import Callable
@@ -16,6 +17,7 @@ from .._leases.lease import Lease
 from .._leases.table import end_of, list_all
 from .._net.cluster import PAUSE
 from .._runtime.clock import now
+from .._runtime.log import log
 from .._runtime.runner import Work
 from .._watch import Watches
 from .._wire import etcd
@@ -30,6 +32,7 @@ from .queue import Request
 COURTESY = 2.0
 # The pause before a candidate tries again after an error.
 CAMPAIGN_PAUSE = 0.5
+WARNING_INTERVAL = 30
 
 _AT_RISK = Loss(Cause.UNANSWERED, "only a third of the TTL is left")
 
@@ -99,6 +102,8 @@ class Locks:
         self._leases = leases
         self._cluster = watches.cluster
         self._doors: weakref.WeakValueDictionary[tuple[Lease, bytes], Door] = weakref.WeakValueDictionary()
+        # A program may drop its handle and still hold the lock. The watch of the claim then keeps it, and so its door.
+        self._doors_in_use: weakref.WeakKeyDictionary[Claim, Door] = weakref.WeakKeyDictionary()
 
     async def take(self, session: Lease, request: Request) -> Entry:
         acquisition, claim = await self._acquire(session, request, now() + request.timeout)
@@ -136,12 +141,17 @@ class Locks:
 
     async def campaign(self, wish: Callable[[], Wish], request: Request) -> Entry:
         """Waits until this process leads. Only errors that no retry can mend end the wait."""
+        quiet_until = 0.0
         while True:
-            with contextlib.suppress(Unavailable, LeaseLost, LeaseNotFound, StoreFull):
+            try:
                 term = await self.take_alone(wish, request, Term)
                 if not term.loss():
                     return term
                 await self.release(term)
+            except (Unavailable, LeaseLost, LeaseNotFound, StoreFull) as error:
+                if now() > quiet_until:
+                    log(logging.WARNING, "cannot campaign for %s, trying again: %s", request.title, error)
+                    quiet_until = now() + WARNING_INTERVAL
             await asyncio.sleep(CAMPAIGN_PAUSE)
 
     async def _acquire(self, session: Lease, request: Request, end: float) -> tuple[Acquisition, Claim]:
@@ -161,6 +171,7 @@ class Locks:
                 claim = queueing.result()
                 if loss := claim.loss():
                     raise claim.error(loss)
+                self._doors_in_use[claim] = door
                 return acquisition, claim
             except BaseException as error:
                 queueing.cancel()

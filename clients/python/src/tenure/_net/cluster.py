@@ -123,10 +123,13 @@ class Cluster:
         await self.race(lambda member: member.call(TXN, etcd.TxnRequest(), etcd.TxnResponse), HEAD_START, self.timeout)
 
     async def write(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
-        """Sends a transaction that must not be applied twice."""
-        return await self._in_turn(self.for_keys, lambda limit: self._write(request, now() + limit))
+        return await self.call_once(TXN, request, etcd.TxnResponse)
 
-    async def _write(self, request: etcd.TxnRequest, end: float) -> etcd.TxnResponse:
+    async def call_once(self, method: str, request: Message, kind: type[M]) -> M:
+        """Sends a request that must not be applied twice."""
+        return await self._in_turn(self.for_keys, lambda limit: self._call_once(method, request, kind, now() + limit))
+
+    async def _call_once(self, method: str, request: Message, kind: type[M], end: float) -> M:
         while True:
             try:
                 if now() > self._trusted_until or not self.current.calls.was_heard(now() - TRUST):
@@ -138,7 +141,7 @@ class Cluster:
                 continue
             member = self.current
             try:
-                response = await member.call(TXN, request, etcd.TxnResponse, once=True)
+                response = await member.call(method, request, kind, once=True)
             except Unavailable as error:
                 self._trusted_until = 0
                 if not isinstance(error, NotSent):

@@ -30,6 +30,8 @@ class Credentials:
     def __init__(self, tls: Tls) -> None:
         if (tls.cert is None) != (tls.key is None):
             raise InvalidArgument("pass both `cert` and `key` to Tls, or neither")
+        if not all(isinstance(file, str | bytes | os.PathLike | None) for file in (tls.ca, tls.cert, tls.key)):
+            raise InvalidArgument("`ca`, `cert` and `key` of Tls must be paths of files")
         ca = tls.ca or os.environ.get("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH") or None
         # The program may change its directory.
         self._files = [None if file is None else os.path.abspath(file) for file in (ca, tls.cert, tls.key)]

@@ -88,7 +88,10 @@ class Listing(Feed[list[Instance]]):
             watch.stop()
 
     async def _follow_leases(self, watch: LeaseWatch) -> None:
-        while not (changes := await watch.next()).has_gap:
+        while True:
+            await watch.fill()
+            if (changes := watch.unread.popleft()).has_gap:
+                return
             self._note_leases(changes.leases)
 
     def _note_instance(self, name: _Name, key: kv.KeyValue | None) -> None:
