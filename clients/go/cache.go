@@ -264,12 +264,31 @@ func (c *Cache) run() {
 			c.keepFresh(ctx)
 		}()
 		// If an error persists, readers get it from refresh.
-		_ = c.client.watch(ctx, []span{prefixSpan(c.prefix)}, c.cluster, c.reached(), c.progress, c.apply)
+		_ = c.client.watch(ctx, []span{prefixSpan(c.prefix)}, c.cluster, c.reached(), mirroring{c.progress, c.hasSameHistory}, c.apply)
 		cancel()
 		for pause := retryPause; sleep(c.ctx, pause) && c.load(c.ctx) != nil; {
 			pause = time.Second
 		}
 	}
+}
+
+// hasSameHistory notices a server that has started again without its data. It has the same cluster ID, and may soon have a higher
+// revision. A strict cache loses its lease then.
+func (c *Cache) hasSameHistory(ctx context.Context) bool {
+	if c.isStrict {
+		return true
+	}
+	all := prefixSpan(c.prefix)
+	found, err := c.client.read(ctx, &pb.RangeRequest{
+		Key: all.key, RangeEnd: all.end, Revision: c.reached(), Limit: 1,
+		SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND,
+	})
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return err == nil && found.Count == int64(len(c.keys)) && !slices.ContainsFunc(found.Kvs, func(kv *mvccpb.KeyValue) bool {
+		own := c.keys[string(kv.Key)]
+		return own.GetModRevision() != kv.ModRevision || !bytes.Equal(own.GetValue(), kv.Value)
+	})
 }
 
 // keepFresh asks the cluster regularly, so that readers need not wait. It returns if all keys must be read again.

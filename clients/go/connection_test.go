@@ -268,6 +268,25 @@ func TestCachesAndObserversNoticeAnotherCluster(t *testing.T) {
 	equal(t, receive(t, leaders), "new")
 }
 
+func TestACacheNoticesOtherDataInAClusterWithTheSameID(t *testing.T) {
+	identity := []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1", "--initial-cluster", "n0=http://127.0.0.1:1"}
+	c, old, ctx := start(t, 1, identity...)
+	next, replacement, _ := start(struct{ testing.TB }{t}, 1, identity...)
+	cluster := must(old.Etcd().Put(ctx, "c/k", "old"))(t).Header.ClusterId
+	equal(t, must(replacement.Etcd().Put(ctx, "c/k", "new"))(t).Header.ClusterId, cluster)
+	proxy := c.proxy(0)
+	cache := must(c.connect(clientv3.Config{Endpoints: []string{proxy.address}}).NewCache(ctx, "c/", time.Hour))(t)
+	changed := cache.Changed()
+	must(old.Etcd().Put(ctx, "c/later", ""))(t)
+	receive(t, changed)
+	for range 10 {
+		must(replacement.Etcd().Put(ctx, "other", ""))(t)
+	}
+	proxy.leadTo(next.endpoints[0])
+	ok(t, c.members[0].Kill())
+	c.until("the cache has the new value", func() bool { return string(must(cache.Get(ctx, "c/k"))(t).GetValue()) == "new" })
+}
+
 // The race detector is the check.
 func TestAReconnectDoesNotRaceWithTheFirstConnection(t *testing.T) {
 	c := &cluster{TB: t, endpoints: []string{freeAddress(), freeAddress(), freeAddress()}}

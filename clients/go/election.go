@@ -117,7 +117,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 				return
 			}
 			queue := []span{prefixSpan(name + "/")}
-			err = c.watch(ctx, queue, header.ClusterId, header.Revision, nil, func(events []*clientv3.Event, _ int64) bool {
+			err = c.watch(ctx, queue, header.ClusterId, header.Revision, mirroring{}, func(events []*clientv3.Event, _ int64) bool {
 				for i, event := range events {
 					keys.apply(event)
 					endsRevision := i+1 == len(events) || events[i+1].Kv.ModRevision != event.Kv.ModRevision

@@ -62,7 +62,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 			revision = header.GetRevision()
 		}
 		if err == nil {
-			err = c.watch(ctx, []span{keys}, 0, revision, nil, func(events []*clientv3.Event, _ int64) bool {
+			err = c.watch(ctx, []span{keys}, 0, revision, mirroring{}, func(events []*clientv3.Event, _ int64) bool {
 				return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return !yield(event, nil) })
 			})
 		}
@@ -72,17 +72,25 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 	}
 }
 
-// watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false. A value in
-// progress asks for a call without events. The events of different spans can arrive in any order, and the revision is the lowest of all.
+// mirroring is what a cache adds to a watch.
+type mirroring struct {
+	// A value in progress asks for a call of the handler without events.
+	progress <-chan struct{}
+	// mayResume is asked before the watch continues on a new stream.
+	mayResume func(context.Context) bool
+}
+
+// watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false. The events of
+// different spans can arrive in any order, and the revision is the lowest of all.
 // cluster is the one that the revision is from, or 0 for the first one that answers.
 func (c *Client) watch(
-	ctx context.Context, spans []span, cluster uint64, revision int64, progress <-chan struct{}, handle func([]*clientv3.Event, int64) bool,
+	ctx context.Context, spans []span, cluster uint64, revision int64, mirror mirroring, handle func([]*clientv3.Event, int64) bool,
 ) error {
 	type opened struct {
 		pb.Watch_WatchClient
 		first *pb.WatchResponse
 	}
-	reached := slices.Repeat([]int64{revision}, len(spans))
+	reached, hasBegun := slices.Repeat([]int64{revision}, len(spans)), false
 	for {
 		after := slices.Clone(reached)
 		open := func(ctx context.Context, m *member) (opened, error) {
@@ -101,7 +109,11 @@ func (c *Client) watch(
 		}
 		read := func(ctx context.Context, stream opened) (err error) {
 			c.monitor(ctx)
-			go requestProgress(ctx, stream, progress)
+			if hasBegun && mirror.mayResume != nil && !mirror.mayResume(ctx) {
+				return errCompacted
+			}
+			hasBegun = true
+			go requestProgress(ctx, stream, mirror.progress)
 			for response := stream.first; err == nil; response, err = stream.Recv() {
 				answering := response.Header.GetClusterId()
 				cluster = cmp.Or(cluster, answering)
@@ -120,7 +132,7 @@ func (c *Client) watch(
 						reached[i] = max(reached[i], response.Header.GetRevision())
 					}
 				}
-				if (len(response.Events) > 0 || progress != nil) && !handle(response.Events, slices.Min(reached)) {
+				if (len(response.Events) > 0 || mirror.progress != nil) && !handle(response.Events, slices.Min(reached)) {
 					return errEnough
 				}
 			}

@@ -14,7 +14,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::{
-    etcdserverpb::ResponseHeader,
+    etcdserverpb::{
+        ResponseHeader,
+        range_request::{SortOrder, SortTarget},
+    },
     mvccpb::{self, KeyValue, event::EventType},
 };
 use tokio::{
@@ -411,6 +414,7 @@ impl Mirror {
 
     /// Applies all changes to the copy. Returns why the watch ended: for example, because the revisions that it needs were compacted.
     async fn follow(&self, mut watcher: Watcher) -> ClientError {
+        let mut resume_count = 0;
         loop {
             let events = tokio::select! {
                 notice = watcher.next() => match notice {
@@ -423,6 +427,12 @@ impl Mirror {
                     continue;
                 }
             };
+            if watcher.resume_count() > resume_count {
+                resume_count = watcher.resume_count();
+                if let Err(error) = self.check_history().await {
+                    return error;
+                }
+            }
             let has_events = !events.is_empty();
             self.copy.send_modify(|copy| {
                 events.into_iter().for_each(|event| copy.apply(event));
@@ -432,6 +442,24 @@ impl Mirror {
             if has_events {
                 self.has_news.notify_one();
             }
+        }
+    }
+
+    /// A server that starts again without its data has the same cluster ID, and may soon have a higher revision. A strict cache loses its
+    /// lease then, and a partial one has nothing to compare.
+    async fn check_history(&self) -> Result<(), ClientError> {
+        if self.is_strict || self.copy.borrow().is_partial {
+            return Ok(());
+        }
+        let all = Get::prefix(self.prefix.clone()).revision(self.copy.borrow().revision);
+        let found = self.client.get(all.sort(SortTarget::Mod, SortOrder::Descend).limit(1)).await?;
+        let keys = &self.copy.borrow().keys;
+        let is_same = usize::try_from(found.count) == Ok(keys.len())
+            && found.kvs.iter().all(|kv| keys.get(&kv.key) == Some(kv));
+        if is_same {
+            Ok(())
+        } else {
+            Err(ClientError::WatchEnded { reason: "the data was replaced".to_owned() })
         }
     }
 

@@ -105,7 +105,8 @@ pub(crate) struct Position {
     watch: Watch,
     /// The first revision that has not been returned yet; 0 until the server has reported the current revision.
     pub(crate) next_revision: i64,
-    told_created: bool,
+    /// How often a server has created the watch.
+    start_count: u64,
     /// Whether the program has requested the progress. If not, it does not get the answers to the client's own requests.
     wants_progress: AtomicBool,
     pub(crate) ready: VecDeque<Notice>,
@@ -133,6 +134,10 @@ impl Watcher {
         self.0.position.next_revision
     }
 
+    pub(crate) fn resume_count(&self) -> u64 {
+        self.0.position.start_count.saturating_sub(1)
+    }
+
     /// The reason while the connection is lost; `None` while it works. This is only information for users: the watch continues
     /// without a gap.
     pub fn outage(&self) -> tokio::sync::watch::Receiver<Option<String>> {
@@ -157,7 +162,7 @@ impl Position {
         Position {
             watch,
             next_revision,
-            told_created: false,
+            start_count: 0,
             wants_progress: AtomicBool::new(false),
             ready: VecDeque::new(),
         }
@@ -227,8 +232,8 @@ impl subscription::Position for Position {
             if self.next_revision == 0 {
                 self.next_revision = revision.saturating_add(1);
             }
-            if !self.told_created {
-                self.told_created = true;
+            self.start_count += 1;
+            if self.start_count == 1 {
                 self.ready.push_back(Notice::Created { revision });
             }
         } else if !response.canceled {

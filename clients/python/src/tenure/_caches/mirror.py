@@ -168,7 +168,7 @@ class Mirror:
             changes = {event.kv.key: None if event.deleted else event.kv for event in await self._watch.advance()}
             if self._watch.start_count > start_count:
                 start_count = self._watch.start_count
-                if not await self._has_same_history():
+                if not self._right and not await self._has_same_history():
                     return
             # Readers must see whole revisions, so deleted keys are first only marked.
             self._keys.update(changes)

@@ -196,6 +196,15 @@ fn if_a_caller_fails_gives_up_or_dies_another_one_fills() {
 
 #[test]
 fn a_cache_is_loaded_again_from_another_cluster_with_a_higher_revision() {
+    replace_the_server_of_a_cache(&["--initial-cluster-token=new"]);
+}
+
+#[test]
+fn a_cache_is_loaded_again_if_the_new_cluster_has_the_same_id() {
+    replace_the_server_of_a_cache(&[]);
+}
+
+fn replace_the_server_of_a_cache(flags: &[&str]) {
     let old = Server::start();
     let (endpoint, proxy) = (old.endpoint.clone(), Proxy::to(&old.endpoint));
     block_on(async {
@@ -204,7 +213,7 @@ fn a_cache_is_loaded_again_from_another_cluster_with_a_higher_revision() {
         proxy.set_reachable(false);
         drop(old);
         let _new =
-            Server::start_with(&[&format!("--listen-client-urls={endpoint}"), "--initial-cluster-token=new"]);
+            Server::start_with(&[&[format!("--listen-client-urls={endpoint}").as_str()], flags].concat());
         for key in ["a/new", "b", "b", "b"] {
             put(&endpoint.client(), key, "two").await;
         }
