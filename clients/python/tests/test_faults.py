@@ -143,6 +143,21 @@ def test_cancelled_grants_that_wait_for_their_turn_are_never_sent(client, server
     run(server, scenario)
 
 
+def test_cancelled_grants_need_no_later_checks_if_the_cluster_answers(client):
+    async def scenario():
+        for turn_count in range(12):
+            granting = asyncio.create_task(core.session(tenure.LeaseSpec(None, parent=session)))
+            for _ in range(turn_count):
+                await asyncio.sleep(0)
+            granting.cancel()
+            await asyncio.wait([granting])
+
+    core, session = client._core, client.session(600)
+    core.runner.block(scenario())
+    until(lambda: not core.leases._granting)
+    assert not core.leases._strays._children
+
+
 def test_a_grant_during_the_close_of_its_client_fails_and_leaves_nothing(client, server, monkeypatch):
     call, is_sent, is_revoked = Member.call, threading.Event(), asyncio.Event()
 

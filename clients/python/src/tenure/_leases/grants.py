@@ -41,6 +41,8 @@ class _Attempts:
     sent_count: int = 0
     # A member that hangs may apply these at any time.
     unanswered_count: int = 0
+    # A cancellation needs several turns of the loop to reach an attempt.
+    is_withdrawn: bool = False
 
 
 class Leases:
@@ -80,6 +82,7 @@ class Leases:
         async def undo(granting: asyncio.Task[None], batch: list[Wish], attempts: _Attempts) -> None:
             # A revoke that overtakes the grant would find nothing.
             if not attempts.sent_count:
+                attempts.is_withdrawn = True
                 granting.cancel()
             await asyncio.wait([granting])
             self.give_up([lease for lease in results if isinstance(lease, Lease)], "the grant was given up")
@@ -144,7 +147,7 @@ class Leases:
 
         async def attempt(member: Member) -> tuple[float, wire.GrantResponse]:
             await member.prepare(member.calls)
-            if self._is_closed:
+            if self._is_closed or attempts.is_withdrawn:
                 raise closed()
             attempts.sent_count += 1
             attempts.unanswered_count += 1
