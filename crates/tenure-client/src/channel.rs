@@ -380,7 +380,7 @@ impl Client {
 
     /// Reports that the member failed. The next request uses the next endpoint.
     pub(crate) fn give_up(&self, link: &Link) {
-        if link.channel.token.as_ref().is_some_and(|token| token.is_refused()) {
+        if link.has_refused_token() {
             // The others would refuse it, too.
             return;
         }

@@ -1,8 +1,8 @@
 //! Finds a member that answers while the current one is silent.
 //!
 //! Silence does not show what is wrong: the member may hang, but the cluster or this process may also be slow. So the client does not stop
-//! waiting. It asks the other members too, and changes over only if one of them answers first. With a single endpoint, it asks on a
-//! new connection, because a load balancer or a firewall may have dropped the old one.
+//! waiting. It asks the other members too, and changes over only if one of them answers first. With a single endpoint, it asks again. If
+//! the connection is silent too, it uses a new one, because a load balancer or a firewall may have dropped the old one.
 
 use std::{
     future,
@@ -17,7 +17,8 @@ use super::{Client, link::Link};
 /// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The only endpoint is asked on a new connection after this time at the earliest. Usually it is just slow, and that adds to its load.
+/// The only endpoint has this long for a request, and then for a greeting, before it is asked on a new connection. Usually it is just slow,
+/// and handshakes would add to its load.
 const REDIAL_HEAD_START_MIN: Duration = Duration::from_secs(1);
 
 /// A member is probed as long as such a value exists. All watches on a connection share the probes.
@@ -31,7 +32,7 @@ impl Client {
     }
 
     /// Waits for `head_start`, and then asks all members except `silent` again and again. Returns the first answer. Later requests go to the
-    /// member that gave it. The only endpoint is asked on another connection.
+    /// member that gave it. The only endpoint is asked again.
     pub(crate) async fn ask_others<T, F>(
         &self,
         silent: Option<&Link>,
@@ -83,7 +84,8 @@ impl Client {
         }
     }
 
-    /// A connection to one endpoint, without a login. Tasks share it, because thousands of leases may need it at the same time.
+    /// A connection to one endpoint, without a login. Tasks share it, because thousands of leases may need it at the same time. It is
+    /// the silent one if that leads to this endpoint and still works.
     async fn spare(&self, index: usize, silent: Option<&Link>) -> Option<Link> {
         let mut spare = self.shared.spares[index].lock().await;
         if let Some(connection) = spare.upgrade()
@@ -91,6 +93,11 @@ impl Client {
             && silent.is_none_or(|silent| !Arc::ptr_eq(&silent.connection, &connection))
         {
             return Some(Link::on(connection));
+        }
+        if let Some(silent) = silent.filter(|silent| silent.connection.index == index)
+            && matches!(time::timeout(REDIAL_HEAD_START_MIN, silent.greet()).await, Ok(Ok(_)))
+        {
+            return Some(silent.without_login());
         }
         let link = self.dial(index).await.ok()?;
         *spare = Arc::downgrade(&link.connection);

@@ -96,6 +96,10 @@ impl Link {
         Link::on(Arc::clone(&self.connection))
     }
 
+    pub(super) fn has_refused_token(&self) -> bool {
+        self.channel.token.as_ref().is_some_and(|token| token.is_refused())
+    }
+
     /// Whether the member answers and has a leader. Without a valid login, only the former is known.
     pub(super) async fn serves(&self) -> bool {
         let channel = self.channel.clone();

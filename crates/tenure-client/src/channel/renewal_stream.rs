@@ -100,7 +100,8 @@ impl<R: Renewal> RenewalStream<R> {
     ) -> Result<(Moment, R::Answer), ClientError> {
         let head_start = self.client.head_start(head_start(patience.min(self.needed_within), self.idle()));
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
-        let open = self.open.take();
+        // If its login is known to be invalid, the refusal would only cost time.
+        let open = self.open.take().filter(|open| !open.link.has_refused_token());
         let first = open.as_ref().map(|open| open.link.clone()).or_else(|| self.client.current());
         let mut asked = first.clone();
         let began = Moment::now();

@@ -7,6 +7,7 @@
 use std::{
     fmt,
     ops::RangeInclusive,
+    panic::{RefUnwindSafe, UnwindSafe},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -103,6 +104,10 @@ pub struct KeepAlive {
     last: Arc<Notify>,
     task: AbortHandle,
 }
+
+// A panic cannot leave its parts half changed: they are constant, or belong to the background task.
+impl UnwindSafe for KeepAlive {}
+impl RefUnwindSafe for KeepAlive {}
 
 impl Client {
     /// Renews a lease in the background that was just granted or renewed.

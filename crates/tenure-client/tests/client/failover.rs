@@ -56,6 +56,43 @@ async fn a_late_renewal_goes_to_the_only_endpoint_again() {
 }
 
 #[tokio::test]
+async fn a_slow_endpoint_that_answers_greetings_gets_no_new_connection() {
+    let members = members::<1>();
+    let mut renewals = connected(&members, None).await.renewals();
+    // On a busy machine, a greeting can be late too. Then the client rightly connects again.
+    for _ in 0..5 {
+        let (connections, count) = {
+            let mut script = members[0].script();
+            script.table.renewal_delay = FOREVER;
+            (script.connections, script.table.renewals.len())
+        };
+        let answer_the_copy = async {
+            until(|| members[0].script().table.renewals.len() > count).await;
+            members[0].script().table.renewal_delay = Duration::ZERO;
+        };
+        tokio::join!(within(renewals.renew(IDS, None)), answer_the_copy).0.expect("renewed");
+        if members[0].script().connections == connections {
+            return;
+        }
+    }
+    panic!("each late renewal has opened a connection");
+}
+
+#[tokio::test]
+async fn a_renewal_does_not_use_a_stream_whose_login_was_refused() {
+    let guard = Guard { password: Some("secret"), ..Guard::default() };
+    let members = [Fake::start(Script { guard, ..Script::default() })];
+    let client = connected(&members, Some(Login::password("alice", "secret"))).await;
+    let mut renewals = client.renewals();
+    within(renewals.renew(IDS, None)).await.expect("renewed");
+    members[0].script().guard.token += 1;
+    within(client.get(Get::key("k"))).await.expect("read with a new login");
+    let before = members[0].script().guard.admitted;
+    within(renewals.renew(IDS, None)).await.expect("renewed");
+    assert!(members[0].script().guard.admitted > before, "it has used the old stream");
+}
+
+#[tokio::test]
 async fn a_slow_answer_counts_and_a_fast_one_from_another_cluster_does_not() {
     let members = [1, 2].map(|cluster_id| Fake::start(Script { cluster_id, ..Script::default() }));
     let mut renewals = connected(&members, None).await.renewals().needed_within(Duration::ZERO);

@@ -48,6 +48,7 @@ pub struct Script {
     /// Number of opened streams for renewals and watches, and how many of them required a leader.
     pub streams: usize,
     pub streams_with_leader: usize,
+    pub connections: usize,
     /// The error for all KV requests, if set.
     pub kv_refusal: Option<Status>,
     pub kv_requests: usize,
@@ -230,13 +231,18 @@ impl Fake {
             .add_service(maintenance_server::MaintenanceServer::new(member.clone()))
             .add_service(auth_server::AuthServer::new(member.clone()))
             .add_service(LeasesServer::with_interceptor(member.clone(), guard()));
+        let counted = member.clone();
+        let count = move |connection| {
+            counted.script().connections += 1;
+            connection
+        };
         let (stop, stopped) = oneshot::channel();
         let thread = thread::spawn(move || {
             let runtime = runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("the machine has room for a runtime").block_on(async {
                 let listener = tokio::net::TcpListener::from_std(listener).expect("it does not block");
                 tokio::select! {
-                    _ = router.serve_with_incoming(TcpIncoming::from(listener)) => (),
+                    _ = router.serve_with_incoming(TcpIncoming::from(listener).map(count)) => (),
                     _ = stopped => (),
                 }
             });

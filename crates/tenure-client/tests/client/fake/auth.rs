@@ -15,6 +15,8 @@ pub struct Guard {
     /// The number in the valid token. A new one makes all older tokens invalid.
     pub token: usize,
     pub logins: usize,
+    /// How many calls had the valid token.
+    pub admitted: usize,
     /// How long the member checks a password.
     pub delay: Duration,
     /// The error for all logins, if set.
@@ -24,13 +26,16 @@ pub struct Guard {
 impl Member {
     /// Refuses requests without the valid token.
     pub fn admit(&self, request: Request<()>) -> Result<Request<()>, Status> {
-        let guard = &self.script().guard;
+        let guard = &mut self.script().guard;
         if guard.password.is_none() {
             return Ok(request);
         }
         match request.metadata().get("token") {
             None => Err(Status::invalid_argument("etcdserver: user name is empty")),
-            Some(token) if *token == *format!("token.{}", guard.token) => Ok(request),
+            Some(token) if *token == *format!("token.{}", guard.token) => {
+                guard.admitted += 1;
+                Ok(request)
+            }
             Some(_) => Err(Status::unauthenticated("etcdserver: invalid auth token")),
         }
     }
