@@ -2,15 +2,22 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use tenure_proto::leases::{self as pb, caches_server};
-use tenure_state::caches::CachePrefix;
+use tenure_replica::effect::Failure;
+use tenure_state::caches::{CachePrefix, PREFIXES_MAX};
+use tenure_state::refusal::Refusal;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::from_proto;
 use crate::edge::{Context, errors};
+
+/// A disallowed prefix keeps its place until the next step of the lease clock, which comes within a second. `Allow` waits for that.
+const ROOM_ATTEMPTS: u32 = 8;
+const ROOM_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Caches {
     ctx: Context,
@@ -22,9 +29,24 @@ impl Caches {
     }
 
     async fn set(&self, request: pb::AllowRequest, is_allowed: bool) -> Result<pb::AllowResponse, Status> {
-        let answered = self.ctx.handle.allow_caches(from_proto::allow(request)?, is_allowed).await;
+        let prefix = from_proto::allow(request)?;
+        let mut answered = self.ctx.handle.allow_caches(prefix.clone(), is_allowed).await;
+        for _ in 0..ROOM_ATTEMPTS {
+            if !matches!(answered, Err(Failure::Refused(Refusal::TooManyCachePrefixes)))
+                || self.is_full().await
+            {
+                break;
+            }
+            tokio::time::sleep(ROOM_PAUSE).await;
+            answered = self.ctx.handle.allow_caches(prefix.clone(), is_allowed).await;
+        }
         let (header, ()) = answered.map_err(|failure| super::failure(&self.ctx, failure))?;
         Ok(pb::AllowResponse { header: Some(self.ctx.header(header)) })
+    }
+
+    /// Whether all places belong to prefixes that are still allowed, as far as the user can see.
+    async fn is_full(&self) -> bool {
+        self.ctx.handle.cache_prefixes().await.is_ok_and(|(_, allowed)| allowed.len() >= PREFIXES_MAX)
     }
 }
 

@@ -116,6 +116,8 @@ async fn prefixes_and_their_caches_are_limited() {
     let text =
         "tenure: up to 100 prefixes can allow strict caches; disallow one that `tenure cache ls` shows";
     check(allow(100).await, Code::FailedPrecondition, text);
+    caches(&served).disallow(of("1")).await.expect("it is allowed");
+    allow(100).await.expect("a place has become free");
     let results = grant(&served, (1..=1_001).map(|id| cache(id, LONG_MS)).collect()).await;
     assert_eq!(
         results.into_iter().filter_map(Result::err).map(|(code, _)| code).collect::<Vec<_>>(),
