@@ -58,8 +58,8 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
         let changed = timeout(CHECK_PAUSE, reader.changed());
         match &mut reload {
             Some(reload) => {
-                if file.as_ref().is_none_or(ConfigFile::is_usable) && reload.run_if_due().await? {
-                    file.iter_mut().for_each(ConfigFile::loaded);
+                if file.as_ref().is_none_or(ConfigFile::is_usable) {
+                    reload.run_if_due(|| file.iter_mut().for_each(ConfigFile::loaded)).await?;
                 }
                 tokio::select! {
                     biased;

@@ -45,14 +45,15 @@ impl Reload {
         }
     }
 
-    /// Returns whether the command has run and succeeded. Fails only if a signal ends this process.
-    pub async fn run_if_due(&mut self) -> Result<bool> {
+    /// Calls `succeeded` if the command has run and succeeded, while the marker still exists. Fails only if a signal ends this process.
+    pub async fn run_if_due(&mut self, succeeded: impl FnOnce()) -> Result<()> {
         if self.due_at.is_none_or(|due_at| Instant::now() < due_at) {
-            return Ok(false);
+            return Ok(());
         }
         match self.run().await? {
             None => {
                 self.due_at = None;
+                succeeded();
                 if let Some(marker) = &self.marker {
                     // If it stays, the next process reloads once too often.
                     let _ = fs::remove_file(marker);
@@ -65,7 +66,7 @@ impl Reload {
                     (Some(Instant::now() + pause), (pause * 2).min(RETRY_PAUSE_MAX));
             }
         }
-        Ok(self.due_at.is_none())
+        Ok(())
     }
 
     /// Waits for a signal that ends this process.
