@@ -145,11 +145,11 @@ func TestABurstOfCallsIsSentInParts(t *testing.T) {
 	for range 300 {
 		reads = append(reads, background(t, func() (*clientv3.GetResponse, error) { return client.Get(ctx, "k") }))
 	}
-	c.until("the first part is sent", func() bool { return sent.Load() >= 256 })
+	c.until("the first part is sent", func() bool { return sent.Load() >= 64 })
 	limited, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	fails(t, errOf(client.Get(limited, "k")), context.DeadlineExceeded)
-	equal(t, sent.Load(), 256)
+	equal(t, sent.Load(), 64)
 	c.resume(0)
 	for _, read := range reads {
 		must(read())(t)

@@ -21,8 +21,8 @@ const (
 	headStart = 300 * time.Millisecond
 	// retryPause is the first pause after an error. For one request, it doubles up to the head start.
 	retryPause = 25 * time.Millisecond
-	// callsMax limits the calls in progress. Thousands of them would keep the goroutines that renew leases from running in time.
-	callsMax = 256
+	// callsMax limits the calls in progress. With little CPU time, hundreds would keep the goroutines that renew leases from running in time.
+	callsMax = 64
 )
 
 var errOtherCluster = errors.New("the member belongs to another cluster than the lease")

@@ -27,6 +27,8 @@ HEAD_START = 0.3
 TRUST = 1.0
 # More requests at once would only make each turn of the loop longer, and so delay the renewals.
 REQUESTS_MAX = 64
+# In a burst, this process itself delays the answers. Asking all members would multiply its work.
+BURST_HEAD_START = 2.0
 
 
 class Cluster:
@@ -88,7 +90,14 @@ class Cluster:
 
     async def ask(self, attempt: Callable[[Member], Work[T]], gate: Gate, head_start: float = HEAD_START) -> T:
         """A race that waits for its turn."""
-        return await self._in_turn(gate, lambda limit: self.race(attempt, head_start, limit))
+
+        def race(limit: float) -> Work[T]:
+            is_burst = gate is self.for_keys and gate.is_full
+            return self.race(
+                attempt, max(head_start, min(limit / 2, BURST_HEAD_START)) if is_burst else head_start, limit
+            )
+
+        return await self._in_turn(gate, race)
 
     async def _in_turn(self, gate: Gate, work: Callable[[float], Work[T]]) -> T:
         """The wait counts towards the timeout only while the requests ahead get no answers."""

@@ -13,6 +13,10 @@ class Gate:
         # When the last task that passed got an answer from the cluster.
         self.answered_at = 0.0
 
+    @property
+    def is_full(self) -> bool:
+        return not self._free
+
     async def __aenter__(self) -> None:
         if self._free:
             self._free -= 1
