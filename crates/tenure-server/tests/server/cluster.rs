@@ -1,6 +1,6 @@
 //! Several servers in one process: how a cluster starts, how a member joins it, and what each member knows about it.
 
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,15 +15,21 @@ use tenure_proto::leases::{
 };
 use tenure_server::config::Asked;
 use tenure_server::{Config, Server};
+use tokio::net::TcpSocket;
 use tonic::{Code, Status};
 
 use crate::logged;
 use crate::served::{PATIENCE, connect, put_of, within};
 
-/// A free port. It is unlikely that another process gets it before it is used.
+/// A port that stays free until a server starts, and while it is down. A socket stays bound to it, so the system gives it to nobody else.
+/// That socket does not listen, so a server can.
 fn port() -> u16 {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
-    listener.local_addr().expect("it is bound").port()
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("a socket");
+    socket.bind((Ipv4Addr::UNSPECIFIED, 0).into()).expect("a free port");
+    let port = socket.local_addr().expect("it is bound").port();
+    std::mem::forget(socket);
+    port
 }
 
 fn config(dir: &Path, name: &str, peer: u16, more: &[&str]) -> Config {
