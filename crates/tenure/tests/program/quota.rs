@@ -38,9 +38,9 @@ fn status_and_log_warn_of_history_until_it_is_compacted() {
     assert_eq!(warning(&server), Value::Null);
     // On a slow machine, the time left becomes known meanwhile. That is worth a second line.
     let log = server.process().log();
-    for kind in ["of that is history. The time left is unknown", "of that is history. At the recent rate"] {
-        assert!(log.matches(kind).count() <= 1, "{log}");
-    }
+    let count = |rest: &str| log.matches(&format!("of that is history{rest}")).count();
+    let (unknown, estimated) = (count(". The time left is unknown"), count(". At the recent rate"));
+    assert!(unknown <= 1 && estimated <= 1 && unknown + estimated == count(""), "{log}");
 }
 
 #[test]
