@@ -172,10 +172,16 @@ async fn ask_first<R: Renewal>(
     asked: &mut Option<Link>,
     renewal: R,
 ) -> Result<Answered<R>, ClientError> {
-    if let Some(open) = open {
-        return open.ask(renewal).await;
-    }
-    let link = asked.insert(client.link().await?).clone();
+    let link = if let Some(open) = open {
+        let link = open.link.clone();
+        match open.ask(renewal.clone()).await {
+            // The connection works. A new one would cost a handshake, in all clients at the same time.
+            Err(error) if client.logs_in_again(&error) => client.logged_in(link).await?,
+            answered => return answered,
+        }
+    } else {
+        asked.insert(client.link().await?).clone()
+    };
     ask_with_login(client, link, renewal).await
 }
 

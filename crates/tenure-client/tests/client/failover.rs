@@ -93,6 +93,20 @@ async fn a_renewal_does_not_use_a_stream_whose_login_was_refused() {
 }
 
 #[tokio::test]
+async fn a_renewal_logs_in_again_when_its_stream_ends_with_its_login() {
+    let guard = Guard { password: Some("secret"), ..Guard::default() };
+    let members = [Fake::start(Script { guard, ..Script::default() })];
+    let client = connected(&members, Some(Login::password("alice", "secret"))).await;
+    let mut renewals = client.renewals();
+    within(renewals.renew(IDS, None)).await.expect("renewed");
+    members[0].script().guard.token += 1;
+    let refusal = tonic::Status::unauthenticated("etcdserver: invalid auth token");
+    members[0].script().table.renewal_error = Some(refusal);
+    within(renewals.renew(IDS, None)).await.expect("renewed with a new login");
+    assert_eq!(members[0].script().guard.logins, 2);
+}
+
+#[tokio::test]
 async fn a_slow_answer_counts_and_a_fast_one_from_another_cluster_does_not() {
     let members = [1, 2].map(|cluster_id| Fake::start(Script { cluster_id, ..Script::default() }));
     let mut renewals = connected(&members, None).await.renewals().needed_within(Duration::ZERO);

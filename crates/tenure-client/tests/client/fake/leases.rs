@@ -19,6 +19,8 @@ pub struct Table {
     pub renewals: Vec<pb::KeepAliveRequest>,
     /// The delay before a renewal is answered.
     pub renewal_delay: Duration,
+    /// The error with which the next renewal ends its stream.
+    pub renewal_error: Option<Status>,
     /// In the responses to renewals.
     pub exceptions: Vec<pb::Lease>,
     /// In the responses to lists.
@@ -68,6 +70,7 @@ impl Leases for Member {
                 let delay = {
                     let table = &mut member.script().table;
                     table.renewals.push(request?);
+                    table.renewal_error.take().map_or(Ok(()), Err)?;
                     table.renewal_delay
                 };
                 tokio::time::sleep(delay).await;
