@@ -175,7 +175,6 @@ async fn ask_first<R: Renewal>(
     let link = if let Some(open) = open {
         let link = open.link.clone();
         match open.ask(renewal.clone()).await {
-            // The connection works. A new one would cost a handshake, in all clients at the same time.
             Err(error) if client.logs_in_again(&error) => client.logged_in(link).await?,
             answered => return answered,
         }

@@ -85,6 +85,9 @@ pub enum Reason {
     CachesNotAllowed,
     /// The prefix or the cluster has as many strict caches as it can have.
     TooManyCaches,
+
+    /// The server has ended a stream, because users must log in from now on.
+    AuthWasEnabled,
 }
 
 /// etcd's messages, without their [prefixes](without_prefixes).
@@ -169,6 +172,11 @@ impl ClientError {
                 if message.contains(" strict caches, and the cluster ") =>
             {
                 Some(Reason::TooManyCaches)
+            }
+            ClientError::Server { code: Code::Unavailable, message }
+                if message == "tenure: authentication was enabled" =>
+            {
+                Some(Reason::AuthWasEnabled)
             }
             // This is tonic's own error.
             ClientError::Server { message, .. } if message.contains("message length too large") => {

@@ -67,6 +67,8 @@ pub struct Script {
     pub watch_starts: Vec<i64>,
     /// Ends each watch after these messages, like a member that shuts down.
     pub watch_ends: bool,
+    /// The error with which the next watch ends after its answers.
+    pub watch_error: Option<Status>,
     /// The error for all watches, if set.
     pub watch_refusal: Option<Status>,
     pub members: Vec<pb::Member>,
@@ -181,6 +183,10 @@ impl watch_server::Watch for Member {
                 }
                 for message in messages {
                     let _ = sender.send(Ok(message)).await;
+                }
+                let error = member.script().watch_error.take();
+                if let Some(error) = error {
+                    let _ = sender.send(Err(error)).await;
                 }
                 if member.script().watch_ends {
                     return;

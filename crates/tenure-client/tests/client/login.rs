@@ -134,6 +134,22 @@ async fn watches_continue_with_a_new_login() {
 }
 
 #[tokio::test]
+async fn a_watch_keeps_its_connection_when_authentication_is_enabled() {
+    let member = guarded();
+    member.script().guard.password = None;
+    member.script().watch_error = Some(Status::unavailable("tenure: authentication was enabled"));
+    let mut watcher = alice(&[&member], RIGHT).watch(Watch::key("k")).await.expect("it has begun");
+    member.script().guard.password = Some(RIGHT);
+    let continues = async {
+        while member.script().watch_starts.len() < 2 {
+            let _ = tokio::time::timeout(Duration::from_millis(10), watcher.next()).await;
+        }
+    };
+    within(continues).await;
+    assert_eq!(member.script().connections, 1);
+}
+
+#[tokio::test]
 async fn a_short_lease_outlives_the_login_that_renewed_it() {
     let member = guarded();
     let client = alice(&[&member], RIGHT);
