@@ -58,7 +58,8 @@ class IteratorBase(Generic[_T]):
         self._is_closed = True
         self._runner.post(self._watch.stop)
 
-    __del__ = _stop
+    def __del__(self) -> None:
+        self._stop()
 
 
 def _reading_environment(init: Callable[_P, None]) -> Callable[_P, None]:
