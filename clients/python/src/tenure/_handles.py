@@ -58,9 +58,6 @@ class IteratorBase(Generic[_T]):
         self._is_closed = True
         self._runner.post(self._watch.stop)
 
-    def __del__(self) -> None:
-        self._stop()
-
 
 def _reading_environment(init: Callable[_P, None]) -> Callable[_P, None]:
     """Tells endpoints that were left out from the same ones that were passed."""

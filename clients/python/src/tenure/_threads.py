@@ -255,6 +255,8 @@ class _Iterator(IteratorBase[_T]):
     def close(self) -> None:
         self._stop()
 
+    __del__ = close
+
 
 class Watch(_Iterator[_watch.Event], _Closing):
     """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""

@@ -282,6 +282,9 @@ class _Iterator(IteratorBase[_T]):
     async def close(self) -> None:
         self._stop()
 
+    def __del__(self) -> None:
+        self._stop()
+
 
 class Watch(_Iterator[_watch.Event], _Closing):
     """An iterator of events. It resumes after failures without gaps, and ends when it is closed."""
