@@ -18,7 +18,7 @@ fn keepalive_gets_a_late_lease_back_without_its_locks() {
     let id = grant(&server, &["3s", "--grace=1h", "--on=a"]);
     server.done(&["put", "k", "kept", "--lease", &id]);
     let next = grant(&server, &["1h", "--on=a"]);
-    grant(&server, &["--parent", &id, "--on=of-child"]);
+    grant(&server, &["--parent", &id, "--on=b"]);
     let mut holder = proxy.spawn(&["lease", "keepalive", &id, "--through-grace"]);
     holder.stdout.line();
     proxy.set_reachable(false);
@@ -31,7 +31,7 @@ fn keepalive_gets_a_late_lease_back_without_its_locks() {
     holder.stderr.wait_for("is back with its keys, but without its locks");
     proxy.delay_answers(Duration::ZERO);
     assert_eq!(server.json(&["lock", "who", "a"])[0]["id"], next);
-    assert_eq!(server.fails(&["lock", "who", "of-child"]).0, 3);
+    assert_eq!(server.fails(&["lock", "who", "b"]).0, 3);
     assert_eq!(server.done(&["get", "k", "--value-only"]), "kept\n");
     let count = holder.stdout.text().lines().count();
     wait_for("the renewals continue", || holder.stdout.text().lines().count() > count + 1);
