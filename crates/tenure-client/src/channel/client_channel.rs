@@ -18,8 +18,6 @@ use tonic::{
     transport::{self, Channel, channel::ResponseFuture},
 };
 
-const NOT_NEEDED: &str = "none";
-
 /// The proof that a client has logged in.
 #[derive(Debug)]
 pub struct Token {
@@ -40,11 +38,12 @@ impl Token {
     /// For a cluster without authentication, which ignores tokens. Once it is enabled, servers refuse this one, so the client logs in.
     /// Without a token, they would take the name in the client's certificate for the user.
     pub fn not_needed() -> Token {
-        Token { value: HeaderValue::from_static(NOT_NEEDED), is_refused: AtomicBool::new(false) }
+        Token { value: HeaderValue::from_static("none"), is_refused: AtomicBool::new(false) }
     }
 
-    pub(super) fn is_not_needed(&self) -> bool {
-        self.value == NOT_NEEDED
+    /// The same token, for another attempt.
+    pub fn fresh(&self) -> Token {
+        Token { value: self.value.clone(), is_refused: AtomicBool::new(false) }
     }
 
     pub fn refuse(&self) {

@@ -154,8 +154,7 @@ impl Link {
         let error = ClientError::from_status(&self.endpoint, status, of);
         // The streams of all clients end when authentication is enabled. They need a login, but no handshake, which would delay renewals.
         if let Some(token) = &self.channel.token
-            && (error.refuses_token()
-                || (token.is_not_needed() && error.reason() == Some(Reason::AuthWasEnabled)))
+            && (error.refuses_token() || error.reason() == Some(Reason::AuthWasEnabled))
         {
             token.refuse();
         }

@@ -107,7 +107,8 @@ impl Account {
     /// The token for the next request. Logs in if there is none.
     pub(super) async fn token(&self) -> Result<Arc<Token>, ClientError> {
         let user = match self {
-            Account::Token(token) => return Ok(Arc::clone(token)),
+            // It cannot be replaced, so a refusal concerns only the request that got it.
+            Account::Token(token) => return Ok(Arc::new(token.fresh())),
             Account::User(user) => user,
         };
         let state = Arc::clone(&user.state).lock_owned().await;

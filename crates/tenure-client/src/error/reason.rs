@@ -109,6 +109,7 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("Peer URLs already exists", Reason::PeerUrlExists),
     ("corrupt cluster", Reason::Corrupt),
     ("authentication is not enabled", Reason::AuthNotEnabled),
+    ("tenure: authentication was enabled", Reason::AuthWasEnabled),
     ("user name is empty", Reason::LoginRequired),
     ("authentication failed, invalid user ID or password", Reason::LoginFailed),
     ("invalid auth token", Reason::InvalidToken),
@@ -172,11 +173,6 @@ impl ClientError {
                 if message.contains(" strict caches, and the cluster ") =>
             {
                 Some(Reason::TooManyCaches)
-            }
-            ClientError::Server { code: Code::Unavailable, message }
-                if message == "tenure: authentication was enabled" =>
-            {
-                Some(Reason::AuthWasEnabled)
             }
             // This is tonic's own error.
             ClientError::Server { message, .. } if message.contains("message length too large") => {

@@ -21,6 +21,12 @@ fn members<const COUNT: usize>() -> [Fake; COUNT] {
     [(); COUNT].map(|()| Fake::start(Script::default()))
 }
 
+/// Members that need the password `secret`.
+fn guarded<const COUNT: usize>() -> [Fake; COUNT] {
+    let guard = || Guard { password: Some("secret"), ..Guard::default() };
+    [(); COUNT].map(|()| Fake::start(Script { guard: guard(), ..Script::default() }))
+}
+
 /// A client that is connected to the first member, and whose requests do not time out.
 async fn connected(members: &[Fake], login: Option<Login>) -> Client {
     let options = Options { dial_timeout: FOREVER, request_timeout: FOREVER };
@@ -80,8 +86,7 @@ async fn a_slow_endpoint_that_answers_greetings_gets_no_new_connection() {
 
 #[tokio::test]
 async fn a_renewal_does_not_use_a_stream_whose_login_was_refused() {
-    let guard = Guard { password: Some("secret"), ..Guard::default() };
-    let members = [Fake::start(Script { guard, ..Script::default() })];
+    let members = guarded::<1>();
     let client = connected(&members, Some(Login::password("alice", "secret"))).await;
     let mut renewals = client.renewals();
     within(renewals.renew(IDS, None)).await.expect("renewed");
@@ -94,8 +99,7 @@ async fn a_renewal_does_not_use_a_stream_whose_login_was_refused() {
 
 #[tokio::test]
 async fn a_renewal_logs_in_again_when_its_stream_ends_with_its_login() {
-    let guard = Guard { password: Some("secret"), ..Guard::default() };
-    let members = [Fake::start(Script { guard, ..Script::default() })];
+    let members = guarded::<1>();
     let client = connected(&members, Some(Login::password("alice", "secret"))).await;
     let mut renewals = client.renewals();
     within(renewals.renew(IDS, None)).await.expect("renewed");
@@ -104,6 +108,18 @@ async fn a_renewal_logs_in_again_when_its_stream_ends_with_its_login() {
     members[0].script().table.renewal_error = Some(refusal);
     within(renewals.renew(IDS, None)).await.expect("renewed with a new login");
     assert_eq!(members[0].script().guard.logins, 2);
+}
+
+#[tokio::test]
+async fn a_given_token_that_was_refused_once_does_not_keep_the_client_at_a_failed_member() {
+    let members = guarded::<2>();
+    let client = connected(&members, Some(Login::token("token.0"))).await;
+    // For example, a member that has restarted does not know the token.
+    members[0].script().guard.token += 1;
+    within(client.get(Get::key("k"))).await.expect_err("refused");
+    members[0].script().guard.token -= 1;
+    members[0].script().kv_refusal = Some(tonic::Status::unavailable("etcdserver: no leader"));
+    within(client.put(Put::new("k", "v"))).await.expect("written at the other member");
 }
 
 #[tokio::test]
@@ -123,8 +139,7 @@ async fn a_slow_answer_counts_and_a_fast_one_from_another_cluster_does_not() {
 
 #[tokio::test]
 async fn an_expired_login_is_repeated_at_the_member_that_answers() {
-    let guard = || Guard { password: Some("secret"), ..Guard::default() };
-    let members = [(); 2].map(|()| Fake::start(Script { guard: guard(), ..Script::default() }));
+    let members = guarded::<2>();
     let client = connected(&members, Some(Login::password("alice", "secret"))).await;
     members[0].script().table.renewal_delay = FOREVER;
     members[1].script().guard.token += 1;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_client::{
-    Client, ClientError, Get, Hold, Login, Notice, Put, Reason, Watch, etcdserverpb::WatchResponse,
+    Client, ClientError, Get, Hold, Login, Notice, Put, Reason, Watch, Watcher, etcdserverpb::WatchResponse,
     leases::NewLease,
 };
 use tokio::task::JoinSet;
@@ -25,6 +25,12 @@ fn alice(members: &[&Fake], password: &str) -> Client {
 
 fn expire_tokens(member: &Fake) {
     member.script().guard.token += 1;
+}
+
+async fn starts_again(watcher: &mut Watcher, member: &Fake) {
+    while member.script().watch_starts.len() < 2 {
+        let _ = tokio::time::timeout(Duration::from_millis(10), watcher.next()).await;
+    }
 }
 
 #[tokio::test]
@@ -124,12 +130,7 @@ async fn watches_continue_with_a_new_login() {
     let client = alice(&[&member], RIGHT);
     let mut watcher = client.watch(Watch::key("k")).await.expect("it has begun");
     assert!(matches!(within(watcher.next()).await, Ok(Notice::Created { .. })));
-    let continues = async {
-        while member.script().watch_starts.len() < 2 {
-            let _ = tokio::time::timeout(Duration::from_millis(10), watcher.next()).await;
-        }
-    };
-    within(continues).await;
+    within(starts_again(&mut watcher, &member)).await;
     assert_eq!(member.script().guard.logins, 2);
 }
 
@@ -140,12 +141,7 @@ async fn a_watch_keeps_its_connection_when_authentication_is_enabled() {
     member.script().watch_error = Some(Status::unavailable("tenure: authentication was enabled"));
     let mut watcher = alice(&[&member], RIGHT).watch(Watch::key("k")).await.expect("it has begun");
     member.script().guard.password = Some(RIGHT);
-    let continues = async {
-        while member.script().watch_starts.len() < 2 {
-            let _ = tokio::time::timeout(Duration::from_millis(10), watcher.next()).await;
-        }
-    };
-    within(continues).await;
+    within(starts_again(&mut watcher, &member)).await;
     assert_eq!(member.script().connections, 1);
 }
 

@@ -120,7 +120,7 @@ fn server_sends_each_message(repository: &Repository) -> Complaints {
         repository.text(REASON).and_then(|text| text.split_once("const OF_SERVERS")?.1.split_once("];"));
     let Some((table, _)) = table else { return vec![format!("{REASON} has no table OF_SERVERS")] };
     let is_sent = |message: &str| {
-        ["etcdserver", "mvcc"].iter().any(|of| server.contains(&format!("{of}: {message}\"")))
+        ["etcdserver: ", "mvcc: ", "\""].iter().any(|of| server.contains(&format!("{of}{message}\"")))
     };
     let messages = table.split('"').skip(1).step_by(2);
     messages
