@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
-from conftest import Cluster
+from conftest import Cluster, until
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import StreamEnded
@@ -135,3 +135,16 @@ def test_a_debug_log_has_no_token(tmp_path, caplog):
             client.get("k")
             ((_, token),) = client._core.cluster.current._metadata
     assert token.decode() not in caplog.text and "hpack" not in caplog.text
+
+
+def test_a_watch_keeps_its_connection_when_authentication_is_enabled(tmp_path, monkeypatch):
+    with Cluster(tmp_path) as cluster:
+        cluster.cli("user", "add", "root:secret", "--role", "root")
+        with cluster.client(user="root", password="secret") as client:
+            cache, link = client.cache("k"), client._core.cluster.current.calls
+            replaced = []
+            monkeypatch.setattr(link, "replace", lambda: replaced.append(link))
+            cluster.cli("auth", "enable")
+            cluster.cli("--user=root:secret", "put", "k", "v")
+            until(lambda: cache.get("k"))
+            assert not replaced

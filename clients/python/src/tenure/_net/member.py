@@ -85,9 +85,10 @@ class Member:
     def error(self, status: Status, link: Link, metadata: Headers) -> errors.TenureError:
         """Also makes later calls log in or connect again, if that may help."""
         error = of_status(self.endpoint, status, has_login=self._login is not None)
-        if isinstance(error, StaleLogin) and self._metadata is metadata:
-            self._metadata = None
-        if status.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED) and not status.is_unsent:
+        if isinstance(error, StaleLogin):
+            if self._metadata is metadata:
+                self._metadata = None
+        elif status.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED) and not status.is_unsent:
             link.replace()
         return error
 

@@ -38,6 +38,8 @@ def of_status(endpoint: str, status: Status, *, has_login: bool) -> errors.Tenur
         if has_login:
             return StaleLogin(f"{endpoint}: {message}")
         return errors.LoginFailed(f"the cluster requires a login ({message}). Pass `user` and `password`.")
+    if has_login and message == "tenure: authentication was enabled":
+        return StaleLogin(f"{endpoint}: {message}")
     if "authentication is not enabled" in message:
         return AuthNotEnabled(message)
     if status.is_unsent or re.search("too many requests|for learner", message):
