@@ -3,6 +3,7 @@
 use std::{
     env,
     ffi::OsString,
+    fs,
     io::{Read, Write},
     net::TcpStream,
     path::PathBuf,
@@ -79,6 +80,15 @@ impl Server {
             let process = ServerProcess::spawn_as(tenure(&[]), &self.data_dir(), &self.flags);
             self.process.insert(process).must_serve();
         }
+    }
+
+    /// Starts a new cluster at the same address, with these further flags.
+    pub fn replace(&mut self, flags: &[&str]) {
+        self.kill();
+        fs::remove_dir_all(self.data_dir()).expect("the server has created it");
+        self.flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        self.restart();
+        secure(self);
     }
 
     /// Sends SIGKILL if the server runs.

@@ -205,17 +205,15 @@ fn a_cache_is_loaded_again_if_the_new_cluster_has_the_same_id() {
 }
 
 fn replace_the_server_of_a_cache(flags: &[&str]) {
-    let old = Server::start();
-    let (endpoint, proxy) = (old.endpoint.clone(), Proxy::to(&old.endpoint));
+    let mut server = Server::start();
+    let proxy = Proxy::to(&server.endpoint);
     block_on(async {
-        put(&old.client(), "a/old", "one").await;
+        put(&server.client(), "a/old", "one").await;
         let cache = proxy.client().cache("a/").max_stale(LONG).open().await.expect("opened");
         proxy.set_reachable(false);
-        drop(old);
-        let _new =
-            Server::start_with(&[&[format!("--listen-client-urls={endpoint}").as_str()], flags].concat());
+        server.replace(flags);
         for key in ["a/new", "b", "b", "b"] {
-            put(&endpoint.client(), key, "two").await;
+            put(&server.client(), key, "two").await;
         }
         proxy.set_reachable(true);
         eventually("it has the new key", async || text(&cache, "a/new").await).await;
