@@ -90,7 +90,7 @@ pub enum Reason {
     AuthWasEnabled,
 }
 
-/// etcd's messages, without their [prefixes](without_prefixes).
+/// The messages of servers. Those of etcd lack their [prefixes](without_prefixes).
 const OF_SERVERS: &[(&str, Reason)] = &[
     ("key not found", Reason::KeyNotFound),
     ("required revision has been compacted", Reason::Compacted),

@@ -120,7 +120,10 @@ fn server_sends_each_message(repository: &Repository) -> Complaints {
         repository.text(REASON).and_then(|text| text.split_once("const OF_SERVERS")?.1.split_once("];"));
     let Some((table, _)) = table else { return vec![format!("{REASON} has no table OF_SERVERS")] };
     let is_sent = |message: &str| {
-        ["etcdserver: ", "mvcc: ", "\""].iter().any(|of| server.contains(&format!("{of}{message}\"")))
+        // Tenure's own messages keep their prefix in the table.
+        let starts: &[_] =
+            if message.starts_with("tenure: ") { &["\""] } else { &["etcdserver: ", "mvcc: "] };
+        starts.iter().any(|start| server.contains(&format!("{start}{message}\"")))
     };
     let messages = table.split('"').skip(1).step_by(2);
     messages
@@ -133,9 +136,15 @@ fn server_sends_each_message(repository: &Repository) -> Complaints {
 fn the_client_knows_the_messages_as_the_server_sends_them() {
     let client = (REASON, r#"const OF_SERVERS: &[_] = &[("no leader", Reason::NoLeader)];"#);
     let server = (SERVER, r#""etcdserver: no leader""#);
+    let own = (REASON, r#"const OF_SERVERS: &[_] = &[("tenure: it is on", Reason::AuthWasEnabled)];"#);
     judge(
         server_sends_each_message,
-        &[&[client, (SERVER, r#""etcdserver: no leader yet""#)], &[(REASON, ""), server]],
+        &[
+            &[client, (SERVER, r#""etcdserver: no leader yet""#)],
+            &[client, (SERVER, r#""no leader""#)],
+            &[own, (SERVER, r#""tenure: it is on now""#)],
+            &[(REASON, ""), server],
+        ],
         &[client, server],
     );
 }
