@@ -617,7 +617,9 @@ type End struct {
 	// The user who revoked it or the lease above it. Empty if the client had not logged in, or a member ran an older version.
 	RevokedBy string `protobuf:"bytes,9,opt,name=revoked_by,json=revokedBy,proto3" json:"revoked_by,omitempty"`
 	// Its holder revoked it: with `release`, or through etcd's API on the connection that renewed it.
-	Released      bool `protobuf:"varint,10,opt,name=released,proto3" json:"released,omitempty"`
+	Released bool `protobuf:"varint,10,opt,name=released,proto3" json:"released,omitempty"`
+	// Only if `ages` was set: how long ago the end was proposed, without any wall clock. Up to 1 s too high after a revoke through etcd's API.
+	AgoMs         uint64 `protobuf:"varint,11,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +722,13 @@ func (x *End) GetReleased() bool {
 		return x.Released
 	}
 	return false
+}
+
+func (x *End) GetAgoMs() uint64 {
+	if x != nil {
+		return x.AgoMs
+	}
+	return 0
 }
 
 type Connection struct {
@@ -1678,7 +1687,9 @@ type ListRequest struct {
 	// Also return `live_counts` and `totals`. They do not depend on the conditions or the page. Refused with `ended`.
 	Counts bool `protobuf:"varint,13,opt,name=counts,proto3" json:"counts,omitempty"`
 	// Only leases that are `waiting`. Refused with `ended`. Older servers ignore this condition.
-	Waiting       bool `protobuf:"varint,14,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting bool `protobuf:"varint,14,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// Include `ago_ms` in ended leases. Older servers ignore it.
+	Ages          bool `protobuf:"varint,15,opt,name=ages,proto3" json:"ages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1807,6 +1818,13 @@ func (x *ListRequest) GetCounts() bool {
 func (x *ListRequest) GetWaiting() bool {
 	if x != nil {
 		return x.Waiting
+	}
+	return false
+}
+
+func (x *ListRequest) GetAges() bool {
+	if x != nil {
+		return x.Ages
 	}
 	return false
 }
@@ -2774,7 +2792,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x05Claim\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x14\n" +
-	"\x05ahead\x18\x03 \x01(\rR\x05ahead\"\xd9\x03\n" +
+	"\x05ahead\x18\x03 \x01(\rR\x05ahead\"\xf0\x03\n" +
 	"\x03End\x12*\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x14.tenure.v1.End.CauseR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -2790,7 +2808,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\n" +
 	"revoked_by\x18\t \x01(\tR\trevokedBy\x12\x1a\n" +
 	"\breleased\x18\n" +
-	" \x01(\bR\breleased\"k\n" +
+	" \x01(\bR\breleased\x12\x15\n" +
+	"\x06ago_ms\x18\v \x01(\x04R\x05agoMs\"k\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vNOT_RENEWED\x10\x01\x12\x15\n" +
@@ -2865,7 +2884,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\freason_lease\x18\x05 \x01(\x03R\vreasonLease\"Z\n" +
 	"\rBreakResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x16\n" +
-	"\x06broken\x18\x02 \x01(\bR\x06broken\"\xfe\x02\n" +
+	"\x06broken\x18\x02 \x01(\bR\x06broken\"\x92\x03\n" +
 	"\vListRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\fR\bresource\x12\x16\n" +
@@ -2883,7 +2902,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x05state\x18\v \x01(\x0e2\x10.tenure.v1.StateR\x05state\x12#\n" +
 	"\rholder_prefix\x18\f \x01(\tR\fholderPrefix\x12\x16\n" +
 	"\x06counts\x18\r \x01(\bR\x06counts\x12\x18\n" +
-	"\awaiting\x18\x0e \x01(\bR\awaiting\"\xeb\x01\n" +
+	"\awaiting\x18\x0e \x01(\bR\awaiting\x12\x12\n" +
+	"\x04ages\x18\x0f \x01(\bR\x04ages\"\xeb\x01\n" +
 	"\fListResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12(\n" +
 	"\x06leases\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\x06leases\x12\x1b\n" +

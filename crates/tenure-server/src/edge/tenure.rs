@@ -237,11 +237,13 @@ impl leases_server::Leases for Leases {
 
     async fn list(&self, request: Request<pb::ListRequest>) -> Result<Response<pb::ListResponse>, Status> {
         let work = pin!(async {
+            let has_ages = request.get_ref().ages;
             let query = from_proto::list(request.into_inner())?;
             let has_counts = query.counts;
             let answered = self.ctx.handle.lease_table(query, Consistency::Linearizable).await;
             let (header, page) = answered.map_err(errors::failure)?;
-            let describer = Describer::new(&self.ctx, page.clock);
+            let mut describer = Describer::new(&self.ctx, page.clock);
+            describer.has_ages = has_ages;
             let header = Some(self.ctx.header(header));
             // They are no secret: the metrics have them.
             let totals = match has_counts {

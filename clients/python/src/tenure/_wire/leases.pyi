@@ -112,7 +112,7 @@ class Claim(_message.Message):
     def __init__(self, resource: _Optional[bytes] = ..., token: _Optional[int] = ..., ahead: _Optional[int] = ...) -> None: ...
 
 class End(_message.Message):
-    __slots__ = ("cause", "reason", "revision", "at_unix_ms", "renewed_ms_before", "new_leader_ms_before", "connection", "refused", "revoked_by", "released")
+    __slots__ = ("cause", "reason", "revision", "at_unix_ms", "renewed_ms_before", "new_leader_ms_before", "connection", "refused", "revoked_by", "released", "ago_ms")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[End.Cause]
@@ -135,6 +135,7 @@ class End(_message.Message):
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     REVOKED_BY_FIELD_NUMBER: _ClassVar[int]
     RELEASED_FIELD_NUMBER: _ClassVar[int]
+    AGO_MS_FIELD_NUMBER: _ClassVar[int]
     cause: End.Cause
     reason: str
     revision: int
@@ -145,7 +146,8 @@ class End(_message.Message):
     refused: str
     revoked_by: str
     released: bool
-    def __init__(self, cause: _Optional[_Union[End.Cause, str]] = ..., reason: _Optional[str] = ..., revision: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., renewed_ms_before: _Optional[int] = ..., new_leader_ms_before: _Optional[int] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., refused: _Optional[str] = ..., revoked_by: _Optional[str] = ..., released: _Optional[bool] = ...) -> None: ...
+    ago_ms: int
+    def __init__(self, cause: _Optional[_Union[End.Cause, str]] = ..., reason: _Optional[str] = ..., revision: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., renewed_ms_before: _Optional[int] = ..., new_leader_ms_before: _Optional[int] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., refused: _Optional[str] = ..., revoked_by: _Optional[str] = ..., released: _Optional[bool] = ..., ago_ms: _Optional[int] = ...) -> None: ...
 
 class Connection(_message.Message):
     __slots__ = ("address", "closed_ms_before")
@@ -296,7 +298,7 @@ class BreakResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., broken: _Optional[bool] = ...) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("ids", "resource", "holder", "key_prefix", "ended", "keys", "limit", "page", "parent", "with_claims", "state", "holder_prefix", "counts", "waiting")
+    __slots__ = ("ids", "resource", "holder", "key_prefix", "ended", "keys", "limit", "page", "parent", "with_claims", "state", "holder_prefix", "counts", "waiting", "ages")
     IDS_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -311,6 +313,7 @@ class ListRequest(_message.Message):
     HOLDER_PREFIX_FIELD_NUMBER: _ClassVar[int]
     COUNTS_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
+    AGES_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     resource: bytes
     holder: str
@@ -325,7 +328,8 @@ class ListRequest(_message.Message):
     holder_prefix: str
     counts: bool
     waiting: bool
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., resource: _Optional[bytes] = ..., holder: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., ended: _Optional[bool] = ..., keys: _Optional[bool] = ..., limit: _Optional[int] = ..., page: _Optional[bytes] = ..., parent: _Optional[int] = ..., with_claims: _Optional[bool] = ..., state: _Optional[_Union[State, str]] = ..., holder_prefix: _Optional[str] = ..., counts: _Optional[bool] = ..., waiting: _Optional[bool] = ...) -> None: ...
+    ages: bool
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., resource: _Optional[bytes] = ..., holder: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., ended: _Optional[bool] = ..., keys: _Optional[bool] = ..., limit: _Optional[int] = ..., page: _Optional[bytes] = ..., parent: _Optional[int] = ..., with_claims: _Optional[bool] = ..., state: _Optional[_Union[State, str]] = ..., holder_prefix: _Optional[str] = ..., counts: _Optional[bool] = ..., waiting: _Optional[bool] = ..., ages: _Optional[bool] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("header", "leases", "next_page", "live_counts", "totals")

@@ -256,6 +256,7 @@ pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
         holder_prefix,
         counts,
         waiting,
+        ages: _,
     } = request;
     if waiting && ended {
         return Err(invalid("waiting cannot be combined with ended".to_owned()));

@@ -161,13 +161,15 @@ pub(super) struct Describer {
     unix_ms: u64,
     renewers: Arc<Renewers>,
     denied: Arc<DeniedRenewals>,
+    /// Otherwise, the description of an ended lease never changes.
+    pub(super) has_ages: bool,
 }
 
 impl Describer {
     /// `clock` is the lease clock as of now.
     pub(super) fn new(ctx: &Context, clock: Nanos) -> Describer {
         let denied = Arc::clone(&ctx.handle.denied_renewals);
-        Describer { clock, unix_ms: unix_ms(), renewers: Arc::clone(&ctx.renewers), denied }
+        Describer { clock, unix_ms: unix_ms(), renewers: Arc::clone(&ctx.renewers), denied, has_ages: false }
     }
 
     /// Converts as much of a page as fits into one response. The caller adds the header and the totals.
@@ -278,6 +280,7 @@ impl Describer {
                 connection: self.connection(renewed_as(terms), renewed_at.unwrap_or(*granted_at), *ended_at),
                 refused: self.refused(lease),
                 released,
+                ago_ms: if self.has_ages { self.clock.saturating_sub(*ended_at).as_millis() } else { 0 },
             }),
             ..granted(terms)
         }
@@ -339,8 +342,9 @@ fn broken(terms: &LeaseTerms, date: impl Fn(Nanos) -> i64) -> Option<pb::Broken>
 
 /// What a user learns about a lease that they may not see. New fields are secret until they are listed here.
 fn hidden(lease: pb::Lease) -> pb::Lease {
-    let end = |pb::End { cause, revision, at_unix_ms, released, .. }| pb::End {
+    let end = |pb::End { cause, revision, at_unix_ms, released, ago_ms, .. }| pb::End {
         released,
+        ago_ms,
         cause,
         revision,
         at_unix_ms,

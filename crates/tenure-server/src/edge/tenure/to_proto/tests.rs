@@ -13,7 +13,13 @@ fn secs(secs: u64) -> Nanos {
 
 /// At 1000 s of the lease clock, when the wall clock shows 5000 s.
 fn describer() -> Describer {
-    Describer { clock: secs(1000), unix_ms: 5_000_000, renewers: Arc::default(), denied: Arc::default() }
+    Describer {
+        clock: secs(1000),
+        unix_ms: 5_000_000,
+        renewers: Arc::default(),
+        denied: Arc::default(),
+        has_ages: true,
+    }
 }
 
 fn terms() -> LeaseTerms {
@@ -108,6 +114,7 @@ fn an_ended_lease_says_why() {
         cause: pb::end::Cause::NotRenewed.into(),
         revision: 12,
         at_unix_ms: 4_990_123,
+        ago_ms: 10_000,
         renewed_ms_before: 40_000,
         ..pb::End::default()
     };
