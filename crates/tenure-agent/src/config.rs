@@ -33,7 +33,7 @@ mod complete;
 mod error;
 pub mod files;
 pub mod items;
-mod keys;
+pub(crate) mod keys;
 mod overrides;
 mod permissions;
 mod reader;

@@ -15,6 +15,8 @@ mod atomic_file;
 pub mod config;
 pub mod cron;
 mod names;
+#[cfg(feature = "serve")]
+mod os;
 pub mod reports;
 #[cfg(feature = "serve")]
 pub mod serve;

@@ -22,15 +22,18 @@ mod dns;
 mod fields;
 mod http;
 mod instance;
+mod kv;
 mod listen;
 mod local;
 mod metrics;
+mod nodes;
 mod ports;
 mod problem;
 mod routes;
 mod settings;
 mod state_dir;
 mod tokens;
+mod warden;
 mod weight;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -40,6 +43,7 @@ use tokio::{task::JoinSet, time};
 
 use self::{context::Context, listen::Certificate, state_dir::StateDir, tokens::Tokens};
 pub use self::{
+    kv::keys::CONSUL_PREFIX,
     settings::{Listen, Settings, StartError},
     tokens::Role,
 };
@@ -73,6 +77,9 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.pulse).run());
+        tasks.spawn(Arc::clone(&context.nodes).run());
+        tasks.spawn(Arc::clone(&context.kv.watches).end_idle());
+        tasks.spawn(warden::run(Arc::clone(&context)));
         if context.settings.strict_sessions {
             tasks.spawn(start_session_cache(Arc::clone(&context)));
         }

@@ -41,6 +41,7 @@ mod address;
 mod audit;
 mod changes;
 mod check;
+mod check_state;
 mod health;
 mod instance;
 mod late;
@@ -78,6 +79,8 @@ use self::{
 };
 #[cfg(feature = "serve")]
 pub(crate) use self::{
+    check_state::{CheckState, CheckStatus, unpack_checks},
+    instance::NAME_BYTES_MAX,
     outcome::Outcome,
     registration::Outcomes,
     spec::{Action, HttpRequest},
@@ -235,7 +238,7 @@ impl Services {
         let checks: Vec<_> = service.checks.drain(..).map(CheckSpec::from).chain(checks).collect();
         let reported = checks.iter().position(CheckSpec::waits_for_reports);
         let has_two_reports = reported != checks.iter().rposition(CheckSpec::waits_for_reports);
-        let prepared = self.prepare(service, checks, None)?;
+        let prepared = self.prepare(service, checks.into_iter().map(|check| (check, None)))?;
         if has_two_reports {
             return Err(CheckError::TwoReports.into());
         }
@@ -246,18 +249,17 @@ impl Services {
         Ok(Registration { handle, reported, is_stopping, status })
     }
 
-    /// Validates an instance with these checks, which replace those of `service`. `reach` limits where they connect.
-    pub(crate) fn prepare(
+    /// Validates an instance with these checks, which replace those of `service`. A [`Reach`] limits where its check connects.
+    pub(crate) fn prepare<'a>(
         &self,
         service: Service,
-        checks: Vec<CheckSpec>,
-        reach: Option<&Arc<Reach>>,
+        checks: impl Iterator<Item = (CheckSpec, Option<&'a Arc<Reach>>)>,
     ) -> Result<Prepared, ServiceError> {
         let name = InstanceName::new(&service.name, &service.id())?;
         let (supervisor, tls) = (&self.supervisor, &self.tls);
-        let defaults = Defaults { address: &service.address, port: service.port, supervisor, tls, reach };
         let mut probes = Vec::new();
-        for spec in checks {
+        for (spec, reach) in checks {
+            let defaults = Defaults { address: &service.address, port: service.port, supervisor, tls, reach };
             spec.schedule.validate()?;
             probes.push((spec.schedule, Probe::new(spec, &defaults)?));
         }
@@ -274,11 +276,12 @@ impl Services {
             group: self.group.clone(),
             audit: self.audit.clone(),
             name: name.clone(),
-            value: Value { record, is_stand_in: false }.encode().into(),
+            value: Value { checks: start.labels, ..Value::of(record) }.encode().into(),
             ttl,
             grace,
             protection: self.protection,
             checks: Checks::start(probes, &start.outcomes, &reports, start.is_stopping.subscribe()),
+            node_checks: start.node_checks,
             audience,
             lease: None,
             earlier: start.lease,
@@ -294,6 +297,36 @@ impl Services {
             stop,
             task: tokio::spawn(registrar.run(Arc::clone(&self.rounds), stopped)),
         }
+    }
+
+    /// Runs the checks of a node, and registers nothing. `states` gets the labels with their results, followed by those without a check.
+    #[cfg(feature = "serve")]
+    pub(crate) fn monitor(
+        prepared: Prepared,
+        start: Start,
+        states: watch::Sender<Vec<CheckState>>,
+    ) -> Handle {
+        let Prepared { name, probes, .. } = prepared;
+        let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
+        let mut checks = Checks::start(probes, &start.outcomes, &reports, start.is_stopping.subscribe());
+        let labels = start.labels.unwrap_or_default();
+        let publish = move |checks: &Checks| {
+            let verdicts = checks.verdicts.borrow();
+            let fixed = labels[verdicts.len()..].iter().cloned();
+            let new: Vec<_> = check_state::judged(labels.clone(), &verdicts).chain(fixed).collect();
+            states.send_if_modified(|old| std::mem::replace(old, new) != *old);
+        };
+        publish(&checks);
+        let (outcomes, (stop, mut stopped)) = (Outcomes(checks.verdicts.clone()), oneshot::channel());
+        let task = tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    _ = &mut stopped => return None,
+                    () = checks.changed() => publish(&checks),
+                }
+            }
+        });
+        Handle { name, reports, outcomes, stop, task }
     }
 
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.
@@ -315,6 +348,10 @@ impl Services {
 
     /// The instances of a service, or of all, sorted by service and ID.
     pub async fn list(&self, service: Option<&str>) -> Result<Vec<Instance>, ServiceError> {
+        Ok(self.list_with_checks(service).await?.into_iter().map(|one| one.instance).collect())
+    }
+
+    pub(crate) async fn list_with_checks(&self, service: Option<&str>) -> Result<Vec<Change>, ServiceError> {
         service.map(check_name).transpose()?;
         Ok(listing::list(&self.client, service).await?)
     }

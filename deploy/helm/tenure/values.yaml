@@ -97,6 +97,8 @@ agent:
   enabled: false
   # Required. A secret with the tokens admin, read, app and sessions.
   tokenSecret: ""
+  # Whether this secret also has the token kv, for Consul's keys and sessions. Otherwise, callers need the admin token for them.
+  kvToken: false
   # A secret with tls.crt and tls.key, for HTTPS. It needs the usage `server auth`, and the host names at which callers reach the agent.
   tlsSecret: ""
   # Required without tlsSecret. Anyone on the network can then read the tokens.

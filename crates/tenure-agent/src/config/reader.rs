@@ -45,13 +45,16 @@ pub struct Latest {
     pub revision: i64,
     /// When the set itself was last published. 0 if that is unknown, or if it does not exist.
     pub(crate) mod_revision: i64,
+    /// The last revision at which it or a set that it extends was published. With overrides, it is `revision`.
+    #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the agent needs it"))]
+    pub(crate) changed_at: i64,
     /// Since when this may not be the latest version, and why.
     behind: Option<(SystemTime, String)>,
 }
 
 impl Latest {
     fn missing(revision: i64) -> Latest {
-        Latest { items: Arc::default(), revision, mod_revision: 0, behind: None }
+        Latest { items: Arc::default(), revision, mod_revision: 0, changed_at: revision, behind: None }
     }
 
     /// The value of an item, such as `log.level`. A text such as `"8080"` is also a number, because variables are always texts.
@@ -113,6 +116,7 @@ impl ConfigSet {
                     items: Arc::new(items),
                     revision: 0,
                     mod_revision: 0,
+                    changed_at: 0,
                     behind: Some((since, error.to_string())),
                 }
             }
@@ -149,7 +153,13 @@ impl ConfigSet {
 impl From<&Complete> for Latest {
     fn from(complete: &Complete) -> Latest {
         let mod_revision = complete.layers.first().map_or(0, |layer| layer.mod_revision);
-        Latest { items: Arc::new(complete.items()), revision: complete.revision, mod_revision, behind: None }
+        let revision = complete.revision;
+        let changes = complete
+            .layers
+            .iter()
+            .map(|layer| if layer.overrides.is_empty() { layer.mod_revision } else { revision });
+        let changed_at = changes.max().unwrap_or(revision);
+        Latest { items: Arc::new(complete.items()), revision, mod_revision, changed_at, behind: None }
     }
 }
 

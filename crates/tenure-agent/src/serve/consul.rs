@@ -1,28 +1,26 @@
-//! The part of Consul's HTTP API that service discovery and configuration use. docs/guides/integrations.md lists the differences.
+//! The part of Consul's HTTP API for services, nodes, keys and sessions. docs/reference/consul.md lists the differences.
 
 pub(super) mod agent;
 pub(super) mod catalog;
+pub(super) mod checks;
 pub(super) mod kv;
+mod long_output;
+pub(super) mod nodes;
 mod query;
+pub(super) mod session;
+pub(super) mod txn;
 mod view;
 
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 
 use super::problem::Problem;
 
 /// Why a request below `/v1/` has no route.
-pub(super) fn unsupported(method: &Method, path: &str) -> Problem {
+pub(super) fn unsupported(path: &str) -> Problem {
     let has = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
     let text = match () {
-        () if has(&["/v1/kv", "/v1/txn"]) && method != Method::GET => {
-            let text = "writes to Consul's KV store are not supported; use `tenure config set`, or /api/v1/config/APP";
-            return Problem::new(StatusCode::METHOD_NOT_ALLOWED, text);
-        }
-        () if has(&["/v1/session"]) => {
-            "Consul's sessions are not supported; for locks, use `tenure lock` or a client of the cluster"
-        }
         () if has(&["/v1/acl", "/v1/agent/token"]) => {
-            "Consul's ACLs are not supported; the agent has four tokens of its own"
+            "Consul's ACLs are not supported; the agent has tokens of its own"
         }
         () if has(&[
             "/v1/connect",
@@ -37,9 +35,9 @@ pub(super) fn unsupported(method: &Method, path: &str) -> Problem {
         () if has(&["/v1/catalog/register", "/v1/catalog/deregister"]) => {
             "writes to Consul's catalog are not supported; use /v1/agent/service/register and /v1/agent/service/deregister/ID"
         }
-        () if has(&["/v1/agent/check/register", "/v1/agent/check/deregister"]) => {
-            "separate checks are not supported; send them with their service to /v1/agent/service/register"
-        }
+        () if has(&["/v1/event"]) => "Consul's events are not supported; watch a key instead",
+        () if has(&["/v1/query"]) => "Consul's prepared queries are not supported",
+        () if has(&["/v1/snapshot"]) => "Consul's snapshots are not supported; use `tenure snapshot`",
         () => "this part of Consul's API is not supported; /api/v1/openapi.yaml lists the routes",
     };
     Problem::new(StatusCode::NOT_IMPLEMENTED, text)

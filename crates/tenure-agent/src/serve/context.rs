@@ -11,8 +11,10 @@ use tokio::{
 
 use super::{
     copies::{catalog::Catalog, changes::Changes, pulse::Pulse, sets::Sets},
+    kv::Store,
     local::{Local, host_name},
     metrics::Metrics,
+    nodes::Nodes,
     problem::{Problem, Result},
     settings::{Settings, StartError},
     state_dir::StateDir,
@@ -49,6 +51,8 @@ pub(super) struct Context {
     pub(super) services: Services,
     pub(super) catalog: Arc<Catalog>,
     pub(super) local: Arc<Local>,
+    pub(super) nodes: Arc<Nodes>,
+    pub(super) kv: Store,
     pub(super) sets: Sets,
     pub(super) changes: Changes,
     pub(super) sessions: WebSessions,
@@ -83,11 +87,15 @@ impl Context {
         tokens: Tokens,
     ) -> Result<Context, StartError> {
         let services = Services::new(client.clone()).supervise_checks(settings.supervisor.clone());
+        let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);
+        let catalog = Arc::new(Catalog::new(services.clone()));
         Ok(Context {
             tokens,
             hosts: settings.hosts.iter().cloned().chain([host_name()]).collect(),
-            catalog: Arc::new(Catalog::new(services.clone())),
-            local: Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?),
+            nodes: Arc::new(Nodes::new(client.clone(), &local, &catalog, &settings)),
+            catalog,
+            local,
+            kv: Store::new(client.clone()),
             services,
             sets: Sets::new(client.clone()),
             changes: Changes::new(client.clone()),

@@ -2,32 +2,41 @@
 
 mod answer;
 mod question;
+mod resolvers;
+mod targets;
+mod wire;
+mod zone;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream, UdpSocket, tcp::OwnedReadHalf},
     task::JoinSet,
     time::{sleep, timeout},
 };
 
-use self::answer::{Transport, answer};
+use self::{answer::answer, wire::Transport, zone::Zone};
 use super::{
     context::Context,
     ports::{ACCEPT_PAUSE, at_free_port, bind_tcp},
     settings::{Settings, StartError},
 };
+use crate::os;
 
-/// A TCP connection is closed if a query and its answer take longer.
+/// A TCP connection is closed if the next query does not arrive, or an answer is not read, within this time.
 const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Queries are short. Over UDP, the rest of a longer one is cut off.
 const QUERY_BYTES_MAX: usize = 4096;
 
-/// How many queries over UDP can wait for the first copy of a service. Further ones are dropped, and their clients repeat them.
+/// How many queries over UDP can wait for a resolver or for the first copy of a service. Further ones that would wait are dropped, and
+/// their clients repeat them.
 const WAITING_MAX: usize = 1024;
+
+/// The same for one TCP connection. Further queries stay in its socket.
+const PIPELINED_MAX: usize = 64;
 
 /// A port that is free for UDP can be taken for TCP.
 const PORT_ATTEMPTS: usize = 20;
@@ -42,6 +51,7 @@ pub(super) fn bind(settings: &Settings) -> Result<Option<Sockets>, StartError> {
     let both = |address| {
         let udp = std::net::UdpSocket::bind(address)?;
         udp.set_nonblocking(true)?;
+        os::report_destinations(&udp)?;
         let (tcp, address) = bind_tcp(udp.local_addr()?)?;
         Ok(Sockets { address, udp: Arc::new(UdpSocket::from_std(udp)?), tcp })
     };
@@ -54,19 +64,20 @@ pub(super) fn bind(settings: &Settings) -> Result<Option<Sockets>, StartError> {
 
 impl Sockets {
     pub(super) async fn serve(self, agent: Arc<Context>) {
-        tokio::join!(serve_udp(self.udp, &agent), serve_tcp(self.tcp, &agent));
+        let zone = Arc::new(Zone::new(agent));
+        tokio::join!(serve_udp(self.udp, &zone), serve_tcp(self.tcp, &zone));
     }
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, agent: &Arc<Context>) {
+async fn serve_udp(socket: Arc<UdpSocket>, zone: &Arc<Zone>) {
     let (mut buffer, mut waiting) = (vec![0; QUERY_BYTES_MAX], JoinSet::new());
     loop {
         // An error is about an earlier answer.
-        let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
-        let (query, socket, agent) = (buffer[..length].to_vec(), Arc::clone(&socket), Arc::clone(agent));
+        let Ok((length, sender)) = os::receive(&socket, &mut buffer).await else { continue };
+        let (query, socket, zone) = (buffer[..length].to_vec(), Arc::clone(&socket), Arc::clone(zone));
         let mut reply = Box::pin(async move {
-            let answer = answer(&agent, &query, Transport::Udp).await?;
-            socket.send_to(&answer, client).await.ok()
+            let answer = answer(&zone, query, Transport::Udp).await?;
+            os::reply(&socket, &answer, &sender).await.ok()
         });
         if (&mut reply).now_or_never().is_none() {
             while waiting.try_join_next().is_some() {}
@@ -77,32 +88,47 @@ async fn serve_udp(socket: Arc<UdpSocket>, agent: &Arc<Context>) {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, agent: &Arc<Context>) {
+async fn serve_tcp(listener: TcpListener, zone: &Arc<Zone>) {
     let mut connections = JoinSet::new();
     loop {
-        let Ok((mut stream, _)) = listener.accept().await else {
+        let Ok((stream, _)) = listener.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
         while connections.try_join_next().is_some() {}
-        let Ok(permit) = Arc::clone(&agent.connections).try_acquire_owned() else {
-            agent.metrics.refused_connections.inc();
+        let Ok(permit) = Arc::clone(&zone.agent.connections).try_acquire_owned() else {
+            zone.agent.metrics.refused_connections.inc();
             continue;
         };
-        let agent = Arc::clone(agent);
+        let zone = Arc::clone(zone);
         connections.spawn(async move {
-            while let Ok(Some(())) = timeout(EXCHANGE_TIME_MAX, exchange(&mut stream, &agent)).await {}
+            serve_connection(stream, &zone).await;
             drop(permit);
         });
     }
 }
 
-/// Each message follows its length. `None` ends the connection.
-async fn exchange(stream: &mut TcpStream, agent: &Context) -> Option<()> {
-    let length = stream.read_u16().await.ok().map(usize::from).filter(|length| *length <= QUERY_BYTES_MAX)?;
+/// Sends each answer when it is ready, so a slow query does not delay the next ones (RFC 7766, section 6.2.1.1).
+async fn serve_connection(stream: TcpStream, zone: &Zone) -> Option<()> {
+    stream.set_nodelay(true).ok()?;
+    let (reader, mut writer) = stream.into_split();
+    let queries = stream::unfold(reader, |mut reader| async move {
+        let query = timeout(EXCHANGE_TIME_MAX, read_query(&mut reader)).await.ok()??;
+        Some((query, reader))
+    });
+    let mut answers =
+        pin!(queries.map(|query| answer(zone, query, Transport::Tcp)).buffer_unordered(PIPELINED_MAX));
+    loop {
+        let answer = answers.next().await??;
+        let framed = [&u16::try_from(answer.len()).ok()?.to_be_bytes(), &answer[..]].concat();
+        timeout(EXCHANGE_TIME_MAX, writer.write_all(&framed)).await.ok()?.ok()?;
+    }
+}
+
+/// Each message follows its length.
+async fn read_query(reader: &mut OwnedReadHalf) -> Option<Vec<u8>> {
+    let length = reader.read_u16().await.ok().map(usize::from).filter(|length| *length <= QUERY_BYTES_MAX)?;
     let mut query = vec![0; length];
-    stream.read_exact(&mut query).await.ok()?;
-    let answer = answer(agent, &query, Transport::Tcp).await?;
-    let length = u16::try_from(answer.len()).ok()?.to_be_bytes();
-    stream.write_all(&[&length, &answer[..]].concat()).await.ok()
+    reader.read_exact(&mut query).await.ok()?;
+    Some(query)
 }

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::problem::{Problem, Result};
+use crate::services::Level;
 
 pub(super) struct Fields {
     /// What precedes the names in errors, such as `Checks[1].`.
@@ -62,6 +63,46 @@ impl Fields {
             Some(other) => other.to_string(),
         };
         tenure_text::duration(&text, None).map(Some).map_err(|why| self.invalid(name, why))
+    }
+
+    /// The status of a check.
+    pub(super) fn level(&mut self, name: &str) -> Result<Option<Level>> {
+        match self.text(name)?.as_deref() {
+            None => Ok(None),
+            Some("passing") => Ok(Some(Level::Passing)),
+            Some("warning") => Ok(Some(Level::Warning)),
+            Some("critical") => Ok(Some(Level::Critical)),
+            Some(_) => Err(self.invalid(name, "use passing, warning or critical")),
+        }
+    }
+
+    /// The items of a list, or the value by itself, each with its name for errors. HCL makes no difference between the two.
+    pub(super) fn items(&mut self, name: &str) -> Vec<(String, Value)> {
+        match self.take(name) {
+            Some(Value::Array(values)) => values
+                .into_iter()
+                .enumerate()
+                .map(|(index, value)| (format!("{name}[{index}]"), value))
+                .collect(),
+            value => value
+                .into_iter()
+                .filter(|value| !value.is_null())
+                .map(|value| (name.to_owned(), value))
+                .collect(),
+        }
+    }
+
+    /// Services and checks have these fields in common.
+    pub(super) fn refuse_acls_and_namespaces(&mut self) -> Result<()> {
+        if self.is_set("Token") {
+            return Err(self.invalid("Token", "Consul's ACLs are not supported; leave it out"));
+        }
+        for name in ["Namespace", "Partition"] {
+            if self.text(name)?.is_some_and(|value| value != "default") {
+                return Err(self.invalid(name, "only `default` is supported"));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn peek(&self, name: &str) -> Option<&Value> {

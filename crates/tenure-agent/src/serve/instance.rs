@@ -1,12 +1,89 @@
-//! What Consul's API and DNS both derive from an instance: its status, its tags and its weight.
+//! What Consul's API and DNS both derive from an instance: its ID, its checks, its status, its tags and its weight.
 
-use super::local::{DETAILS, Details, Weights};
-use crate::services::{Instance, Level, State};
+use std::{borrow::Cow, ops::Deref};
+
+use super::local::{DETAILS, Details, SERVICE_MAINTENANCE, Weights, default_check_id, split_id};
+use crate::services::{CheckState, CheckStatus, Instance, Level, State, unpack_checks};
 
 /// The weights of an instance that has none of its own.
 pub(super) const WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
 
-/// The result of an instance's own checks.
+/// An instance with its checks, for which the public type has no field.
+pub(super) struct CheckedInstance {
+    pub(super) instance: Instance,
+    pub(super) states: Box<[CheckState]>,
+}
+
+/// A check as callers see it.
+pub(super) struct Check<'a> {
+    pub(super) id: Cow<'a, str>,
+    pub(super) name: Cow<'a, str>,
+    pub(super) kind: &'a str,
+    pub(super) notes: &'a str,
+    pub(super) status: CheckStatus,
+    pub(super) output: &'a str,
+    pub(super) is_of_node: bool,
+}
+
+impl CheckedInstance {
+    /// `checks` is the field of its value.
+    pub(super) fn stored(mut instance: Instance, checks: Option<Vec<CheckState>>) -> CheckedInstance {
+        // The parser leaves room for at least four.
+        instance.record.tags.shrink_to_fit();
+        CheckedInstance { states: unpack_checks(checks, &instance.record).into(), instance }
+    }
+
+    /// The checks of its node, its own, and one for its maintenance. Its own are critical while it is late, because nobody runs them.
+    pub(super) fn checks(&self) -> impl Iterator<Item = Check<'_>> {
+        let complete = |state| {
+            let mut check = Check::of(state);
+            if check.id.is_empty() {
+                check.id = default_check_id(&id(self)).into();
+            }
+            if check.name.is_empty() {
+                check.name = format!("Service '{}' check", self.service).into();
+            }
+            if self.state == State::Late && !check.is_of_node {
+                check.status = CheckStatus::Critical;
+            }
+            check
+        };
+        // Clients recognize maintenance by the ID or the name of its check.
+        let maintenance = self.maintenance.as_deref().map(|notes| Check {
+            id: format!("{SERVICE_MAINTENANCE}{}", id(self)).into(),
+            name: "Service Maintenance Mode".into(),
+            kind: "maintenance",
+            notes,
+            status: CheckStatus::Critical,
+            output: "",
+            is_of_node: false,
+        });
+        self.states.iter().map(complete).chain(maintenance)
+    }
+}
+
+impl Deref for CheckedInstance {
+    type Target = Instance;
+
+    fn deref(&self) -> &Instance {
+        &self.instance
+    }
+}
+
+impl Check<'_> {
+    pub(super) fn of(state: &CheckState) -> Check<'_> {
+        let CheckState { id, name, kind, notes, status, output, is_of_node } = state;
+        let (id, name) = (Cow::Borrowed(&**id), Cow::Borrowed(&**name));
+        Check { id, name, kind, notes, status: *status, output, is_of_node: *is_of_node }
+    }
+}
+
+/// The ID with which it was registered.
+pub(super) fn id(instance: &Instance) -> Cow<'_, str> {
+    details(instance).id.map_or(Cow::Borrowed(split_id(&instance.id).0), Cow::Owned)
+}
+
+/// The result of the checks of an instance and of its node.
 pub(super) fn status(instance: &Instance) -> &'static str {
     match instance.record.outcome().0 {
         _ if instance.state == State::Late => "critical",

@@ -1,5 +1,6 @@
 //! The sockets for HTTP. Each connection has its own task, so a slow client delays nobody else.
 
+mod long_notes;
 mod tls;
 mod write_timeout;
 
@@ -8,7 +9,7 @@ use std::{
     fs, io,
     os::unix::fs::{FileTypeExt, PermissionsExt},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -23,7 +24,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 pub(super) use self::tls::Certificate;
-use self::write_timeout::WriteTimeout;
+use self::{long_notes::LongNotes, write_timeout::WriteTimeout};
 use super::{
     context::Context,
     http::access::ListenerPolicy,
@@ -167,13 +168,17 @@ async fn converse(
     if let Some(tls) = tls {
         stream = Box::new(timeout(HANDSHAKE_TIME_MAX, Box::pin(tls.accept(stream))).await.ok()?.ok()?);
     }
+    let stream = LongNotes::new(stream);
+    let expects_request = Arc::clone(&stream.expects_request);
     let service = service_fn(|request| {
-        let agent = Arc::clone(&agent);
+        let (agent, expects_request) = (Arc::clone(&agent), Arc::clone(&expects_request));
         Box::pin(async move {
-            Ok::<_, Infallible>(match is_admitted {
+            let response = match is_admitted {
                 true => routes::respond(agent, policy, request).await,
                 false => routes::refuse_connection(&agent, &request),
-            })
+            };
+            expects_request.store(true, Ordering::Relaxed);
+            Ok::<_, Infallible>(response)
         })
     });
     let mut options = http1::Builder::new();
@@ -186,7 +191,8 @@ async fn converse(
         .await
         .ok()?
         .io
-        .into_inner();
+        .into_inner()
+        .stream;
     stream.shutdown().await.ok()?;
     timeout(LINGER_MAX, copy(&mut stream, &mut sink())).await.ok()?.ok().map(drop)
 }

@@ -1,38 +1,47 @@
-//! The instances that this agent checks and keeps registered. It saves each one with its lease, and resumes it after a restart.
+//! The instances that this agent checks and keeps registered, and the checks of its node. It saves them, and resumes them after a restart.
+//!
+//! Each change replaces the task of an instance. The new one continues with the lease, and with the results and TTLs of the checks.
 
 mod check;
 mod definition;
+mod edits;
 mod files;
+mod former;
 mod node;
+mod reload;
+mod saved;
+mod source;
 mod table;
 
 use std::{
-    collections::HashMap,
     hash::{BuildHasher, RandomState},
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use serde_json::{Map, Value};
-use sha2::{Digest, Sha256};
 use tenure_client::{Client, LeaseId};
 use tokio::{
     sync::{self, watch},
     task::spawn_blocking,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use self::{
-    check::Origin,
-    definition::Definition,
-    table::{Running, Saved, Table},
+    check::Defined,
+    definition::{Definition, NODE, Progress},
+    former::FormerIds,
+    saved::{NODE_FILE, Saved},
+    source::{Origin, Source},
+    table::{Running, Table, Task},
 };
 pub(super) use self::{
-    definition::{DETAILS, Details, TaggedAddress, Weights},
+    check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE},
+    definition::{DETAILS, Details, TaggedAddress, Weights, default_check_id, intended_id},
+    edits::Changed,
     node::{Node, host_name, split_id},
-    table::Own,
 };
 use super::{
     problem::{Problem, Result},
@@ -40,7 +49,8 @@ use super::{
     state_dir::StateDir,
 };
 use crate::services::{
-    Audience, Handle, Instance, Level, Outcome, Outcomes, Prepared, ServiceError, Services, Stage, Start,
+    Audience, CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, ServiceError,
+    Services, Stage, Start,
 };
 
 /// A registration is accepted after this time even if the cluster has not answered. It is then repeated in the background.
@@ -63,6 +73,16 @@ pub(super) struct Local {
     hasher: RandomState,
     /// Whether the instances are stopping, which is always false. They share this channel to save memory.
     is_stopping: watch::Sender<bool>,
+    node_checks: watch::Sender<Vec<CheckState>>,
+    /// Says when [`Local::status`] may have changed for any check.
+    pub(super) check_changes: watch::Sender<()>,
+    former: Arc<FormerIds>,
+}
+
+/// An instance of this agent, under its names in the cluster.
+pub(super) struct Own {
+    pub(super) service: String,
+    pub(super) id: String,
 }
 
 impl Local {
@@ -83,16 +103,28 @@ impl Local {
             turns: (0..TURN_COUNT).map(|_| sync::Mutex::default()).collect(),
             hasher: RandomState::new(),
             is_stopping: watch::Sender::default(),
+            node_checks: watch::Sender::default(),
+            check_changes: watch::Sender::default(),
+            former: Arc::default(),
         })
     }
 
     /// Resumes the saved instances, and adds those of the files.
     pub(super) async fn start(self: &Arc<Self>) -> Result<(), StartError> {
         let declared = self.read_files()?;
-        let mut leases = Vec::new();
-        for (path, content) in self.dir.read_all("instances").map_err(StartError::System)? {
+        let (mut leases, mut has_node_expired) = (Vec::new(), false);
+        // The node comes first, because its checks count for the instances.
+        let node =
+            self.dir.read(NODE_FILE).map_err(StartError::System)?.map(|content| (NODE_FILE.into(), content));
+        for (path, content) in
+            node.into_iter().chain(self.dir.read_all("instances").map_err(StartError::System)?)
+        {
             match self.resume(&content) {
-                Ok(lease) => leases.extend(lease),
+                Ok((_, true)) if path.as_os_str() == NODE_FILE => has_node_expired = true,
+                // Such an instance is marked as critical before its lease is renewed.
+                Ok((lease, has_expired)) => {
+                    leases.extend(lease.filter(|_| !has_expired && !has_node_expired))
+                }
                 Err(error) => tracing::warn!(%error, file = %path.display(), "cannot resume a registration"),
             }
         }
@@ -102,125 +134,131 @@ impl Local {
         self.declare(declared).await
     }
 
-    fn resume(self: &Arc<Self>, content: &[u8]) -> Result<Option<LeaseId>> {
+    /// Returns the lease, and whether a TTL has ended while the agent was down.
+    fn resume(self: &Arc<Self>, content: &[u8]) -> Result<(Option<LeaseId>, bool)> {
         let saved: Saved = serde_json::from_slice(content).map_err(Problem::invalid)?;
-        let (definition, prepared) = self.prepare(saved.object()?, saved.origin)?;
-        let lease = saved.lease.map(LeaseId);
-        let outcomes = definition.outcomes(&saved.outcomes);
+        let definition = Definition::read(saved.source(), &self.node).inspect_err(|_| {
+            let id = saved.source().object().ok().flatten().as_ref().and_then(intended_id);
+            id.into_iter().for_each(|id| self.former.insert(&self.dir, &self.node.key(&id)));
+        })?;
+        let (key, lease, is_current) = (&*definition.key, saved.lease.map(LeaseId), saved.edits.is_some());
+        let progress = saved.progress(&self.dir, key);
+        let (prepared, start) = self.prepare(&definition, &progress)?;
+        let mut table = self.table();
+        table.insert(&definition, &progress);
+        let entry = table.entries.get_mut(key).expect("it was just added");
+        let outcomes = entry.outcomes();
+        entry.lease = lease;
+        if is_current {
+            (entry.saved_outcomes, entry.has_unsaved_reports) = (Some(outcomes.clone().into()), false);
+        }
+        drop(table);
+        self.run(
+            key,
+            prepared,
+            Start { lease, is_restart: definition.source.origin == Origin::Http, ..start },
+        );
+        Ok((lease, self.table().entries[key].outcomes() != outcomes))
+    }
+
+    fn prepare(&self, definition: &Definition, progress: &Progress) -> Result<(Prepared, Start)> {
+        let (prepared, outcomes) = definition.prepare(progress, &self.node, &self.services)?;
         let start = Start {
-            lease,
-            is_restart: saved.origin == Origin::Http,
+            lease: None,
+            is_restart: false,
             outcomes,
             is_stopping: self.is_stopping.clone(),
+            labels: Some(definition.labels()),
+            node_checks: Some(self.node_checks()),
         };
-        let id = definition.id.clone();
-        self.table().insert(&definition, saved, true);
-        self.run(&id, prepared, start);
-        Ok(lease)
-    }
-
-    pub(super) async fn load_files(self: &Arc<Self>) -> Result<(), StartError> {
-        self.declare(self.read_files()?).await
-    }
-
-    fn read_files(&self) -> Result<Vec<(Definition, Prepared)>, StartError> {
-        let mut found = HashMap::<String, (PathBuf, (Definition, Prepared))>::new();
-        for (path, object) in files::read(&self.files).map_err(StartError::Invalid)? {
-            let invalid = |why: String| StartError::Invalid(format!("{}: {why}", path.display()));
-            let prepared = self.prepare(object, Origin::File).map_err(|problem| invalid(problem.message))?;
-            if let Some((other, (twice, _))) = found.insert(prepared.0.id.clone(), (path.clone(), prepared)) {
-                return Err(invalid(format!(
-                    "the ID {:?} is also declared in {}",
-                    twice.id,
-                    other.display()
-                )));
-            }
-        }
-        Ok(found.into_values().map(|(_, prepared)| prepared).collect())
-    }
-
-    /// Makes these the only instances from files. Those that have not changed are left alone.
-    async fn declare(self: &Arc<Self>, declared: Vec<(Definition, Prepared)>) -> Result<(), StartError> {
-        let mut old: HashMap<_, _> = (self.table().entries.iter())
-            .filter(|(_, entry)| entry.saved.origin == Origin::File)
-            .map(|(id, entry)| (id.clone(), entry.saved.registration.get().to_owned()))
-            .collect();
-        let is_new = |(new, _): &(Definition, _)| old.remove(&new.id).is_none_or(|old| old != new.json.get());
-        let new: Vec<_> = declared.into_iter().filter(is_new).collect();
-        let failed = |problem: Problem| StartError::System(problem.message);
-        try_join_all(old.keys().map(|id| self.deregister(id))).await.map_err(failed)?;
-        let added =
-            join_all(new.into_iter().map(|(definition, prepared)| self.add(definition, prepared))).await;
-        added.into_iter().try_for_each(|added| added.map(drop)).map_err(failed)
-    }
-
-    fn prepare(&self, object: Map<String, Value>, origin: Origin) -> Result<(Definition, Prepared)> {
-        Definition::read(object, origin, &self.node, &self.services)
+        Ok((prepared, start))
     }
 
     /// Registers an instance, or changes it without a gap. Returns it as the list will show it, or `None` if the cluster has not answered.
-    pub(super) async fn register(self: &Arc<Self>, object: Map<String, Value>) -> Result<Option<Instance>> {
-        let (definition, prepared) = self.prepare(object, Origin::Http)?;
-        definition.refusal.clone().map_or(Ok(()), Err)?;
-        let instance = definition.instance.clone();
-        Ok(self.add(definition, prepared).await?.then_some(instance))
+    pub(super) async fn register(
+        self: &Arc<Self>,
+        object: &Map<String, Value>,
+        replaces_checks: bool,
+    ) -> Result<Option<Instance>> {
+        let mut definition = Definition::read(Source::new(Origin::Http, object), &self.node)?;
+        definition.refusal().map_or(Ok(()), Err)?;
+        let _turn = self.turn(&definition.key).await;
+        let mut progress = Progress::new();
+        if let Some((old, earlier)) = self.current(&definition.key) {
+            progress = earlier;
+            // Only the checks in the request get a new TTL.
+            for check in &definition.checks {
+                progress.entry(check.id.clone()).and_modify(|one| one.reported_at = Some(Instant::now()));
+            }
+            if !replaces_checks {
+                definition = definition.keep(old.checks.into_iter().map(Defined::into_added), &self.node)?;
+            }
+        }
+        Ok(self.add(&definition, &progress).await?.then_some(definition.instance))
     }
 
-    /// Returns whether the cluster has the instance.
-    async fn add(self: &Arc<Self>, definition: Definition, prepared: Prepared) -> Result<bool> {
-        let id = &definition.id;
-        let _turn = self.turn(id).await;
-        let old = {
-            let mut table = self.table();
-            table.admit(&definition, self.count_max)?;
-            table.insert(&definition, Saved::new(&definition), false)
-        };
-        let (mut lease, mut earlier) = (None, Default::default());
-        match old.and_then(|old| Some((old.outcomes(), old.service, old.registration?.handle))) {
-            Some((outcomes, service, old)) if service == definition.instance.service => {
-                (lease, earlier) = (old.detach().await, outcomes);
-            }
-            Some((_, service, old)) => self.leave(&service, old).await,
-            None => {}
+    /// Returns whether the cluster has the instance. The caller has the turn.
+    async fn add(self: &Arc<Self>, definition: &Definition, progress: &Progress) -> Result<bool> {
+        let key = &*definition.key;
+        let is_new = !self.table().entries.contains_key(key);
+        let (stage, lease) = self.replace(definition, progress, false).await?;
+        // Files remain valid while permissions change.
+        if let Stage::Retrying { why, reason } = &stage
+            && definition.source.origin == Origin::Http
+            && let Some(problem) = Problem::of_login(*reason, why)
+        {
+            self.remove(key).await?;
+            return Err(problem);
         }
-        let is_new = lease.is_none();
-        let start = Start {
-            lease,
-            is_restart: false,
-            outcomes: definition.outcomes(&earlier),
-            is_stopping: self.is_stopping.clone(),
-        };
-        let mut stage = self.run(id, prepared, start);
-        let _ = timeout(CLUSTER_WAIT_MAX, stage.wait_for(|stage| *stage != Stage::Starting)).await;
-        let stage = stage.borrow().clone();
-        match &stage {
-            Stage::Registered { lease: granted } => lease = Some(*granted),
-            // Files remain valid while permissions change.
-            Stage::Retrying { why, reason } if definition.origin == Origin::Http => {
-                if let Some(problem) = Problem::of_login(*reason, why) {
-                    self.remove(id).await?;
-                    return Err(problem);
-                }
-            }
-            _ => {}
-        }
-        if let Err(problem) = self.save(id, lease).await {
+        if let Err(problem) = self.save(key, lease).await {
             // An instance that is listed, but not saved, would vanish at the next restart.
             if is_new {
-                let _ = self.remove(id).await;
+                let _ = self.remove(key).await;
             }
             return Err(problem);
         }
         Ok(stage.is_registered())
     }
 
-    fn run(self: &Arc<Self>, id: &str, prepared: Prepared, start: Start) -> watch::Receiver<Stage> {
+    /// Runs a definition in the place of the current one, and waits a moment for the cluster. The caller has the turn, and saves it.
+    async fn replace(
+        self: &Arc<Self>,
+        definition: &Definition,
+        progress: &Progress,
+        is_restart: bool,
+    ) -> Result<(Stage, Option<LeaseId>)> {
+        let (prepared, start) = self.prepare(definition, progress)?;
+        let old = {
+            let mut table = self.table();
+            table.admit(definition, self.count_max)?;
+            table.insert(definition, progress)
+        };
+        let mut lease = None;
+        match old.and_then(|old| Some((old.service.clone(), old.into_handle()?))) {
+            Some((service, old)) if *service == definition.instance.service => lease = old.detach().await,
+            Some((service, old)) => self.leave(&service, old).await,
+            None => {}
+        }
+        let mut stage = self.run(&definition.key, prepared, Start { lease, is_restart, ..start });
+        let _ = timeout(CLUSTER_WAIT_MAX, stage.wait_for(|stage| *stage != Stage::Starting)).await;
+        let stage = stage.borrow().clone();
+        if let Stage::Registered { lease: granted } = stage {
+            lease = Some(granted);
+        }
+        Ok((stage, lease))
+    }
+
+    fn run(self: &Arc<Self>, key: &str, prepared: Prepared, start: Start) -> watch::Receiver<Stage> {
         let (sender, stage) = watch::channel(Stage::Starting);
-        let handle = self.services.start(prepared, start, Audience::Agent(sender));
+        let handle = match key {
+            NODE => Services::monitor(prepared, start, self.node_checks.clone()),
+            _ => self.services.start(prepared, start, Audience::Agent(sender)),
+        };
         let outcomes = handle.outcomes.clone();
-        let registration = Running { handle, stage: stage.clone() };
-        self.table().entries.get_mut(id).expect("it was just added").registration = Some(registration);
-        self.follow_stage(id.to_owned(), stage.clone(), outcomes);
+        let running = Running { handle, stage: stage.clone() };
+        self.table().entries.get_mut(key).expect("it was just added").task = Task::Running(running);
+        self.check_changes.send_replace(());
+        self.follow_stage(key.to_owned(), stage.clone(), outcomes);
         stage
     }
 
@@ -230,8 +268,9 @@ impl Local {
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    changed = stage.changed() => if changed.is_err() { return },
-                    true = outcomes.changed() => {}
+                    Ok(()) = stage.changed() => {}
+                    true = outcomes.changed() => local.check_changes.send_replace(()),
+                    else => return,
                 }
                 if let Err(error) = Box::pin(local.react(&id, &stage)).await {
                     tracing::warn!(%error, id, "a registration was not saved");
@@ -244,8 +283,8 @@ impl Local {
         let _turn = self.turn(id).await;
         let is_same = |own: &Running| own.stage.same_channel(stage);
         let origin = (self.table().entries.get(id))
-            .filter(|entry| entry.registration.as_ref().is_some_and(is_same))
-            .map(|entry| entry.saved.origin);
+            .filter(|entry| entry.running().is_some_and(is_same))
+            .map(|entry| entry.source.origin);
         let Some(origin) = origin else { return Ok(()) };
         let stage = stage.borrow().clone();
         match stage {
@@ -283,19 +322,37 @@ impl Local {
 
     /// Returns `None` if this agent has no such instance.
     pub(super) async fn deregister(&self, id: &str) -> Result<Option<Own>> {
-        let _turn = self.turn(id).await;
-        self.remove(id).await
+        let key = self.node.key(id);
+        let _turn = self.turn(&key).await;
+        self.remove(&key).await
     }
 
-    async fn remove(&self, id: &str) -> Result<Option<Own>> {
-        let Some(own) = self.own(id) else { return Ok(None) };
-        let name = file_name(id);
-        self.on_disk(move |dir| dir.remove(&name)).await?;
-        let removed = self.table().remove(id);
-        if let Some(registration) = removed.and_then(|entry| entry.registration) {
-            self.leave(&own.service, registration.handle).await;
+    async fn remove(&self, key: &str) -> Result<Option<Own>> {
+        let Some(own) = self.own_by_key(key) else { return Ok(None) };
+        self.remember(key).await;
+        self.on_disk(key, saved::remove).await?;
+        let removed = self.table().remove(key);
+        self.check_changes.send_replace(());
+        if let Some(handle) = removed.and_then(|entry| entry.into_handle()) {
+            self.leave(&own.service, handle).await;
         }
         Ok(Some(own))
+    }
+
+    /// Notes for good that this agent has refused or removed an ID.
+    pub(super) async fn remember(&self, id: &str) {
+        let former = Arc::clone(&self.former);
+        let insert = move |dir: &StateDir, key: &str| {
+            former.insert(dir, key);
+            Ok(())
+        };
+        // An error means that the runtime is shutting down.
+        let _ = self.on_disk(&self.node.key(id), insert).await;
+    }
+
+    pub(super) async fn remembers(&self, id: &str) -> Result<bool> {
+        let former = Arc::clone(&self.former);
+        self.on_disk(&self.node.key(id), move |dir, key| former.contains(dir, key)).await
     }
 
     /// Removes an instance from the cluster, and ends its maintenance. If the cluster does not answer, this is repeated in the background.
@@ -314,80 +371,115 @@ impl Local {
         let _ = timeout(CLUSTER_WAIT_MAX, leave).await;
     }
 
-    /// Writes the file of an instance if it is out of date. Without a lease, the saved one remains.
-    async fn save(&self, id: &str, lease: Option<LeaseId>) -> Result<()> {
-        let Some(saved) = self.table().entries.get(id).and_then(|entry| entry.to_save(lease)) else {
-            return Ok(());
+    /// Writes the files of an instance that are out of date. Without a lease, the saved one remains.
+    async fn save(&self, key: &str, lease: Option<LeaseId>) -> Result<()> {
+        let (lease, outcomes, reports, saved) = {
+            let table = self.table();
+            let Some(entry) = table.entries.get(key) else { return Ok(()) };
+            let (lease, outcomes) = (lease.or(entry.lease), entry.outcomes());
+            (lease, outcomes.clone(), entry.reports_to_save(&outcomes), entry.to_save(lease, &outcomes))
         };
-        let (name, content) = (file_name(id), serde_json::to_vec(&saved).expect("all keys are texts"));
-        self.on_disk(move |dir| dir.write(&name, &content)).await?;
-        if let Some(entry) = self.table().entries.get_mut(id) {
-            (entry.saved, entry.is_on_disk) = (saved, true);
+        if reports.is_none() && saved.is_none() {
+            return Ok(());
+        }
+        let write = |dir: &StateDir, key: &str| {
+            // Without the times, TTLs only end early after a restart. That is no reason to refuse a report.
+            let written = reports.map(|times| saved::write_reports(dir, key, times));
+            saved.map_or(Ok(()), |saved| saved.write(dir, key)).map(|()| written == Some(Ok(())))
+        };
+        let has_saved_reports = self.on_disk(key, write).await?;
+        if let Some(entry) = self.table().entries.get_mut(key) {
+            (entry.lease, entry.saved_outcomes) = (lease, Some(outcomes.into()));
+            entry.has_unsaved_reports &= !has_saved_reports;
         }
         Ok(())
     }
 
-    async fn on_disk(
+    async fn on_disk<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&StateDir) -> Result<(), String> + Send + 'static,
-    ) -> Result<()> {
-        let dir = Arc::clone(&self.dir);
-        spawn_blocking(move || work(&dir)).await.map_err(Problem::unavailable)?.map_err(Problem::unavailable)
-    }
-
-    /// Passes on a report to a TTL check.
-    pub(super) async fn report(&self, check_id: &str, level: Level, output: &str) -> Result<Own> {
-        let unknown = || {
-            Problem::not_found(format!(
-                "Unknown check ID {check_id:?}; register its service with this agent. The default is `service:ID`"
-            ))
-        };
-        let id = self.table().checks.get(check_id).cloned().ok_or_else(unknown)?;
-        let _turn = self.turn(&id).await;
-        let (own, index, mut outcomes) = {
-            let table = self.table();
-            let entry = table.entries.get(&id).ok_or_else(unknown)?;
-            let index = entry.check_ids.iter().position(|own| own.id == check_id).ok_or_else(unknown)?;
-            if !entry.check_ids[index].has_ttl {
-                return Err(Problem::invalid(format!(
-                    "the check {check_id:?} has no TTL; the agent runs it itself"
-                )));
-            }
-            let handle = &entry.registration.as_ref().ok_or_else(unknown)?.handle;
-            handle.report(index, Outcome::new(level, output));
-            (entry.own(&self.node, &id), index, handle.outcomes.clone())
-        };
-        // The service may not report again for a long time, so a change is saved before the response.
-        let _ = timeout(RETRY_PAUSE, outcomes.reach(index, level)).await;
-        self.save(&id, None).await.map(|()| own)
+        key: &str,
+        work: impl FnOnce(&StateDir, &str) -> Result<T, String> + Send + 'static,
+    ) -> Result<T> {
+        let (dir, key) = (Arc::clone(&self.dir), key.to_owned());
+        spawn_blocking(move || work(&dir, &key))
+            .await
+            .map_err(Problem::unavailable)?
+            .map_err(Problem::unavailable)
     }
 
     pub(super) fn own(&self, id: &str) -> Option<Own> {
-        Some(self.table().entries.get(id)?.own(&self.node, id))
+        self.own_by_key(&self.node.key(id))
     }
 
-    /// Whether this agent recently had an instance with this ID.
-    pub(super) fn has_removed(&self, id: &str) -> bool {
-        self.table().removed.iter().any(|removed| removed == id)
+    fn own_by_key(&self, key: &str) -> Option<Own> {
+        let service = self.table().entries.get(key).filter(|_| key != NODE)?.service.to_string();
+        Some(Own { service, id: self.node.stored_id(key) })
     }
 
-    /// An instance as it was defined, without its health.
-    pub(super) fn instance(&self, id: &str) -> Option<Instance> {
-        let saved = self.table().entries.get(id)?.saved.clone();
-        Some(self.prepare(saved.object().ok()?, saved.origin).ok()?.0.instance)
+    pub(super) fn all_own(&self) -> Vec<Own> {
+        self.keys(None).iter().filter_map(|key| self.own_by_key(key)).collect()
     }
 
-    pub(super) fn instances(&self) -> Vec<Instance> {
-        let ids: Vec<_> = self.table().entries.keys().cloned().collect();
-        ids.iter().filter_map(|id| self.instance(id)).collect()
+    fn keys(&self, service: Option<&str>) -> Vec<String> {
+        let table = self.table();
+        let found = table.instances().filter(|(_, entry)| service.is_none_or(|name| *entry.service == *name));
+        let mut keys: Vec<_> = found.map(|(key, _)| key.to_owned()).collect();
+        keys.sort();
+        keys
+    }
+
+    fn current(&self, key: &str) -> Option<(Definition, Progress)> {
+        let (source, progress) =
+            self.table().entries.get(key).map(|entry| (entry.source.clone(), entry.progress()))?;
+        Some((Definition::read(source, &self.node).ok()?, progress))
+    }
+
+    /// An instance as it was defined, with the current checks of the node and its own. Its record has no health.
+    pub(super) fn instance(&self, id: &str) -> Option<(Instance, Vec<CheckState>)> {
+        let (definition, progress) = self.current(&self.node.key(id))?;
+        let judged = |(label, check): (CheckState, &Defined)| {
+            let outcome = progress.get(&check.id).and_then(|earlier| earlier.outcome.clone());
+            label.with(outcome.unwrap_or_else(|| Outcome::new(Level::Critical, "")))
+        };
+        let mut checks = self.node_checks.borrow().clone();
+        checks.extend(definition.labels().into_iter().zip(&definition.checks).map(judged));
+        Some((definition.instance, checks))
+    }
+
+    /// The instances of a service, or of all.
+    pub(super) fn instances(
+        &self,
+        service: Option<&str>,
+    ) -> impl Iterator<Item = (Instance, Vec<CheckState>)> {
+        self.keys(service).into_iter().filter_map(|key| self.instance(&key))
+    }
+
+    /// The checks of the node, with [`NODE_MAINTENANCE`] if it is in maintenance. Outputs change only together with the status.
+    pub(super) fn node_checks(&self) -> watch::Receiver<Vec<CheckState>> {
+        self.node_checks.subscribe()
+    }
+
+    /// The status of a check of an instance or of the node.
+    pub(super) fn status(&self, check_id: &str) -> Option<CheckStatus> {
+        let table = self.table();
+        let Some(entry) = table.checks.get(check_id).and_then(|key| table.entries.get(key)) else {
+            return self
+                .node_checks
+                .borrow()
+                .iter()
+                .find(|check| *check.id == *check_id)
+                .map(|check| check.status);
+        };
+        let (_, outcome) =
+            entry.checks.iter().zip(entry.outcomes()).find(|(check, _)| *check.id == *check_id)?;
+        Some(outcome.map_or(CheckStatus::Critical, |outcome| outcome.level.into()))
     }
 
     /// The number of all instances, and of those that the cluster does not have now.
     pub(super) fn counts(&self) -> (usize, usize) {
         let table = self.table();
-        let registrations = table.entries.values().filter_map(|entry| entry.registration.as_ref());
-        let missing = registrations.filter(|one| !one.stage.borrow().is_registered());
-        (table.entries.len(), missing.count())
+        let running = table.instances().filter_map(|(_, entry)| entry.running());
+        (table.instances().count(), running.filter(|one| !one.stage.borrow().is_registered()).count())
     }
 
     /// Stops all checks and renewals, and leaves the instances in the list.
@@ -399,8 +491,7 @@ impl Local {
             table.is_closed = true;
             std::mem::take(&mut table.entries)
         };
-        join_all(entries.into_values().filter_map(|entry| entry.registration).map(|one| one.handle.detach()))
-            .await;
+        join_all(entries.into_values().filter_map(|entry| entry.into_handle()).map(Handle::detach)).await;
     }
 
     async fn turn(&self, id: &str) -> sync::MutexGuard<'_, ()> {
@@ -410,9 +501,4 @@ impl Local {
     fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().expect("nothing panics while it is locked")
     }
-}
-
-/// IDs can be longer than names of files, and file systems can ignore case.
-fn file_name(id: &str) -> String {
-    format!("instances/{:.32x}.json", Sha256::digest(id))
 }

@@ -15,7 +15,8 @@ info:
     | SessionToken | only the token of a web session |
     | ServiceLists | read or app. Callers on the agent's machine need none, but then get no metadata or check output. |
     | Find | read or app |
-    | App, Read, Sessions | the token with the same name |
+    | Keys | kv. Read and app show only configuration sets. |
+    | App, Read, Sessions, Kv | the token with the same name |
     | Admin | only the admin token |
 
     Lists under `/api/v1/` are paginated. With `Accept: text/event-stream`, the agent sends the page or configuration set as an event, and
@@ -73,7 +74,7 @@ paths:
       responses: *consulObject
   /v1/agent/checks:
     get:
-      summary: The checks of this agent's instances, by ID
+      summary: The checks of this agent's node and instances, by ID
       x-needs: ServiceLists
       responses: *consulObject
   /v1/agent/service/{id}:
@@ -87,16 +88,17 @@ paths:
       summary: Register or update an instance
       description: >-
         The agent saves the registration in its state directory before it responds. A registration cannot replace an instance that a
-        file declares.
+        file declares. An instance keeps the checks that the request does not mention.
       x-needs: App
+      parameters: [{name: replace-existing-checks, in: query, schema: {type: boolean}, description: Remove the checks that the request does not mention.}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}}
       responses: &consulDone {"200": {description: Done}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/agent/service/deregister/{id}:
     put:
       summary: Deregister this agent's instance with this ID or, if it has none, the only such instance in the cluster
       description: >-
-        An ambiguous ID is refused. `SERVICE/ID@NODE` is never ambiguous. The agent remembers the last 1,000 IDs that it has removed
-        itself, and does not look for them in the cluster.
+        An ambiguous ID is refused. `SERVICE/ID@NODE` is never ambiguous. The agent never looks in the cluster for an ID that it has
+        refused or removed. With `--require-node-names`, an instance of another agent needs `@NODE`.
       x-needs: App
       parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE` or `SERVICE/ID@NODE`"}]
       responses: *consulDone
@@ -106,16 +108,57 @@ paths:
       x-needs: App
       parameters:
         - *id
-        - {name: enable, in: query, required: true, schema: {type: boolean}}
-        - {name: reason, in: query, schema: {type: string, maxLength: 256}}
+        - &enable {name: enable, in: query, required: true, schema: {type: boolean}}
+        - &maintenanceReason {name: reason, in: query, schema: {type: string, maxLength: 256}}
+      responses: *consulDone
+  /v1/agent/maintenance:
+    put:
+      summary: Start or end maintenance for the node, which makes all its instances critical
+      x-needs: App
+      parameters: [*enable, *maintenanceReason]
+      responses: *consulDone
+  /v1/agent/health/service/id/{id}:
+    get:
+      summary: The health of one of this agent's instances, with `AggregatedStatus`, `Service` and `Checks`
+      x-needs: ServiceLists
+      parameters:
+        - *id
+        - &healthFormat {name: format, in: query, schema: {type: string, enum: [json, text]},
+          description: "`text` returns only the status, as does `Accept: text/plain`."}
+      responses: &ownHealth
+        "200": {description: All checks pass, content: &ownHealthContent {application/json: {}, text/plain: {}}}
+        "404": {description: The agent has no such instance, content: *ownHealthContent}
+        "429": {description: The worst check has a warning, content: *ownHealthContent}
+        "503": {description: "A check is critical, or the instance or the node is in maintenance", content: *ownHealthContent}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/agent/health/service/name/{service}:
+    get:
+      summary: The same for each of this agent's instances of a service. The worst one decides the status code.
+      x-needs: ServiceLists
+      parameters: [{name: service, in: path, required: true, schema: {type: string}, example: web}, *healthFormat]
+      responses: *ownHealth
+  /v1/agent/check/register:
+    put:
+      summary: Add a check to the instance `ServiceID` or, without that field, to the node
+      description: >-
+        The check needs a `Name` or an `ID`. It replaces a check with the same ID and keeps its status, unless `Status` is `critical`.
+        The checks of the node count for each of its instances.
+      x-needs: App
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Check"}}}}
+      responses: *consulDone
+  /v1/agent/check/deregister/{check}:
+    put:
+      summary: Remove a check. An unknown ID is no error.
+      x-needs: App
+      parameters: [&check {name: check, in: path, required: true, schema: {type: string}, example: "service:web"}]
       responses: *consulDone
   /v1/agent/check/pass/{check}:
     put:
       summary: Mark a TTL check as passing
       x-needs: App
       parameters: &report
-        - &check {name: check, in: path, required: true, schema: {type: string}, example: "service:web"}
-        - {name: note, in: query, schema: {type: string}}
+        - *check
+        - {name: note, in: query, schema: {type: string}, description: "The output. It can have any length, and is cut to 4 KiB."}
       responses: *consulDone
   /v1/agent/check/warn/{check}:
     put:
@@ -199,23 +242,179 @@ paths:
         - *wait
         - *consistent
       responses: *consulList
-  /v1/kv/{key}:
+
+  /v1/agent/members:
     get:
-      summary: The items of a configuration set, as the keys `config/APP/ITEM`
-      x-needs: Find
+      summary: The agents of the cluster. `Status` is 1 while one runs, and 4 while it has only late instances.
+      x-needs: ServiceLists
+      responses: *consulList
+  /v1/status/peers:
+    get:
+      summary: The addresses of the cluster's voting members
+      x-needs: ServiceLists
+      responses:
+        "200": {description: "A list of `HOST:PORT`", content: {application/json: {schema: {type: array, items: {type: string}}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/catalog/nodes:
+    get:
+      summary: The agents that run, and the nodes of all instances
+      x-needs: ServiceLists
+      parameters: [*index, *wait]
+      responses: *consulList
+  /v1/catalog/node/{node}:
+    get:
+      summary: A node with its instances by their IDs, or `null`
+      x-needs: ServiceLists
+      parameters: &ofNode
+        - &node {name: node, in: path, required: true, schema: {type: string}, example: node-1}
+        - *index
+        - *wait
+      responses: &consulNode
+        "200": {description: "`Node` and `Services`", content: {application/json: {schema: {type: object, nullable: true}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/catalog/node-services/{node}:
+    get:
+      summary: A node with a list of its instances
+      x-needs: ServiceLists
+      parameters: *ofNode
+      responses: *consulNode
+  /v1/health/node/{node}:
+    get:
+      summary: The checks of a node and of its instances
+      x-needs: ServiceLists
+      parameters: *ofNode
+      responses: *consulList
+
+  /v1/kv/{key}:
+    parameters:
+      - {name: key, in: path, required: true, schema: {type: string}, example: app/greeting,
+        description: "At most 2,048 bytes. `config/SET/ITEM` is an item of a configuration set, if that set exists."}
+    get:
+      summary: Read a key, or the keys with a prefix
+      description: Status 404 also has `X-Consul-Index`. While the cluster is unavailable, ordinary keys get status 500.
+      x-needs: Keys
       parameters:
-        - {name: key, in: path, required: true, schema: {type: string}, example: config/shop/workers}
         - {name: recurse, in: query, schema: {type: boolean}, description: Return all keys with this prefix.}
         - {name: keys, in: query, schema: {type: boolean}, description: Return only the names of the keys with this prefix.}
         - {name: separator, in: query, schema: {type: string}, description: "With `keys`, cut each name after the first separator."}
         - {name: raw, in: query, schema: {type: boolean}, description: Return only the value of a single key.}
-        - *index
+        - {name: stale, in: query, schema: {type: boolean}, description: Also answer while the cluster has no leader.}
+        - &revision {name: index, in: query, schema: {type: integer, minimum: 0},
+          description: "An earlier `X-Consul-Index` of any agent, or a `ModifyIndex`. The request blocks until its own data changes."}
         - *wait
         - *consistent
       responses:
         "200": {description: "Objects with `Key` and a base64-encoded `Value`, key names (with `keys`), or a single value (with `raw`)",
           content: {application/json: {}, text/plain: {}}}
         default: {$ref: "#/components/responses/ConsulError"}
+    put:
+      summary: Write a key, or acquire or release it
+      description: Use at most one of `cas`, `acquire` and `release`. An ended session gets status 500, and an item of a set 405.
+      x-needs: Kv
+      parameters:
+        - {name: flags, in: query, schema: {type: integer, minimum: 0}, description: Any 64 bits. Each write replaces them.}
+        - &cas {name: cas, in: query, schema: {type: integer, minimum: 0},
+          description: "Only if the key has this `ModifyIndex`. For a write, 0 means that it must not exist."}
+        - {name: acquire, in: query, schema: {type: string}, description: Only if this session gets or has the lock.}
+        - {name: release, in: query, schema: {type: string}, description: Only if this session has the lock. It gives it up.}
+      requestBody: {description: At most 512 KiB, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+      responses: &consulBoolean
+        "200": {description: Whether it was done, content: {application/json: {schema: {type: boolean}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+    delete:
+      summary: Delete a key, or the keys with a prefix. Configuration sets stay.
+      x-needs: Kv
+      parameters:
+        - *cas
+        - {name: recurse, in: query, schema: {type: boolean}, description: Delete all keys with this prefix.}
+      responses: *consulBoolean
+  /v1/txn:
+    put:
+      summary: Apply operations on keys together, or not at all
+      x-needs: Kv
+      requestBody:
+        required: true
+        description: At most 512 KiB
+        content:
+          application/json:
+            schema:
+              type: array
+              maxItems: 64
+              items:
+                type: object
+                required: [KV]
+                properties:
+                  KV:
+                    type: object
+                    required: [Verb, Key]
+                    properties:
+                      Verb: {type: string, enum: [set, cas, lock, unlock, delete, delete-cas, delete-tree, get, get-or-empty, get-tree,
+                        check-index, check-session, check-not-exists]}
+                      Key: {type: string}
+                      Value: {type: string, format: byte}
+                      Flags: {type: integer, minimum: 0}
+                      Index: {type: integer, minimum: 0}
+                      Session: {type: string}
+      responses:
+        "200": {description: "`Results`, each with a `KV`", content: {application/json: {schema: {type: object}}}}
+        "409": {description: "`Errors`, each with `OpIndex` and `What`", content: {application/json: {schema: {type: object}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/session/create:
+    put:
+      summary: Create a session, which can hold keys
+      description: As in Consul, an invalid TTL or behavior, an unknown node, and an unknown or critical check get status 500.
+      x-needs: Kv
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                Name: {type: string}
+                Node: {type: string, description: The default is the node of this agent.}
+                TTL: {type: string, example: 15s, description: 10 s to 24 h. The session ends if it is not renewed for twice this time.}
+                Behavior: {type: string, enum: [release, delete], default: release, description: What happens to its keys when it ends.}
+                LockDelay: {oneOf: [{type: string}, {type: number}], default: 15s,
+                  description: "How long nobody gets its keys after it has ended, at most 60 s. A number below 1,000 is seconds, and a higher one nanoseconds."}
+                NodeChecks: {type: array, items: {type: string}, default: [serfHealth],
+                  description: "The session ends if one of these checks is critical or removed, or if the node's agent stops."}
+                Checks: {type: array, items: {type: string}, description: The same as `NodeChecks`.}
+                ServiceChecks: {type: array, items: {type: object, properties: {ID: {type: string}}}, description: More such checks.}
+      responses:
+        "200": {description: Its `ID`, content: {application/json: {schema: {type: object}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/session/renew/{session}:
+    put:
+      summary: Renew a session. If it has ended, the status is 404.
+      x-needs: Kv
+      parameters:
+        - &consulSession {name: session, in: path, required: true, schema: {type: string, format: uuid},
+          description: "As in Consul, a text that is no UUID gets status 500."}
+      responses: *consulList
+  /v1/session/destroy/{session}:
+    put:
+      summary: End a session
+      x-needs: Kv
+      parameters: [*consulSession]
+      responses: *consulBoolean
+  /v1/session/info/{session}:
+    get:
+      summary: A list with this session, or an empty one
+      x-needs: Kv
+      parameters: [*consulSession, *revision, *wait]
+      responses: *consulList
+  /v1/session/list:
+    get:
+      summary: All sessions
+      x-needs: Kv
+      parameters: [*revision, *wait]
+      responses: *consulList
+  /v1/session/node/{node}:
+    get:
+      summary: The sessions of a node
+      x-needs: Kv
+      parameters: [*node, *revision, *wait]
+      responses: *consulList
 
   /api/v1/config:
     get:
@@ -662,7 +861,7 @@ components:
       additionalProperties: false
       properties:
         Name: {type: string, minLength: 1, maxLength: 120, example: web}
-        ID: {type: string, description: Must be unique within this agent. The default is `Name`.}
+        ID: {type: string, description: Must be unique within this agent. It can contain slashes. The default is `Name`.}
         Address: {type: string, description: The default is the agent's address., example: 127.0.0.1}
         Port: {type: integer, minimum: 0, maximum: 65535}
         Tags: {type: array, items: {type: string}}
@@ -684,6 +883,8 @@ components:
       additionalProperties: false
       properties:
         CheckID: {type: string, description: "The default is `service:ID`, or `service:ID:N` if there are several checks."}
+        ID: {type: string, description: "The same as `CheckID`. For a separate check, the default is `Name`."}
+        ServiceID: {type: string, description: The instance of a separate check.}
         Name: {type: string}
         Notes: {type: string}
         Status: {$ref: "#/components/schemas/Status"}

@@ -46,6 +46,11 @@ impl Problem {
         Problem::new(StatusCode::TOO_MANY_REQUESTS, message)
     }
 
+    /// Consul has this status for some mistakes of callers, and its clients expect it.
+    pub(super) fn refused(message: impl ToString) -> Problem {
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    }
+
     pub(super) fn unavailable(message: impl ToString) -> Problem {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
@@ -60,6 +65,10 @@ impl Problem {
             _ => return None,
         };
         Some(Problem::forbidden(format!("the cluster refuses the agent's user: {error}; {hint}")))
+    }
+
+    pub(super) fn is_unavailable(&self) -> bool {
+        self.status == StatusCode::SERVICE_UNAVAILABLE
     }
 
     pub(super) fn is_forbidden(&self) -> bool {

@@ -59,15 +59,20 @@ routes! {
 
     GET    "/v1/agent/self"                               ServiceLists  consul::agent::itself;
     GET    "/v1/agent/services"                           ServiceLists  consul::agent::services;
-    GET    "/v1/agent/checks"                             ServiceLists  consul::agent::checks;
-    GET    "/v1/agent/service/{id}"                       ServiceLists  consul::agent::service;
+    GET    "/v1/agent/checks"                             ServiceLists  consul::checks::list;
+    GET    "/v1/agent/service/{*id}"                      ServiceLists  consul::agent::service;
     PUT    "/v1/agent/service/register"                   App           consul::agent::register;
     PUT    "/v1/agent/service/deregister/{*id}"           App           consul::agent::deregister;
-    PUT    "/v1/agent/service/maintenance/{id}"           App           consul::agent::maintenance;
-    PUT    "/v1/agent/check/pass/{*check}"                App           consul::agent::pass;
-    PUT    "/v1/agent/check/warn/{*check}"                App           consul::agent::warn;
-    PUT    "/v1/agent/check/fail/{*check}"                App           consul::agent::fail;
-    PUT    "/v1/agent/check/update/{*check}"              App           consul::agent::update;
+    PUT    "/v1/agent/service/maintenance/{*id}"          App           consul::checks::service_maintenance;
+    PUT    "/v1/agent/maintenance"                        App           consul::checks::node_maintenance;
+    GET    "/v1/agent/health/service/id/{*id}"            ServiceLists  consul::checks::health_by_id;
+    GET    "/v1/agent/health/service/name/{service}"      ServiceLists  consul::checks::health_by_name;
+    PUT    "/v1/agent/check/register"                     App           consul::checks::register;
+    PUT    "/v1/agent/check/deregister/{*check}"          App           consul::checks::deregister;
+    PUT    "/v1/agent/check/pass/{*check}"                App           consul::checks::pass;
+    PUT    "/v1/agent/check/warn/{*check}"                App           consul::checks::warn;
+    PUT    "/v1/agent/check/fail/{*check}"                App           consul::checks::fail;
+    PUT    "/v1/agent/check/update/{*check}"              App           consul::checks::update;
     GET    "/v1/status/leader"                            Nothing       consul::agent::leader;
     GET    "/v1/catalog/services"                         Nothing       consul::catalog::services;
     GET    "/v1/catalog/service/{service}"                ServiceLists  consul::catalog::service;
@@ -75,8 +80,27 @@ routes! {
     GET    "/v1/health/service/{service}"                 ServiceLists  consul::catalog::health;
     GET    "/v1/health/checks/{service}"                  ServiceLists  consul::catalog::checks;
     GET    "/v1/health/state/{state}"                     ServiceLists  consul::catalog::state;
-    GET    "/v1/kv/"                                      Find          consul::kv::read;
-    GET    "/v1/kv/{*key}"                                Find          consul::kv::read;
+
+    GET    "/v1/agent/members"                            ServiceLists  consul::nodes::members;
+    GET    "/v1/status/peers"                             ServiceLists  consul::nodes::peers;
+    GET    "/v1/catalog/nodes"                            ServiceLists  consul::nodes::list;
+    GET    "/v1/catalog/node/{node}"                      ServiceLists  consul::nodes::services;
+    GET    "/v1/catalog/node-services/{node}"             ServiceLists  consul::nodes::service_list;
+    GET    "/v1/health/node/{node}"                       ServiceLists  consul::nodes::checks;
+
+    GET    "/v1/kv/"                                      Keys          consul::kv::read;
+    PUT    "/v1/kv/"                                      Kv            consul::kv::write;
+    DELETE "/v1/kv/"                                      Kv            consul::kv::delete;
+    GET    "/v1/kv/{*key}"                                Keys          consul::kv::read;
+    PUT    "/v1/kv/{*key}"                                Kv            consul::kv::write;
+    DELETE "/v1/kv/{*key}"                                Kv            consul::kv::delete;
+    PUT    "/v1/txn"                                      Kv            consul::txn::run;
+    PUT    "/v1/session/create"                           Kv            consul::session::create;
+    PUT    "/v1/session/renew/{session}"                  Kv            consul::session::renew;
+    PUT    "/v1/session/destroy/{session}"                Kv            consul::session::destroy;
+    GET    "/v1/session/info/{session}"                   Kv            consul::session::info;
+    GET    "/v1/session/list"                             Kv            consul::session::list;
+    GET    "/v1/session/node/{node}"                      Kv            consul::session::of_node;
 
     GET    "/api/v1/config"                               Find          api::config::list;
     GET    "/api/v1/config/{app}"                         Find          api::config::read;
@@ -149,13 +173,19 @@ pub(super) async fn respond(
     let routes: &[&Route] = found.as_ref().map_or(&[], |found| found.value);
     let parts = found.iter().flat_map(|found| found.params.iter()).map(|(_, part)| decode(part)).collect();
     let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
-    let handled = match routes.iter().find(|route| route.method == method) {
+    let route = routes.iter().find(|route| route.method == method);
+    let handled = match route {
         Some(route) => handle(Arc::clone(&agent), policy, route, parts, request).await,
         None => Err(no_route(&request, routes)),
     };
     let mut response = handled.unwrap_or_else(|problem| explain(&problem, is_consul));
     if response.status() == StatusCode::METHOD_NOT_ALLOWED {
-        let methods: Vec<_> = routes.iter().map(|route| route.method.as_str()).collect();
+        // A route refuses its own method only for a key that is read-only.
+        let methods = routes
+            .iter()
+            .map(|route| &route.method)
+            .filter(|method| route.is_none() || *method == Method::GET);
+        let methods: Vec<_> = methods.map(Method::as_str).collect();
         response = response.with(ALLOW, HeaderValue::try_from(methods.join(", ")).expect("they are words"));
     }
     let path = routes.first().map_or("unknown", |route| route.path);
@@ -203,20 +233,14 @@ fn decode(part: &str) -> Result<String> {
 }
 
 fn no_route(request: &Request<Incoming>, others: &[&Route]) -> Problem {
-    let (method, path) = (request.method(), request.uri().path());
-    let unsupported = is_consul(request).then(|| consul::unsupported(method, path));
-    match unsupported {
-        Some(problem) if others.is_empty() || problem.status == StatusCode::METHOD_NOT_ALLOWED => problem,
-        _ if others.is_empty() => {
-            Problem::not_found("there is no such route; /api/v1/openapi.yaml lists them")
-        }
-        _ => {
-            let methods: Vec<_> = others.iter().map(|route| route.method.as_str()).collect();
-            Problem::new(
-                StatusCode::METHOD_NOT_ALLOWED,
-                format!("use {}, not {method}", methods.join(" or ")),
-            )
-        }
+    let methods: Vec<_> = others.iter().map(|route| route.method.as_str()).collect();
+    match others {
+        [] if is_consul(request) => consul::unsupported(request.uri().path()),
+        [] => Problem::not_found("there is no such route; /api/v1/openapi.yaml lists them"),
+        _ => Problem::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            format!("use {}, not {}", methods.join(" or "), request.method()),
+        ),
     }
 }
 

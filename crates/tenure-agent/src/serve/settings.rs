@@ -56,6 +56,10 @@ pub struct Settings {
     pub strict_sessions: bool,
     pub connection_count_max: usize,
     pub instance_count_max: usize,
+    /// A deregistration names an instance of another agent only as `ID@NODE`.
+    pub requires_node_names: bool,
+    /// The servers that resolve host names outside the agent's domains.
+    pub dns_resolvers: Vec<SocketAddr>,
 }
 
 /// An address for HTTP.
@@ -117,6 +121,8 @@ impl Settings {
             strict_sessions: false,
             connection_count_max: 10_000,
             instance_count_max: 20_000,
+            requires_node_names: false,
+            dns_resolvers: Vec::new(),
         }
     }
 

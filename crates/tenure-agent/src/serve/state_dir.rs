@@ -3,9 +3,9 @@
 //! All functions block, and their errors are sentences for the user.
 
 use std::{
-    fs::{self, DirBuilder, File, TryLockError},
-    io,
-    os::unix::fs::DirBuilderExt,
+    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    io::{self, Write},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -18,7 +18,7 @@ pub(super) struct StateDir {
 
 impl StateDir {
     pub(super) fn open(path: &Path) -> Result<StateDir, String> {
-        for folder in ["tokens", "instances"] {
+        for folder in ["tokens", "instances", "reports", "former"] {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path.join(folder));
             created.map_err(|error| failed("create --state-dir", path, &error))?;
         }
@@ -47,6 +47,38 @@ impl StateDir {
     pub(super) fn write(&self, name: &str, content: &[u8]) -> Result<(), String> {
         let path = self.path.join(name);
         atomic_file::replace(&path, content).map_err(|error| failed("write", &path, &error))
+    }
+
+    /// Overwrites a file without waiting for the disk. A power loss can leave older or damaged content.
+    pub(super) fn write_quickly(&self, name: &str, content: &[u8]) -> Result<(), String> {
+        let path = self.path.join(name);
+        // If it were truncated first, a crash could leave it empty, and ext4 would flush it.
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path);
+        let written = file
+            .and_then(|mut file| file.write_all(content).and_then(|()| file.set_len(content.len() as u64)));
+        written.map_err(|error| failed("write", &path, &error))
+    }
+
+    /// Appends to a file durably.
+    pub(super) fn append(&self, name: &str, content: &[u8]) -> Result<(), String> {
+        let path = self.path.join(name);
+        let append = || {
+            let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
+            let is_new = file.metadata()?.len() == 0;
+            file.write_all(content)?;
+            file.sync_data()?;
+            if is_new { sync_parent(&path) } else { Ok(()) }
+        };
+        append().map_err(|error| failed("write", &path, &error))
+    }
+
+    /// `None` if the file does not exist.
+    pub(super) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, String> {
+        let path = self.path.join(name);
+        match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(|error| failed("read", &path, &error)),
+        }
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! The four tokens of an agent, and their files.
+//! The tokens of an agent, and their files.
 
 use std::{
     fmt, fs,
@@ -17,7 +17,7 @@ const TOKEN_BYTES_MIN: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// Shows everything, except backups, web sessions and their keys.
+    /// Shows everything, except backups, web sessions, and Consul's keys and sessions.
     Read,
     /// Registers and finds services, and reads configuration.
     App,
@@ -25,15 +25,17 @@ pub enum Role {
     Sessions,
     /// May do everything.
     Admin,
+    /// Uses Consul's KV store and sessions, and reads configuration there.
+    Kv,
 }
 
 impl Role {
-    const ALL: [Role; 4] = [Role::Read, Role::App, Role::Sessions, Role::Admin];
+    const ALL: [Role; 5] = [Role::Read, Role::App, Role::Sessions, Role::Admin, Role::Kv];
 }
 
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(["read", "app", "sessions", "admin"][*self as usize])
+        f.write_str(["read", "app", "sessions", "admin", "kv"][*self as usize])
     }
 }
 

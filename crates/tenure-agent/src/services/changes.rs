@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tenure_client::CacheUpdate;
 
 use super::{
+    check_state::CheckState,
     instance::{INSTANCES, Instance, InstanceName, MAINTENANCE},
     value::Value,
 };
@@ -20,6 +21,8 @@ pub struct Change {
     /// If it was removed, this is how it was reported the last time.
     pub instance: Instance,
     pub is_removed: bool,
+    /// The field `checks` of its value. Only the agent asks for it.
+    pub(crate) checks: Option<Vec<CheckState>>,
 }
 
 /// What has changed in the cluster.
@@ -37,6 +40,8 @@ pub(super) struct Reported {
     instances: BTreeMap<String, Stored>,
     by_lease: BTreeSet<(i64, String)>,
     reasons: BTreeMap<String, String>,
+    /// Whether a change of a single check counts, even if the [`Instance`] is the same.
+    has_checks: bool,
 }
 
 /// What an instance is built from. It takes a fraction of the memory, because it shares the value with the cache.
@@ -49,14 +54,20 @@ struct Stored {
 }
 
 impl Stored {
-    fn instance(&self, name: &str) -> Instance {
+    fn change(&self, name: &str, has_checks: bool) -> Change {
         let name = InstanceName::of_key(name.as_bytes(), "").expect("only valid names are kept");
-        let record = Value::decode(&self.value, &name.id).record;
-        Instance::new(name, record, self.maintenance.as_deref().map(str::to_owned), self.is_late)
+        let Value { record, checks, .. } = Value::decode(&self.value, &name.id);
+        let instance =
+            Instance::new(name, record, self.maintenance.as_deref().map(str::to_owned), self.is_late);
+        Change { instance, is_removed: false, checks: checks.filter(|_| has_checks) }
     }
 }
 
 impl Reported {
+    pub(super) fn new(has_checks: bool) -> Reported {
+        Reported { has_checks, ..Reported::default() }
+    }
+
     /// Returns the changes, removals last.
     pub(super) fn update(&mut self, updates: Updates, is_late: impl Fn(i64) -> bool) -> Vec<Change> {
         let mut names = self.update_reasons(updates.maintenance);
@@ -112,17 +123,17 @@ impl Reported {
     ) -> Option<Change> {
         let old = self.instances.remove(&name).map(|old| {
             self.by_lease.remove(&(old.lease, name.clone()));
-            old.instance(&name)
+            old.change(&name, self.has_checks)
         });
         let Some(mut stored) = stored else {
-            return old.map(|instance| Change { instance, is_removed: true });
+            return old.map(|old| Change { is_removed: true, ..old });
         };
         stored.is_late = is_late(stored.lease);
         stored.maintenance = self.reasons.get(&name).map(|reason| reason.as_str().into());
-        let new = stored.instance(&name);
+        let new = stored.change(&name, self.has_checks);
         self.by_lease.insert((stored.lease, name.clone()));
         self.instances.insert(name, stored);
-        (old.as_ref() != Some(&new)).then_some(Change { instance: new, is_removed: false })
+        (old.as_ref() != Some(&new)).then_some(new)
     }
 }
 
@@ -151,7 +162,7 @@ mod tests {
             count.set(count.get() + 1);
             late.contains(&lease)
         });
-        let text = |Change { instance, is_removed }: Change| match is_removed {
+        let text = |Change { instance, is_removed, .. }: Change| match is_removed {
             true => format!("{} removed", instance.id),
             false => format!("{} {:?}", instance.id, instance.state),
         };

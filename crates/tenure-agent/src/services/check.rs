@@ -52,7 +52,7 @@ impl Check {
         Check::with(kind, Schedule::DEFAULT)
     }
 
-    fn with(kind: Kind, Schedule { every, timeout, fail, pass, drop_after }: Schedule) -> Check {
+    fn with(kind: Kind, Schedule { every, timeout, fail, pass, drop_after, .. }: Schedule) -> Check {
         Check { kind, every, timeout, fail, pass, drop_after }
     }
 
@@ -97,7 +97,11 @@ impl From<Check> for CheckSpec {
             Kind::Command(command) => Action::Command(command),
             Kind::Report => Action::Report,
         };
-        CheckSpec { action, schedule: Schedule { every, timeout, fail, pass, drop_after }, tls: None }
+        CheckSpec {
+            action,
+            schedule: Schedule { every, timeout, fail, pass, drop_after, ..Schedule::DEFAULT },
+            tls: None,
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{future::pending, sync::LazyLock, time::Duration};
+use std::{future::pending, mem, sync::LazyLock, time::Duration};
 
 use tokio::{
     sync::watch,
@@ -89,8 +89,15 @@ impl Checks {
                 LazyLock::new(|| watch::channel(Vec::new()).1);
             return Checks { verdicts: NONE.clone(), is_stopping, _tasks: None };
         }
-        let first = (0..checks.len())
-            .map(|index| earlier.get(index).cloned().flatten().map_or(UNCHECKED, Verdict::of));
+        let first = checks.iter().enumerate().map(|(index, (schedule, _))| {
+            let has_expired = schedule.report_age >= schedule.timeout;
+            match earlier.get(index).cloned().flatten() {
+                Some(outcome) if has_expired && outcome.level != Level::Critical => {
+                    Verdict::of(no_result(schedule.timeout))
+                }
+                outcome => outcome.map_or(UNCHECKED, Verdict::of),
+            }
+        });
         let (sender, verdicts) = watch::channel(first.collect());
         let mut tasks = JoinSet::new();
         for (index, (schedule, probe)) in checks.into_iter().enumerate() {
@@ -157,12 +164,12 @@ impl Checker {
                 // The box keeps the task small between two checks.
                 Some(probe) => time::timeout(timeout, Box::pin(probe.run())).await,
                 None => {
-                    time::timeout(timeout.min(judge.until_dropped(Instant::now())), next(&mut self.reports))
+                    let left = timeout.saturating_sub(mem::take(&mut self.schedule.report_age));
+                    time::timeout(left.min(judge.until_dropped(Instant::now())), next(&mut self.reports))
                         .await
                 }
             };
-            let outcome = outcome
-                .unwrap_or_else(|_| Outcome::new(Level::Critical, &format!("no result within {timeout:?}")));
+            let outcome = outcome.unwrap_or_else(|_| no_result(timeout));
             let phase = judge.judge(outcome.level, Instant::now());
             self.publish(Verdict { phase, output: outcome.output });
             if self.probe.is_some() {
@@ -178,6 +185,10 @@ impl Checker {
             self.verdicts.send_modify(|verdicts| verdicts[self.index] = verdict);
         }
     }
+}
+
+fn no_result(timeout: Duration) -> Outcome {
+    Outcome::new(Level::Critical, &format!("no result within {timeout:?}"))
 }
 
 async fn next(reports: &mut watch::Receiver<Option<Outcome>>) -> Outcome {

@@ -13,7 +13,7 @@ pub(super) const MAINTENANCE: &str = "/maintenance/";
 const OUTPUT_BYTES_MAX: usize = 4096;
 
 /// The largest length of the name of a service and of the ID of an instance. Both fit into the name of a lease's holder.
-const NAME_BYTES_MAX: usize = 120;
+pub(crate) const NAME_BYTES_MAX: usize = 120;
 
 /// A running copy of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -33,13 +33,13 @@ pub fn key_ranges(service: Option<&str>) -> Result<Vec<KeyRange>, NameError> {
 }
 
 /// The instances of a service, or of all.
-pub(super) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Instance>, ClientError> {
+pub(super) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Change>, ClientError> {
     let Prefixes { instances, maintenance } = Prefixes::of(service);
     let late = late::list(client, &instances).await?;
     // A full etcd 3.4 would refuse a transaction. Maintenance is read first, because a deregistration deletes it last.
     let maintenance = client.get(Get::prefix(maintenance)).await?.kvs;
     let instances = client.get(Get::prefix(instances)).await?.kvs;
-    Ok(combine(&instances, &maintenance, &late))
+    Ok(combine(&instances, &maintenance, &late).collect())
 }
 
 /// A list of instances that is kept up to date; see [`Services::follow`](super::Services::follow).
@@ -55,6 +55,8 @@ pub struct Follower {
     seen: (i64, i64),
     /// `None` until [`Follower::changes`] is called.
     tracker: Option<Tracker>,
+    /// Whether [`Follower::changes`] reports single checks.
+    pub(crate) has_checks: bool,
     _task: JoinSet<()>,
 }
 
@@ -87,6 +89,7 @@ impl Follower {
             late_seen,
             seen: (0, 0),
             tracker: None,
+            has_checks: false,
             _task: task,
         };
         follower.seen = follower.revisions().await;
@@ -100,7 +103,9 @@ impl Follower {
         let instances = read(&self.instances, &self.prefixes.instances).await;
         let maintenance = read(&self.maintenance, &self.prefixes.maintenance).await;
         Answer {
-            value: combine(&instances.value, &maintenance.value, &self.late.borrow()),
+            value: combine(&instances.value, &maintenance.value, &self.late.borrow())
+                .map(|one| one.instance)
+                .collect(),
             revision: instances.revision.min(maintenance.revision),
             age: instances.age.max(maintenance.age),
         }
@@ -138,7 +143,7 @@ impl Follower {
             instances: self.instances.follow(),
             maintenance: self.maintenance.follow(),
             late: self.late.subscribe(),
-            reported: Reported::default(),
+            reported: Reported::new(self.has_checks),
         });
         loop {
             let (instances, maintenance) = (tracker.instances.take(), tracker.maintenance.take());
@@ -181,17 +186,18 @@ async fn read(cache: &Cache, prefix: &str) -> Answer<Vec<KeyValue>> {
     cache.list(prefix).await.expect("without a limit for its age, a copy always answers")
 }
 
-fn combine(instances: &[KeyValue], maintenance: &[KeyValue], late: &Late) -> Vec<Instance> {
+fn combine(instances: &[KeyValue], maintenance: &[KeyValue], late: &Late) -> impl Iterator<Item = Change> {
     let reasons = maintenance.iter().filter_map(|kv| {
         let reason = String::from_utf8_lossy(&kv.value).into_owned();
         Some((InstanceName::of_key(&kv.key, MAINTENANCE)?, reason))
     });
     let mut reasons: BTreeMap<InstanceName, String> = reasons.collect();
-    let instance = |kv: &KeyValue| {
+    let instance = move |kv: &KeyValue| {
         let name = InstanceName::of_key(&kv.key, INSTANCES)?;
-        let record = Value::decode(&kv.value, &name.id).record;
+        let Value { record, checks, .. } = Value::decode(&kv.value, &name.id);
         let maintenance = reasons.remove(&name);
-        Some(Instance::new(name, record, maintenance, late.contains(kv.lease)))
+        let instance = Instance::new(name, record, maintenance, late.contains(kv.lease));
+        Some(Change { instance, is_removed: false, checks })
     };
-    instances.iter().filter_map(instance).collect()
+    instances.iter().filter_map(instance)
 }

@@ -23,7 +23,7 @@ pub enum Level {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Result<String, String>", into = "Result<String, String>")]
 pub(crate) struct Outcome {
-    pub(super) level: Level,
+    pub(crate) level: Level,
     pub(super) output: String,
 }
 

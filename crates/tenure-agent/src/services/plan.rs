@@ -36,8 +36,6 @@ pub(super) struct Memory {
     pub(super) attached: Option<LeaseId>,
     /// The revision of the last write that is known to have succeeded.
     pub(super) written: i64,
-    /// What is listed until the checks have a result.
-    pub(super) assumed: Option<Verdict>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -70,8 +68,6 @@ pub(super) struct Entry {
 
 /// Returns what to do, and notes in `memory` what the key shows.
 pub(super) fn plan(found: &Found, memory: &mut Memory, verdict: Verdict) -> Plan {
-    memory.assumed.take_if(|_| verdict.phase != Phase::Unchecked);
-    let verdict = memory.assumed.clone().unwrap_or(verdict);
     let is_healthy = verdict.phase.is_healthy();
     let rival = (memory.is_foreign(found)).then_some(Rival {
         is_healthy: found.reads_healthy && !found.is_late,

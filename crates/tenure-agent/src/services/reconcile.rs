@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use super::{
     audit::Audit,
+    check_state::{self, CheckState},
     health::{Checks, Verdict},
     instance::{Health, InstanceName, Record},
     late,
@@ -36,6 +37,8 @@ pub(super) struct Registrar {
     pub(super) grace: Duration,
     pub(super) protection: lease::Protection,
     pub(super) checks: Checks,
+    /// See [`Start`].
+    pub(super) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
     pub(super) audience: Audience,
     /// The lease is also kept while the instance is not listed, because a deregistration arrives as its end.
     pub(super) lease: Option<Lease>,
@@ -48,7 +51,7 @@ pub(super) struct Registrar {
 /// What a registration takes over from an earlier one.
 #[derive(Debug, Default)]
 pub(crate) struct Start {
-    /// If this lease still exists, the instance keeps it. It also keeps its health until all checks have a result.
+    /// If this lease still exists, the instance keeps it.
     pub(crate) lease: Option<LeaseId>,
     /// Nobody has asked for the registration again. So if that lease was deregistered, the instance stays so.
     pub(crate) is_restart: bool,
@@ -56,6 +59,10 @@ pub(crate) struct Start {
     pub(crate) outcomes: Vec<Option<Outcome>>,
     /// Whether the service is stopping. Registrations that never stop can share this channel.
     pub(crate) is_stopping: watch::Sender<bool>,
+    /// What the instance's value says about each check, apart from its result. `None` if it lists no checks.
+    pub(crate) labels: Option<Vec<CheckState>>,
+    /// The checks of the node, which count for the instance too.
+    pub(crate) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
 }
 
 impl Rounds for Registrar {
@@ -80,8 +87,10 @@ impl Rounds for Registrar {
                 _ => pending().await,
             }
         };
+        let node = OptionFuture::from(self.node_checks.as_mut().map(watch::Receiver::changed));
         tokio::select! {
             Some(()) = key => {}
+            Some(Ok(())) = node => {}
             () = lost => {}
             () = self.checks.changed() => {}
         }
@@ -114,7 +123,8 @@ impl Registrar {
     async fn repair(&mut self) -> Result<Next, ClientError> {
         let mut response = self.client.get(Get::key(self.name.instance_key())).await?;
         // A missing key has revision 0 and no lease.
-        let key = response.kvs.pop().unwrap_or_default();
+        let mut key = response.kvs.pop().unwrap_or_default();
+        self.fail_before_resuming(&mut key).await;
         let end = self.end_of_lease(&key).await?;
         if let Some(stage) = self.memory.after_read(response.header.unwrap_or_default().revision, end) {
             self.tell(stage);
@@ -123,7 +133,8 @@ impl Registrar {
             return Ok(Next::Never);
         }
         let found = self.examine(&key).await?;
-        let Plan { step, withdraws_on_error } = plan(&found, &mut self.memory, self.checks.verdict());
+        let verdict = self.verdict();
+        let Plan { step, withdraws_on_error } = plan(&found, &mut self.memory, verdict);
         let next = match step {
             Step::Write(entry) => self.write(&key, entry).await,
             Step::StandBy(stage) => Ok(self.stand_by(stage).await),
@@ -133,6 +144,30 @@ impl Registrar {
             self.withdraw(&key).await;
         }
         next
+    }
+
+    /// The worst of the instance's checks and the node's.
+    fn verdict(&mut self) -> Verdict {
+        let own = self.checks.verdict();
+        let Some(node) = &mut self.node_checks else { return own };
+        let worse = |worst: Verdict, next: Verdict| if next.phase > worst.phase { next } else { worst };
+        node.borrow_and_update().iter().filter_map(CheckState::verdict).fold(own, worse)
+    }
+
+    /// A renewal would make a late instance healthy again. So if it has failed in the meantime, its key says that first.
+    async fn fail_before_resuming(&mut self, key: &mut KeyValue) {
+        let Some(lease) = self.earlier.filter(|earlier| earlier.0 == key.lease) else { return };
+        let (verdict, listed) = (self.verdict(), Value::decode(&key.value, &self.name.id));
+        if verdict.phase.is_healthy() || listed.record.health != Health::Healthy {
+            return;
+        }
+        let value = self.encode(verdict.into_outcome(), listed.is_stand_in);
+        // After an error, the rest of the round repeats the write, or withdraws the key.
+        if let Ok(Some(revision)) =
+            self.swap(key, Put::new(key.key.clone(), value.clone()).lease(lease)).await
+        {
+            (key.mod_revision, key.value) = (revision, value.into());
+        }
     }
 
     /// If the lease has ended, forgets it and returns why.
@@ -161,16 +196,11 @@ impl Registrar {
             Ok(lease) => (self.lease, self.memory.attached) = (Some(lease), Some(id)),
             Err(end) => return Ok((end == End::Deregistered && self.is_restart).then_some(end)),
         }
-        if key.lease == id.0 {
-            let record = Value::decode(&key.value, &self.name.id).record;
-            let (level, output) = record.outcome();
-            self.memory.assumed = Some(Verdict::of(Outcome::new(level, output)));
-        }
         Ok(None)
     }
 
     async fn examine(&self, key: &KeyValue) -> Result<Found, ClientError> {
-        let Value { record, is_stand_in } = Value::decode(&key.value, &self.name.id);
+        let Value { record, is_stand_in, .. } = Value::decode(&key.value, &self.name.id);
         let mut found = Found {
             revision: key.mod_revision,
             lease: (key.lease != 0).then_some(LeaseId(key.lease)),
@@ -189,9 +219,7 @@ impl Registrar {
         if let Some(damage) = damage {
             self.tell(Stage::problem(damage));
         }
-        let (health, output) = outcome.encode();
-        let record = Record { health, output, ..Value::decode(&self.value, &self.name.id).record };
-        let value = Value { record, is_stand_in }.encode();
+        let value = self.encode(outcome, is_stand_in);
         let lease = self.lease().await?;
         if key.lease != lease.0 || key.value != value {
             self.memory.attached = Some(lease);
@@ -205,6 +233,15 @@ impl Registrar {
         self.memory.after_write();
         self.tell(Stage::Registered { lease });
         Ok(Next::OnChange(self.memory.written))
+    }
+
+    fn encode(&self, outcome: Outcome, is_stand_in: bool) -> Vec<u8> {
+        let (health, output) = outcome.encode();
+        let Value { record, checks, .. } = Value::decode(&self.value, &self.name.id);
+        let checks = checks.zip(self.node_checks.as_ref());
+        let checks =
+            checks.map(|(own, node)| check_state::pack(own, &self.checks.verdicts.borrow(), &node.borrow()));
+        Value { record: Record { health, output, ..record }, is_stand_in, checks }.encode()
     }
 
     async fn stand_by(&mut self, stage: Stage) -> Next {

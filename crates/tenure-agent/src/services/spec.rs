@@ -59,9 +59,11 @@ pub(crate) struct HttpRequest {
 pub(crate) struct Schedule {
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
-    pub(super) fail: u32,
+    pub(crate) fail: u32,
     pub(super) pass: u32,
     pub(crate) drop_after: Option<Duration>,
+    /// The age of the report that a check continues with. It counts toward the first TTL.
+    pub(crate) report_age: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -185,6 +187,7 @@ impl Schedule {
         fail: 3,
         pass: 1,
         drop_after: None,
+        report_age: Duration::ZERO,
     };
 
     pub(super) fn validate(&self) -> Result<(), CheckError> {

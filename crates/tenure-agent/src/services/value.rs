@@ -2,10 +2,13 @@
 
 use std::{collections::BTreeMap, error::Error};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-use super::instance::{Health, Record, cut};
+use super::{
+    check_state::CheckState,
+    instance::{Health, Record, cut},
+};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Value {
@@ -14,9 +17,16 @@ pub(super) struct Value {
     /// Set if the process that wrote the value gives way to a newer one.
     #[serde(rename = "stand_in", skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_stand_in: bool,
+    /// Only agents write this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) checks: Option<Vec<CheckState>>,
 }
 
 impl Value {
+    pub(super) fn of(record: Record) -> Value {
+        Value { record, is_stand_in: false, checks: None }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("text and numbers are valid JSON")
     }
@@ -25,7 +35,7 @@ impl Value {
     pub(super) fn decode(bytes: &[u8], id: &str) -> Value {
         parse(bytes, id).unwrap_or_else(|error| {
             let output = cut(&format!("invalid value: {error}"));
-            Value { record: Record { health: Health::Critical, output, ..at("") }, is_stand_in: false }
+            Value::of(Record { health: Health::Critical, output, ..at("") })
         })
     }
 }
@@ -33,7 +43,7 @@ impl Value {
 fn parse(bytes: &[u8], id: &str) -> Result<Value, Box<dyn Error>> {
     let text = str::from_utf8(bytes)?.trim_start_matches('\u{feff}').trim();
     if !text.starts_with('{') {
-        return Ok(Value { record: from_text(text.trim_matches('"'), id), is_stand_in: false });
+        return Ok(Value::of(from_text(text.trim_matches('"'), id)));
     }
     let fields: Map<String, Json> = serde_json::from_str(text)?;
     let record = match fields.get("Addr").or(fields.get("addr")) {
@@ -42,7 +52,8 @@ fn parse(bytes: &[u8], id: &str) -> Result<Value, Box<dyn Error>> {
         }
         _ => serde_json::from_str(text)?,
     };
-    Ok(Value { record, is_stand_in: fields.get("stand_in") == Some(&Json::Bool(true)) })
+    let checks = fields.get("checks").and_then(|checks| Vec::deserialize(checks).ok());
+    Ok(Value { record, is_stand_in: fields.get("stand_in") == Some(&Json::Bool(true)), checks })
 }
 
 /// Some programs put the endpoint into the key, and a word such as `up` into the value.
@@ -113,6 +124,21 @@ mod tests {
         }
         let meta = Value::decode(br#"{"Addr":"db","Metadata":{"zone":"b","weight":2}}"#, "a").record.meta;
         assert_eq!((&*meta["zone"], &*meta["weight"]), ("b", "2"));
+    }
+
+    #[test]
+    #[cfg(feature = "serve")]
+    fn the_checks_of_a_critical_value_never_all_pass() {
+        let statuses = |value: &str| {
+            let Value { record, checks, .. } = Value::decode(value.as_bytes(), "a");
+            let checks = crate::services::check_state::unpack_checks(checks, &record);
+            checks.iter().map(|check| check.status.name()).collect::<Vec<_>>()
+        };
+        for checks in ["null", "7", "[]", r#"[{"type":"ttl"}]"#, r#"[{"id":"a"},{"id":"b"}]"#] {
+            let value = format!(r#"{{"address":"a","health":"critical","checks":{checks}}}"#);
+            assert_eq!(statuses(&value), ["critical"], "{checks}");
+        }
+        assert!(statuses(r#"{"address":"a","checks":[]}"#).is_empty());
     }
 
     #[test]

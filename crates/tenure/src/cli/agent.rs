@@ -11,7 +11,7 @@ use crate::duration;
 
 /// Serve services, configuration and web sessions to programs in any language
 ///
-/// The agent runs next to your applications. It speaks Consul's service API, DNS and plain HTTP. It checks the health of the instances that
+/// The agent runs next to your applications. It speaks Consul's API, DNS and plain HTTP. It checks the health of the instances that
 /// register with it, renews their leases, and answers reads from an up-to-date local copy of the data.
 ///
 /// Callers act with the agent's permissions. They need a token if the agent logs in to the cluster or has a client
@@ -20,9 +20,9 @@ use crate::duration;
 /// SIGHUP reloads --services and --tls-cert. When the agent stops, its instances stay in the list until their leases expire. A restart
 /// that takes less than two thirds of --ttl does not affect them.
 ///
-/// A file for --services contains one registration, or Consul's field `service` or `services`. Its extension must match its format. In a
-/// directory, the agent skips hidden files and other extensions, but refuses .hcl files. A check can also be a string, as for `service
-/// register --check`. If a file is invalid at a reload, the agent logs the error and leaves all services unchanged.
+/// A file for --services contains one registration, or Consul's fields `service`, `services`, `check` and `checks`. Its extension must
+/// match its format. In a directory, the agent skips hidden files and other extensions. A check of a service can also be a string, as for
+/// `service register --check`. If a file is invalid at a reload, the agent logs the error and leaves all services unchanged.
 ///
 /// If an instance from a file is removed because its checks fail, it is registered again when they pass. If you deregister it, it is
 /// registered again at the next reload.
@@ -39,6 +39,7 @@ Then:
   curl -X PUT localhost:8500/v1/agent/service/register -d '{\"Name\": \"web\", \"Port\": 8080}'
   curl 'localhost:8500/v1/health/service/web?passing'
   dig @127.0.0.1 -p 8600 web.service.consul SRV
+  curl -X PUT localhost:8500/v1/kv/greeting -d hello
   curl localhost:8500/api/v1/config/shop
   curl localhost:8500/api/v1/openapi.yaml  # all routes")]
 pub struct Agent {
@@ -57,6 +58,12 @@ pub struct Agent {
     /// Address for DNS over UDP and TCP, or `off`
     #[arg(long, env = "TENURE_AGENT_DNS", value_name = "ADDRESS", value_parser = dns, default_value = "127.0.0.1:8600")]
     pub dns: Dns,
+    /// DNS server that resolves the host names of instances: IP or IP:PORT. Can be repeated
+    ///
+    /// DNS answers then contain the addresses of these hosts instead of a CNAME. The agent asks all servers at once, and uses the first
+    /// that knows the name. It still refuses queries for names outside its domains.
+    #[arg(long, env = "TENURE_AGENT_DNS_RESOLVER", value_name = "ADDRESS", value_parser = resolver, value_delimiter = ',')]
+    pub dns_resolver: Vec<SocketAddr>,
     /// How much to log, on standard error
     #[arg(long, env = "TENURE_AGENT_LOG_LEVEL", value_name = "LEVEL", default_value = "info")]
     pub log_level: tracing::Level,
@@ -92,7 +99,7 @@ pub struct Access {
     /// Require tokens from callers on this machine, even if the agent has no credentials for the cluster
     #[arg(long)]
     pub require_tokens: bool,
-    /// File with the token for reading everything except backups and web sessions [default: created in STATE_DIR/tokens]
+    /// File with the token for reading everything except backups, web sessions and Consul's keys [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub read_token_file: Option<PathBuf>,
     /// File with the token for registering and finding services, and reading configuration [default: created in STATE_DIR/tokens]
@@ -101,6 +108,9 @@ pub struct Access {
     /// File with the token for creating, listing, changing and ending web sessions [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub sessions_token_file: Option<PathBuf>,
+    /// File with the token for Consul's KV store and sessions [default: created in STATE_DIR/tokens]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub kv_token_file: Option<PathBuf>,
     /// File with the token that allows all requests [default: created in STATE_DIR/tokens]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub admin_token_file: Option<PathBuf>,
@@ -109,7 +119,7 @@ pub struct Access {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Services")]
 pub struct Services {
-    /// JSON, YAML or TOML file that declares services, or a directory of such files. Can be repeated
+    /// JSON, HCL, YAML or TOML file that declares services and checks, or a directory of such files. Can be repeated
     #[arg(long = "services", value_name = "PATH", value_hint = ValueHint::AnyPath)]
     pub files: Vec<PathBuf>,
     /// Node name, appended to instance IDs to make them unique in the cluster [default: the host name at the first start]
@@ -130,6 +140,9 @@ pub struct Services {
     /// Also allow checks that are registered over HTTP to connect to this network, such as 10.0.0.0/8. Can be repeated
     #[arg(long, value_name = "CIDR", value_parser = network, value_delimiter = ',')]
     pub allow_check_network: Vec<IpNet>,
+    /// Deregister an instance of another agent only if the request names it as ID@NODE
+    #[arg(long)]
+    pub require_node_names: bool,
     #[command(flatten)]
     pub check_tls: CheckTls,
 }
@@ -171,6 +184,12 @@ fn dns(text: &str) -> Result<Dns, String> {
         return Ok(Dns(None));
     }
     Listen::address(text).map(|address| Dns(Some(address)))
+}
+
+fn resolver(text: &str) -> Result<SocketAddr, String> {
+    let text = tenure_text::value(text);
+    let without_port = || text.trim_matches(['[', ']']).parse().map(|ip| SocketAddr::new(ip, 53));
+    text.parse().or_else(|_| without_port()).map_err(|_| "use an IP address, or IP:PORT".to_owned())
 }
 
 fn network(text: &str) -> Result<IpNet, String> {

@@ -266,6 +266,9 @@ pub struct Features {
     /// Create, read and end all web sessions
     #[arg(long)]
     pub sessions: bool,
+    /// Run an agent that serves Consul's KV store, sessions and nodes
+    #[arg(long)]
+    pub consul: bool,
     /// List and read all services, sets or jobs
     #[arg(long, value_name = "KIND", value_enum, value_delimiter = ',')]
     pub list: Vec<Listed>,

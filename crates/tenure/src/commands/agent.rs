@@ -53,10 +53,10 @@ pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
 }
 
 fn settings(
-    cli::Agent { state_dir, listen, dns, access, services, limits, .. }: cli::Agent,
+    cli::Agent { state_dir, listen, dns, dns_resolver, access, services, limits, .. }: cli::Agent,
 ) -> Result<Settings> {
     let mut settings = Settings::new(state_dir);
-    (settings.listen, settings.dns) = (listen, dns.0);
+    (settings.listen, settings.dns, settings.dns_resolvers) = (listen, dns.0, dns_resolver);
 
     settings.tls = access.tls_cert.zip(access.tls_key);
     settings.allows_plain_http = access.allow_plain_http;
@@ -67,6 +67,7 @@ fn settings(
         (Role::Read, access.read_token_file),
         (Role::App, access.app_token_file),
         (Role::Sessions, access.sessions_token_file),
+        (Role::Kv, access.kv_token_file),
         (Role::Admin, access.admin_token_file),
     ];
     settings.token_files = files.into_iter().filter_map(|(role, file)| Some((role, file?))).collect();
@@ -75,6 +76,7 @@ fn settings(
     (settings.node, settings.address, settings.datacenter) =
         (services.node, services.address, services.datacenter);
     (settings.ttl, settings.grace) = (services.ttl, services.grace);
+    settings.requires_node_names = services.require_node_names;
     settings.check_networks = services.allow_check_network;
     settings.check_tls = services.check_tls.settings().map_err(|error| Failure::Usage(error.to_string()))?;
 

@@ -6,10 +6,15 @@ mod config;
 mod console;
 mod dns;
 mod faults;
+mod kv;
+mod kv_locks;
+mod kv_sets;
 mod limits;
 mod locks;
 mod memory;
+mod nodes;
 mod operators;
+mod separate_checks;
 mod services;
 mod sessions;
 

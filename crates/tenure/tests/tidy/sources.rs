@@ -29,12 +29,19 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-agent/src/cron/clock.rs", "when a job is due; the key of the run decides who runs it"),
     ("crates/tenure-agent/src/cron/job.rs", "when to check a job again"),
     ("crates/tenure-agent/src/cron/run.rs", "how long a run took, for people"),
+    ("crates/tenure-agent/src/serve/consul/query.rs", "how long a query may still block"),
     ("crates/tenure-agent/src/serve/copies/catalog.rs", "how old the copy of the service list is"),
     (
         "crates/tenure-agent/src/serve/copies/index.rs",
         "lets the indexes of blocking queries grow across restarts",
     ),
+    ("crates/tenure-agent/src/serve/copies/sets.rs", "which copy was not used for the longest time"),
     ("crates/tenure-agent/src/serve/http/live.rs", "how long a read took"),
+    ("crates/tenure-agent/src/serve/kv/write.rs", "how long a write has been repeated"),
+    ("crates/tenure-agent/src/serve/local.rs", "when the TTL of a check began"),
+    ("crates/tenure-agent/src/serve/local/definition.rs", "the same for a new check"),
+    ("crates/tenure-agent/src/serve/local/edits.rs", "the same after a report"),
+    ("crates/tenure-agent/src/serve/local/saved.rs", "the same across a restart"),
     ("crates/tenure-agent/src/services/health.rs", "how long a check has failed"),
     ("crates/tenure-client/src/channel.rs", "how long an endpoint that failed is left alone"),
     ("crates/tenure-client/src/os.rs", "the time that a holder counts its lease by"),
@@ -83,6 +90,7 @@ const UNSAFE: &[(&str, &str)] = &[
     ("crates/tenure/src/os/linux.rs", "real-time signals and code between fork and exec"),
     ("crates/tenure/src/os/portable.rs", "the group and session of any process"),
     ("crates/tenure-storage/src/os/linux.rs", "returning mapped pages and the memory of the C library"),
+    ("crates/tenure-agent/src/os/linux.rs", "the local address of a datagram has no safe functions"),
     ("crates/tenure/src/memory.rs", "the allocator has a function in C to return memory"),
 ];
 

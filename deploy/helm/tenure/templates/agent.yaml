@@ -32,6 +32,9 @@ spec:
             {{- range list "admin" "read" "app" "sessions" }}
             - --{{ . }}-token-file=/etc/tenure/tokens/{{ . }}
             {{- end }}
+            {{- if $agent.kvToken }}
+            - --kv-token-file=/etc/tenure/tokens/kv
+            {{- end }}
             {{- if $agent.tlsSecret }}
             - --tls-cert=/etc/tenure/https/tls.crt
             - --tls-key=/etc/tenure/https/tls.key

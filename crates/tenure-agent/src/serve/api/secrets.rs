@@ -1,10 +1,11 @@
-//! Hides the keys of web sessions from the read token, in all routes that show keys.
+//! Hides the keys of web sessions and of Consul's KV store and sessions from the read token, in all routes that show keys.
 
 use tenure_client::KeyRange;
 
 use crate::{
     serve::{
         http::{access::Need, call::Call},
+        kv::keys::CONSUL_PREFIX,
         problem::{Problem, Result},
     },
     view,
@@ -18,13 +19,14 @@ pub(super) struct Secrets {
 
 impl Secrets {
     pub(super) fn of(call: &Call) -> Secrets {
-        Secrets { are_hidden: !call.caller.may(Need::Sessions) }
+        Secrets { are_hidden: !call.caller.may(Need::Admin) }
     }
 
     /// If the key is hidden: all hidden keys around it.
     pub(super) fn around(self, key: &[u8]) -> Option<KeyRange> {
         PREFIXES
             .into_iter()
+            .chain([CONSUL_PREFIX])
             .find(|prefix| self.are_hidden && key.starts_with(prefix.as_bytes()))
             .map(KeyRange::prefix)
     }
@@ -33,7 +35,7 @@ impl Secrets {
     pub(super) fn check(self, key: &[u8]) -> Result<()> {
         match self.around(key) {
             Some(_) => Err(Problem::forbidden(
-                "permission denied: the keys of web sessions need the agent's admin token",
+                "permission denied: the keys of web sessions and of Consul's API need the agent's admin token",
             )),
             None => Ok(()),
         }

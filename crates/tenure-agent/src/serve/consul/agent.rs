@@ -2,32 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use hyper::StatusCode;
+use serde_json::{Map, Value, json};
 
-use super::{query::check_parameters, view::View};
+use super::{nodes::member, query::check_parameters, view::View};
 use crate::{
     serve::{
-        fields::Fields,
         http::{
             access::Need,
-            call::{Call, Response, empty, invalid_parameter, json},
+            call::{BODY_BYTES_MAX, Call, Response, empty, encode, json},
         },
-        instance,
-        local::{Own, split_id},
+        instance::{self, CheckedInstance},
+        local::{Own, intended_id, split_id},
         problem::{Problem, Result},
     },
-    services::{Instance, Level, Record, ServiceError},
+    services::{CheckState, CheckStatus, Instance, Record},
 };
 
 /// Every agent keeps all instances in memory.
-const REGISTRATION_BYTES_MAX: usize = 64 * 1024;
+pub(super) const REGISTRATION_BYTES_MAX: usize = 64 * 1024;
 
+/// Some clients require fields that mean nothing here.
 pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
     let (node, datacenter) = (&call.agent.local.node, &call.agent.settings.datacenter);
+    let version = env!("CARGO_PKG_VERSION");
     Ok(json(&json!({
-        "Config": {"Datacenter": datacenter, "NodeName": node.name, "Server": false, "Version": env!("CARGO_PKG_VERSION")},
-        "Member": {"Name": node.name, "Addr": node.address},
+        "Config": {"Datacenter": datacenter, "NodeName": node.name, "NodeID": "", "Revision": "", "Server": false, "Version": version},
+        "DebugConfig": {},
+        "Member": member(&node.name, &node.address, true, version, datacenter),
         "Meta": {},
+        "Stats": {"build": {"version": version}},
     })))
 }
 
@@ -40,51 +44,70 @@ pub(in crate::serve) async fn leader(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
     check_parameters(&call)?;
-    let (instances, view) = (call.agent.local.instances(), view(&call));
-    let services = instances.iter().map(|instance| view.service(instance));
-    Ok(json(&services.map(|service| (service.id, service)).collect::<BTreeMap<_, _>>()))
+    let instances: Vec<_> = call.agent.local.instances(None).map(|(instance, _)| instance).collect();
+    let services = instances.iter().map(|instance| view(&call).service(instance));
+    Ok(json(&services.map(|service| (service.id.clone(), service)).collect::<BTreeMap<_, _>>()))
 }
 
 pub(in crate::serve) async fn service(call: Call) -> Result<Response> {
     check_parameters(&call)?;
-    let instance = call.agent.local.instance(&call.path[0]).ok_or_else(|| unknown_service(&call.path[0]))?;
+    let (instance, _) =
+        call.agent.local.instance(&call.path[0]).ok_or_else(|| unknown_service(&call.path[0]))?;
     Ok(json(&view(&call).service(&instance)))
 }
 
-pub(in crate::serve) async fn checks(call: Call) -> Result<Response> {
-    check_parameters(&call)?;
-    let (own, view) = (call.agent.local.instances(), view(&call));
-    for instance in &own {
-        call.agent.catalog.age(Some(&instance.service)).await?;
-    }
-    let list = call.agent.catalog.list();
-    let checks = own.iter().flat_map(|own| view.checks(list.instance(&own.service, &own.id).unwrap_or(own)));
-    Ok(json(&checks.map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>()))
-}
-
-fn view(call: &Call) -> View<'_> {
+pub(super) fn view(call: &Call) -> View<'_> {
     View { datacenter: &call.agent.settings.datacenter, has_details: call.caller.may(Need::Find) }
 }
 
 pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
-    check_parameters(&call)?;
-    let object = call.object(REGISTRATION_BYTES_MAX).await?;
-    if let Some(Instance { service, id, record, .. }) = call.agent.local.register(object).await? {
-        let is_same = |Instance { record: found, .. }: &Instance| {
-            *found == Record { health: found.health, output: found.output.clone(), ..record.clone() }
-        };
-        call.agent.catalog.wait_until_visible(&service, &id, |found| found.is_some_and(is_same)).await;
+    // Even a registration that is too large is read, for its ID.
+    let object = call.object(BODY_BYTES_MAX).await?;
+    let id = intended_id(&object).unwrap_or_default();
+    match accept(&call, &object).await {
+        Ok(Some(Instance { service, id: stored_id, record, .. })) => {
+            let is_same =
+                |CheckedInstance { instance: Instance { record: found, .. }, states }: &CheckedInstance| {
+                    let has_checks =
+                        |(_, own): (_, Vec<_>)| own.iter().map(brief).eq(states.iter().map(brief));
+                    *found == Record { health: found.health, output: found.output.clone(), ..record.clone() }
+                        && call.agent.local.instance(&id).is_none_or(has_checks)
+                };
+            call.agent
+                .catalog
+                .wait_for_checks(&service, &stored_id, |found| found.is_some_and(is_same))
+                .await;
+        }
+        Ok(None) => {}
+        Err(problem) => {
+            call.agent.local.remember(&id).await;
+            return Err(problem);
+        }
     }
     Ok(empty())
+}
+
+async fn accept(call: &Call, object: &Map<String, Value>) -> Result<Option<Instance>> {
+    check_parameters(call)?;
+    if encode(object).len() > REGISTRATION_BYTES_MAX {
+        let text =
+            format!("the registration is larger than the limit of {} KiB", REGISTRATION_BYTES_MAX / 1024);
+        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+    }
+    call.agent.local.register(object, call.query.switch("replace-existing-checks")?).await
+}
+
+fn brief(check: &CheckState) -> (&str, CheckStatus) {
+    (&check.id, check.status)
 }
 
 pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let (agent, id) = (&call.agent, &call.path[0]);
     let (service, id) = match agent.local.deregister(id).await? {
-        Some(Own { service, id, .. }) => (service, id),
-        // A repeated request must not remove the instance with the same ID on another machine.
-        None if agent.local.has_removed(id) => return Err(unknown_service(id)),
+        Some(Own { service, id }) => (service, id),
+        // The caller means its own instance, and not the one with the same ID on another machine.
+        None if agent.local.remembers(id).await? => return Err(unknown_service(id)),
         None => {
             let (service, id) = find_elsewhere(&call, id).await?;
             agent.services.deregister(&service, &id).await?;
@@ -95,10 +118,11 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     Ok(empty())
 }
 
-/// The only instance that `ID`, `ID@NODE` or `SERVICE/ID@NODE` can mean.
+/// The only instance that `ID`, `ID@NODE`, `SERVICE/ID` or `SERVICE/ID@NODE` can mean. An ID can contain slashes too.
 async fn find_elsewhere(call: &Call, wanted: &str) -> Result<(String, String)> {
     let (service, id) = wanted.split_once('/').map_or((None, wanted), |(service, id)| (Some(service), id));
     // With only some services, the agent could not see that an ID is ambiguous.
+    let has_all = call.agent.catalog.age(None).await.is_ok();
     call.agent.catalog.age(service).await.map_err(|problem| {
         match problem.is_forbidden() && service.is_none() {
             true => Problem::not_found(format!(
@@ -109,11 +133,20 @@ async fn find_elsewhere(call: &Call, wanted: &str) -> Result<(String, String)> {
         }
     })?;
     let list = call.agent.catalog.list();
-    let is_meant = |one: &&Instance| {
-        service.is_none_or(|name| one.service == name) && (one.id == id || split_id(&one.id).0 == id)
+    let matches = |one: &Instance, is_strict: bool| {
+        let node = split_id(&one.id).1;
+        let is_strict = is_strict && node != Some(&call.agent.local.node.name);
+        // The instance of a library has no node, so its service must do.
+        (has_all && is_called(one, wanted, is_strict))
+            || (service == Some(&one.service) && is_called(one, id, is_strict && node.is_some()))
     };
-    let found: Vec<_> = list.instances().filter(is_meant).take(5).collect();
+    let is_strict = call.agent.settings.requires_node_names;
+    let found: Vec<_> = list.instances().filter(|one| matches(one, is_strict)).take(5).collect();
     match found[..] {
+        [] if list.instances().any(|one| matches(one, false)) => Err(Problem::not_found(format!(
+            "{}; use ID@NODE for an instance of another agent, and SERVICE/ID for one without an agent",
+            unknown_service(wanted)
+        ))),
         [] => Err(unknown_service(wanted)),
         [only] => Ok((only.service.clone(), only.id.clone())),
         _ => {
@@ -126,65 +159,14 @@ async fn find_elsewhere(call: &Call, wanted: &str) -> Result<(String, String)> {
     }
 }
 
+fn is_called(instance: &Instance, name: &str, needs_node: bool) -> bool {
+    let (key, node) = split_id(&instance.id);
+    let is_id = |id: &str| id == key || id == instance::id(instance);
+    let has_node = |(id, given): (&str, &str)| node == Some(given) && is_id(id);
+    name.rsplit_once('@').is_some_and(has_node) || (!needs_node && is_id(name))
+}
+
 /// Clients look for Consul's words.
-fn unknown_service(id: &str) -> Problem {
+pub(super) fn unknown_service(id: &str) -> Problem {
     Problem::not_found(format!("Unknown service ID {id:?}"))
-}
-
-pub(in crate::serve) async fn maintenance(call: Call) -> Result<Response> {
-    check_parameters(&call)?;
-    let is_on = call.query.text("enable").and_then(tenure_text::switch);
-    let is_on = is_on.ok_or_else(|| invalid_parameter("enable", "use true or false"))?;
-    let (agent, id) = (&call.agent, &call.path[0]);
-    let Own { service, id, .. } = agent.local.own(id).ok_or_else(|| unknown_service(id))?;
-    let reason = call.query.short("reason")?;
-    let changed = match is_on {
-        true => agent.services.start_maintenance(&service, &id, &reason).await,
-        false => agent.services.end_maintenance(&service, &id).await,
-    };
-    match changed {
-        Err(ServiceError::NotInMaintenance { .. }) => {}
-        changed => changed?,
-    }
-    agent
-        .catalog
-        .wait_until_visible(&service, &id, |found| found.is_none_or(|one| one.maintenance.is_some() == is_on))
-        .await;
-    Ok(empty())
-}
-
-pub(in crate::serve) async fn pass(call: Call) -> Result<Response> {
-    report(&call, "passing", call.query.text("note").unwrap_or_default()).await
-}
-
-pub(in crate::serve) async fn warn(call: Call) -> Result<Response> {
-    report(&call, "warning", call.query.text("note").unwrap_or_default()).await
-}
-
-pub(in crate::serve) async fn fail(call: Call) -> Result<Response> {
-    report(&call, "critical", call.query.text("note").unwrap_or_default()).await
-}
-
-pub(in crate::serve) async fn update(mut call: Call) -> Result<Response> {
-    let mut fields = Fields::new(call.object(REGISTRATION_BYTES_MAX).await?);
-    let (status, output): (String, String) = (fields.required("Status")?, fields.or_default("Output")?);
-    fields.finish()?;
-    report(&call, &status, &output).await
-}
-
-async fn report(call: &Call, status: &str, output: &str) -> Result<Response> {
-    check_parameters(call)?;
-    let level = match status {
-        "passing" => Level::Passing,
-        "warning" => Level::Warning,
-        "critical" => Level::Critical,
-        _ => return Err(Problem::invalid("field Status: use passing, warning or critical")),
-    };
-    let own = call.agent.local.report(&call.path[0], level, output).await?;
-    // With several checks, the others may decide the status.
-    if own.check_count == 1 {
-        let is_reported = |found: Option<&Instance>| found.is_none_or(|one| instance::status(one) == status);
-        call.agent.catalog.wait_until_visible(&own.service, &own.id, is_reported).await;
-    }
-    Ok(empty())
 }

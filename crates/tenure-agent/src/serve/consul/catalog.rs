@@ -18,7 +18,7 @@ use crate::{
             access::Need,
             call::{Call, Response, encode, encoded, json},
         },
-        instance::{has_tag, is_passing},
+        instance::{Check, has_tag, is_passing},
         problem::{Problem, Result},
     },
     services::{Instance, check_name},
@@ -45,7 +45,13 @@ pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn service(call: Call) -> Result<Response> {
     read_service(&call, |list, view| {
-        encode(&tagged(&call, list.of_service(&call.path[0])).map(|one| view.listed(one)).collect::<Vec<_>>())
+        encode(
+            &list
+                .of_service(&call.path[0])
+                .filter(|one| has_tags(&call, one))
+                .map(|one| view.listed(one))
+                .collect::<Vec<_>>(),
+        )
     })
     .await
 }
@@ -66,7 +72,8 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
         if let Some(cached) = slot.and_then(|slot| listing.responses[slot].clone()) {
             return cached;
         }
-        let found = tagged(&call, listing.instances()).filter(|one| !only_passing || is_passing(one));
+        let found =
+            listing.instances().filter(|one| has_tags(&call, one) && (!only_passing || is_passing(one)));
         let response = encode(&found.map(|one| view.entry(one)).collect::<Vec<_>>());
         // The copy has no spare capacity.
         slot.into_iter().for_each(|slot| listing.responses[slot] = Some(Bytes::copy_from_slice(&response)));
@@ -77,7 +84,8 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn checks(call: Call) -> Result<Response> {
     read_service(&call, |list, view| {
-        encode(&list.of_service(&call.path[0]).flat_map(|one| view.checks(one)).collect::<Vec<_>>())
+        let instances = list.service(&call.path[0]).into_iter().flat_map(|listing| listing.instances());
+        encode(&instances.flat_map(|one| view.checks(one)).collect::<Vec<_>>())
     })
     .await
 }
@@ -88,14 +96,22 @@ pub(in crate::serve) async fn state(call: Call) -> Result<Response> {
         return Err(Problem::invalid("the state must be any, passing, warning or critical"));
     }
     read(&call, Scope::Everything, None, |list, view| {
-        let checks = list.instances().flat_map(|one| view.checks(one));
+        // Each instance has a copy of the checks of its node.
+        let mut seen = BTreeSet::new();
+        let nodes = call.agent.nodes.list.borrow();
+        let of_nodes = nodes
+            .iter()
+            .flat_map(|node| node.checks.iter().map(|check| view.node_check(&node.name, Check::of(check))));
+        let checks = of_nodes.chain(list.checked_instances().flat_map(|one| view.all_checks(one)));
+        let checks =
+            checks.filter(|check| !check.is_of_node() || seen.insert((check.node, check.id.clone())));
         encode(&checks.filter(|check| state == "any" || check.status == state).collect::<Vec<_>>())
     })
     .await
 }
 
-fn tagged<'a>(call: &Call, all: impl Iterator<Item = &'a Instance>) -> impl Iterator<Item = &'a Instance> {
-    all.filter(|instance| call.query.all("tag").all(|tag| has_tag(instance, tag)))
+fn has_tags(call: &Call, instance: &Instance) -> bool {
+    call.query.all("tag").all(|tag| has_tag(instance, tag))
 }
 
 async fn read_service(call: &Call, render: impl FnOnce(&mut List, View) -> Bytes) -> Result<Response> {
@@ -127,7 +143,16 @@ async fn read(
     // Callers without a token must not cause large reads.
     if read.is_consistent && call.caller.may(Need::ServiceLists) {
         let index = catalog.list().index(&scope);
-        let mut list = List::of(agent.services.list(service).await?);
+        // The names in the cluster can differ in case from the one in the request.
+        let mut spellings = BTreeSet::from([service.map(str::to_owned)]);
+        if let Some(name) = service {
+            spellings.extend(catalog.list().of_service(name).map(|one| Some(one.service.clone())));
+        }
+        let mut instances = Vec::new();
+        for name in spellings {
+            instances.extend(agent.services.list_with_checks(name.as_deref()).await?);
+        }
+        let mut list = List::of(instances);
         return Ok(with_index(encoded(render(&mut list, view)), index, Duration::ZERO));
     }
     let mut list = catalog.list();

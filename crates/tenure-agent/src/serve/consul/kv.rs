@@ -1,128 +1,134 @@
-//! `/v1/kv/`: configuration sets as Consul's keys. The item `log.level` of the set `shop` is `config/shop/log.level`.
+//! `/v1/kv/`: writes and deletions. `read` has the queries, and `sets` the configuration sets that appear among the keys.
+
+mod read;
+pub(super) mod sets;
 
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use hyper::StatusCode;
+use bytes::Bytes;
+use hyper::{StatusCode, header::CONTENT_LENGTH};
 use serde::Serialize;
 
-use super::query::{Read, with_index};
-use crate::{
-    config::{
-        ConfigError, ConfigSet,
-        items::{Items, get, leaves, plain},
-    },
-    serve::{
-        copies::sets::exists,
-        http::call::{Builder, Call, Response, content, json},
-        problem::{Problem, Result},
-    },
+pub(in crate::serve) use self::read::read;
+use super::query::{check_parameters, retryable, with_index};
+use crate::serve::{
+    http::call::{Call, Response, invalid_parameter, json},
+    kv::{Entry, Operation, Refusal, SessionId, Verb},
+    problem::{Problem, Result},
 };
 
-const PREFIX: &str = "config/";
+/// Consul's limit for a value, and for the body of a transaction.
+pub(super) const BODY_BYTES_MAX: usize = 512 << 10;
 
+/// A transaction sends each key several times, and must fit into a request to the cluster.
+const KEY_BYTES_MAX: usize = 2048;
+
+/// An entry as Consul's JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Pair {
-    key: String,
-    /// `null` if it is empty.
+pub(super) struct Pair<'a> {
+    key: &'a str,
+    /// `null` if it is empty, except for items: Spring would ignore them, and Micronaut would not start.
     value: Option<String>,
     flags: u64,
     lock_index: u64,
-    create_index: u64,
-    modify_index: u64,
+    create_index: i64,
+    modify_index: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<SessionId>,
 }
 
-pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
-    let (read, sets) = (Read::of(&call)?, &call.agent.sets);
+impl<'a> From<&'a Entry> for Pair<'a> {
+    fn from(entry: &'a Entry) -> Pair<'a> {
+        let Entry { flags, lock_index, session, create_index, modify_index, .. } = *entry;
+        let value = (entry.is_item || !entry.value.is_empty()).then(|| BASE64_STANDARD.encode(&entry.value));
+        Pair { key: &entry.key, value, flags, lock_index, create_index, modify_index, session }
+    }
+}
+
+pub(in crate::serve) async fn write(mut call: Call) -> Result<Response> {
+    let verb = verb(&call, &[("cas", Verb::Cas), ("acquire", Verb::Lock), ("release", Verb::Unlock)])?;
+    let operation = operation(&call, verb.unwrap_or(Verb::Set))?;
+    let value = call.bytes(BODY_BYTES_MAX).await.map_err(|problem| too_large(&call, problem))?.into();
+    apply(&call, Operation { value, ..operation }).await.map_err(retryable)
+}
+
+pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
+    let verb = match verb(&call, &[("cas", Verb::DeleteCas), ("recurse", Verb::DeleteTree)])? {
+        Some(Verb::DeleteTree) if !call.query.switch("recurse")? => None,
+        verb => verb,
+    };
+    apply(&call, operation(&call, verb.unwrap_or(Verb::Delete))?).await.map_err(retryable)
+}
+
+/// The verb that a parameter selects.
+fn verb(call: &Call, verbs: &[(&str, Verb)]) -> Result<Option<Verb>> {
+    match verbs.iter().filter(|(name, _)| call.query.has(name)).collect::<Vec<_>>()[..] {
+        [] => Ok(None),
+        [(_, verb)] => Ok(Some(*verb)),
+        [(one, _), (other, _), ..] => Err(Problem::invalid(format!("Conflicting flags: {one} and {other}"))),
+    }
+}
+
+fn operation(call: &Call, verb: Verb) -> Result<Operation> {
+    check_parameters(call)?;
+    let query = &call.query;
+    let number = |name| match query.parsed(name)? {
+        None if query.has(name) => Err(invalid_parameter(name, "needs a number")),
+        number => Ok(number.unwrap_or(0)),
+    };
+    Ok(Operation {
+        verb,
+        key: key(call, verb.is_for_tree())?.to_owned(),
+        value: Bytes::new(),
+        flags: number("flags")?,
+        index: number("cas")?,
+        session: query.text("acquire").or(query.text("release")).unwrap_or_default().to_owned(),
+    })
+}
+
+async fn apply(call: &Call, operation: Operation) -> Result<Response> {
+    let (agent, operations) = (&call.agent, [operation]);
+    sets::protect(agent, &operations).await?;
+    if let [Operation { verb: Verb::Set, .. }] = operations {
+        let [operation] = operations;
+        return agent.kv.set(operation).await.map(|()| json(&true));
+    }
+    match agent.kv.apply(&operations).await?.err().and_then(|mut failures| failures.pop()) {
+        None => Ok(json(&true)),
+        Some((_, Refusal::Unmet(_))) => Ok(json(&false)),
+        Some((_, Refusal::Session(why))) => Err(Problem::refused(why)),
+    }
+}
+
+/// The key or the prefix in the path.
+fn key(call: &Call, is_prefix: bool) -> Result<&str> {
     let key = call.path.first().map_or("", |key| key.trim_start_matches('/'));
-    let is_list = call.query.switch("recurse")? || call.query.switch("keys")?;
-    if is_list && PREFIX.starts_with(key) {
-        return Err(Problem::invalid(
-            "listing all keys is not supported; name a configuration set, as in /v1/kv/config/APP/",
-        ));
+    if key.is_empty() && !is_prefix {
+        return Err(Problem::invalid("Missing key name"));
     }
-    let place = key.strip_prefix(PREFIX).map(|rest| rest.split_once('/').unwrap_or((rest, "")));
-    let set = place.and_then(|(name, _)| ConfigSet::new(&call.agent.client, name).ok());
-    let followed = match &set {
-        Some(set) => Some(sets.follow(set.name()).await?),
-        None => None,
-    };
-    // A missing set has the index of all sets. Spring then stops waiting for it once any has changed.
-    let index = || match followed.as_ref().filter(|followed| exists(&followed.latest.borrow())) {
-        Some(followed) => followed.index.clone(),
-        None => sets.any.subscribe(),
-    };
-    let (mut any, mut own) = (sets.any.subscribe(), index());
-    if read.blocks(*own.borrow_and_update()) {
-        // Spring waits for one of its sets at a time.
-        read.wait(&call.agent, if is_list { &mut any } else { &mut own }).await?;
-    }
-    let index = *index().borrow();
-    let (Some(set), Some(followed), Some((_, item))) = (set, followed, place) else {
-        return Ok(with_index(
-            missing("the only keys are the items of configuration sets, as config/APP/ITEM"),
-            index,
-            Duration::ZERO,
-        ));
-    };
-    let latest = followed.latest.borrow().clone();
-    let (items, age) = match read.is_consistent {
-        false => (latest.items.clone(), latest.age()),
-        true => match set.read().await {
-            Err(ConfigError::NoSet(_)) => Default::default(),
-            complete => (complete?.items().into(), Duration::ZERO),
-        },
-    };
-    let prefix = format!("{PREFIX}{}/", set.name());
-    let response = if is_list {
-        list(&call, &prefix, item, &items, index)?
-    } else {
-        one(&call, key, item, &items, index)?
-    };
-    Ok(with_index(response.unwrap_or_else(|| missing("")), index, age))
+    check_key(key).map(|()| key)
 }
 
-fn one(call: &Call, key: &str, item: &str, items: &Items, index: u64) -> Result<Option<Response>> {
-    let Some(value) = get(items, item).or_else(|| get(items, &item.replace('/', "."))) else {
-        return Ok(None);
-    };
-    Ok(Some(match call.query.switch("raw")? {
-        true => content("text/plain; charset=utf-8", plain(value)),
-        false => json(&[pair(key.to_owned(), &plain(value), index)]),
-    }))
-}
-
-/// The items whose names begin with `start`.
-fn list(call: &Call, prefix: &str, start: &str, items: &Items, index: u64) -> Result<Option<Response>> {
-    let mut found: Vec<_> = leaves(items).into_iter().map(|(path, value)| (path.join("."), value)).collect();
-    found.retain(|(item, _)| item.starts_with(start));
-    found.sort_by(|(one, _), (other, _)| one.cmp(other));
-    if found.is_empty() {
-        return Ok(None);
+pub(super) fn check_key(key: &str) -> Result<()> {
+    if key.len() > KEY_BYTES_MAX {
+        return Err(Problem::invalid(format!("a key must not be longer than {KEY_BYTES_MAX} bytes")));
     }
-    if !call.query.switch("keys")? {
-        let pairs = found.iter().map(|(item, value)| pair(format!("{prefix}{item}"), &plain(value), index));
-        return Ok(Some(json(&pairs.collect::<Vec<_>>())));
+    if key.contains('\0') { Err(Problem::invalid("a key must not contain a zero byte")) } else { Ok(()) }
+}
+
+/// Rewords the refusal of a large body. Vault looks for `is too large`, and other clients for the words before it.
+pub(super) fn too_large(call: &Call, problem: Problem) -> Problem {
+    if problem.status != StatusCode::PAYLOAD_TOO_LARGE {
+        return problem;
     }
-    let end = |item: &str| {
-        let separator = call.query.text("separator")?;
-        Some(start.len() + item[start.len()..].find(separator)? + separator.len())
-    };
-    let mut keys: Vec<_> = found
-        .iter()
-        .map(|(item, _)| format!("{prefix}{}", &item[..end(item).unwrap_or(item.len())]))
-        .collect();
-    keys.dedup();
-    Ok(Some(json(&keys)))
+    let size = call.headers.get(CONTENT_LENGTH).and_then(|size| size.to_str().ok()).unwrap_or("more");
+    let text = format!("Request body({size} bytes) too large, max size: {BODY_BYTES_MAX} bytes");
+    Problem::new(problem.status, text + ". The value is too large for the KV store")
 }
 
-fn pair(key: String, value: &str, index: u64) -> Pair {
-    let value = (!value.is_empty()).then(|| BASE64_STANDARD.encode(value));
-    Pair { key, value, flags: 0, lock_index: 0, create_index: index, modify_index: index }
-}
-
-/// The response for a missing key. It is no [`Problem`], because clients need its headers to wait for the key.
-fn missing(why: &'static str) -> Response {
-    content("text/plain; charset=utf-8", why).with_status(StatusCode::NOT_FOUND)
+/// Adds the headers of an answer that comes from the cluster.
+pub(super) fn with_revision(response: Response, revision: i64) -> Response {
+    with_index(response, revision.cast_unsigned(), Duration::ZERO)
 }

@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
-use hyper::header::HeaderValue;
-use tokio::{sync::watch, time::timeout};
+use hyper::{StatusCode, header::HeaderValue};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use crate::serve::{
     context::Context,
     copies::{catalog::OUTDATED_AFTER, index},
+    fields::Fields,
     http::call::{Builder, Call, Response, invalid_parameter},
-    problem::Result,
+    problem::{Problem, Result},
 };
 
 /// Consul's default and limit. A longer wait is shortened, as there.
@@ -19,9 +23,11 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 pub(super) struct Read {
     /// The index of the client's last response.
     seen: Option<u64>,
-    wait: Duration,
+    deadline: Instant,
     /// The data must come from the cluster, and not from the copy.
     pub(super) is_consistent: bool,
+    /// The data may come from a member that has no leader.
+    pub(super) is_stale: bool,
 }
 
 impl Read {
@@ -31,8 +37,9 @@ impl Read {
         let wait = wait.transpose().map_err(|why| invalid_parameter("wait", why))?;
         Ok(Read {
             seen: call.query.parsed("index")?,
-            wait: wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT).min(WAIT_MAX),
+            deadline: Instant::now() + wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT).min(WAIT_MAX),
             is_consistent: call.query.switch("consistent")?,
+            is_stale: call.query.switch("stale")? && !call.query.switch("consistent")?,
         })
     }
 
@@ -43,9 +50,43 @@ impl Read {
 
     /// Waits until the index changes, or the time is over.
     pub(super) async fn wait(&self, agent: &Context, index: &mut watch::Receiver<u64>) -> Result<()> {
+        self.until(agent, index.changed()).await.map(drop)
+    }
+
+    /// For routes whose indexes are revisions of the cluster: the one after which the client waits for a change.
+    pub(super) fn revision(&self) -> Option<i64> {
+        self.seen.filter(|seen| *seen > 0).map(|seen| seen.try_into().unwrap_or(i64::MAX))
+    }
+
+    /// Returns `None` if the time is over first.
+    pub(super) async fn until<T>(
+        &self,
+        agent: &Context,
+        event: impl Future<Output = T>,
+    ) -> Result<Option<T>> {
         let _waiting = agent.start_waiting()?;
-        let _ = timeout(self.wait, index.changed()).await;
-        Ok(())
+        Ok(timeout_at(self.deadline, event).await.ok())
+    }
+
+    /// Waits for a change in the cluster, and returns whether there was one. It fails if the agent loses the cluster, because the holder of
+    /// a lock relies on this query to learn of its loss.
+    pub(super) async fn until_change(
+        &self,
+        agent: &Context,
+        change: impl Future<Output = Result<bool>>,
+    ) -> Result<bool> {
+        if !self.is_stale && agent.pulse.failure().is_some() {
+            // The read that follows shows whether the cluster is back.
+            return Ok(true);
+        }
+        let change = async {
+            tokio::select! {
+                changed = change => changed,
+                problem = agent.pulse.until_failure(), if !self.is_stale => Err(problem),
+                problem = agent.nodes.until_lost(), if !self.is_stale => Err(problem),
+            }
+        };
+        self.until(agent, change).await?.unwrap_or(Ok(false))
     }
 }
 
@@ -73,4 +114,22 @@ pub(super) fn with_index(response: Response, index: u64, age: Duration) -> Respo
         .with("x-consul-index", index)
         .with("x-consul-knownleader", HeaderValue::from_static(if is_current { "true" } else { "false" }))
         .with("x-consul-lastcontact", last_contact_ms)
+}
+
+/// Consul's clients repeat a request for keys or sessions only after status 500.
+pub(super) fn retryable(problem: Problem) -> Problem {
+    match problem.status {
+        StatusCode::SERVICE_UNAVAILABLE => Problem { status: StatusCode::INTERNAL_SERVER_ERROR, ..problem },
+        _ => problem,
+    }
+}
+
+/// Refuses the fields of a body that would select other data in Consul.
+pub(super) fn check_tenancy(fields: &mut Fields) -> Result<()> {
+    for name in ["Namespace", "Partition"] {
+        if fields.text(name)?.is_some_and(|value| value != "default") {
+            return Err(fields.invalid(name, "only `default` is supported"));
+        }
+    }
+    Ok(())
 }

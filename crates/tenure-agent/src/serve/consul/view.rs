@@ -1,15 +1,15 @@
-//! Instances as Consul's JSON. Each has a check for its lease, which is Consul's check of the node, and one for all its own checks.
+//! Instances as Consul's JSON. Each has a check for its lease, which stands for Consul's `serfHealth`.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use serde::Serialize;
 
 use crate::{
     serve::{
-        instance::{WEIGHTS, details, status},
+        instance::{self, CheckedInstance, WEIGHTS, details},
         local::{DETAILS, TaggedAddress, Weights, split_id},
     },
-    services::{Instance, State},
+    services::{CheckStatus, Instance, State},
 };
 
 /// How a response shows instances.
@@ -30,14 +30,21 @@ pub(super) struct Entry<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Node<'a> {
+pub(super) struct Node<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: Empty,
+    tagged_addresses: NodeAddresses<'a>,
     meta: Empty,
+}
+
+/// Java's clients require `wan`.
+#[derive(Serialize)]
+struct NodeAddresses<'a> {
+    lan: &'a str,
+    wan: &'a str,
 }
 
 #[derive(Serialize)]
@@ -47,7 +54,7 @@ struct Empty {}
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Service<'a> {
     #[serde(rename = "ID")]
-    pub(super) id: &'a str,
+    pub(super) id: Cow<'a, str>,
     service: &'a str,
     tags: &'a [String],
     address: &'a str,
@@ -62,17 +69,19 @@ pub(super) struct Service<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Check<'a> {
-    node: &'a str,
+    pub(super) node: &'a str,
     #[serde(rename = "CheckID")]
-    pub(super) id: String,
-    name: String,
+    pub(super) id: Cow<'a, str>,
+    name: Cow<'a, str>,
     pub(super) status: &'static str,
     notes: &'a str,
     output: &'a str,
     #[serde(rename = "ServiceID")]
-    service_id: &'a str,
+    service_id: Cow<'a, str>,
     service_name: &'a str,
     service_tags: &'a [String],
+    #[serde(rename = "Type")]
+    kind: &'a str,
 }
 
 /// An instance in Consul's catalog.
@@ -83,7 +92,7 @@ pub(super) struct Listed<'a> {
     node: Node<'a>,
     node_meta: Empty,
     #[serde(rename = "ServiceID")]
-    service_id: &'a str,
+    service_id: Cow<'a, str>,
     service_name: &'a str,
     service_tags: &'a [String],
     service_address: &'a str,
@@ -94,8 +103,11 @@ pub(super) struct Listed<'a> {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn entry(self, instance: &'a Instance) -> Entry<'a> {
-        let checks = [self.lease_check(instance)].into_iter().chain(self.checks(instance)).collect();
+    pub(super) fn entry(self, instance: &'a CheckedInstance) -> Entry<'a> {
+        let checks = [self.lease_check(node(instance), instance.state != State::Late)]
+            .into_iter()
+            .chain(self.all_checks(instance))
+            .collect();
         Entry { node: self.node(instance), service: self.service(instance), checks }
     }
 
@@ -116,15 +128,19 @@ impl<'a> View<'a> {
     }
 
     fn node(self, instance: &'a Instance) -> Node<'a> {
-        let (address, datacenter) = (&*instance.record.address, self.datacenter);
-        Node { id: "", node: node(instance), address, datacenter, tagged_addresses: Empty {}, meta: Empty {} }
+        self.node_at(node(instance), &instance.record.address)
+    }
+
+    pub(super) fn node_at(self, node: &'a str, address: &'a str) -> Node<'a> {
+        let tagged_addresses = NodeAddresses { lan: address, wan: address };
+        Node { id: "", node, address, datacenter: self.datacenter, tagged_addresses, meta: Empty {} }
     }
 
     pub(super) fn service(self, instance: &'a Instance) -> Service<'a> {
         let (record, details) = (&instance.record, details(instance));
         let meta = record.meta.iter().filter(|(key, _)| self.has_details && *key != DETAILS);
         Service {
-            id: split_id(&instance.id).0,
+            id: details.id.map_or(Cow::Borrowed(split_id(&instance.id).0), Cow::Owned),
             service: &instance.service,
             tags: &record.tags,
             address: &record.address,
@@ -136,51 +152,58 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The checks that belong to the service. Clients recognize maintenance by the ID or the name of its check.
-    pub(super) fn checks(self, instance: &'a Instance) -> impl Iterator<Item = Check<'a>> {
-        let shown = move |text| if self.has_details { text } else { "" };
-        let service_id = split_id(&instance.id).0;
-        let check = move |prefix: &str, name, status, notes, output| Check {
-            node: node(instance),
-            id: format!("{prefix}:{service_id}"),
-            name,
-            status,
-            notes: shown(notes),
-            output: shown(output),
-            service_id,
-            service_name: &instance.service,
-            service_tags: &instance.record.tags,
-        };
-        let (_, output) = instance.record.outcome();
-        let own =
-            check("service", format!("Service '{}' check", instance.service), status(instance), "", output);
-        let maintenance = |reason: &'a String| {
-            check("_service_maintenance", "Service Maintenance Mode".into(), "critical", reason, "")
-        };
-        [own].into_iter().chain(instance.maintenance.as_ref().map(maintenance))
+    /// The checks that belong to the service.
+    pub(super) fn checks(self, instance: &'a CheckedInstance) -> impl Iterator<Item = Check<'a>> {
+        self.all_checks(instance).filter(|check| !check.is_of_node())
     }
 
-    fn lease_check(self, instance: &'a Instance) -> Check<'a> {
-        let (status, output) = match instance.state {
-            State::Late => ("critical", "The lease is not renewed"),
-            _ => ("passing", "The lease is renewed"),
-        };
-        let (id, name) = ("serfHealth".to_owned(), "Serf Health Status".to_owned());
+    /// Those of the node too.
+    pub(super) fn all_checks(self, instance: &'a CheckedInstance) -> impl Iterator<Item = Check<'a>> {
+        instance.checks().map(move |check| match check.is_of_node {
+            true => self.node_check(node(instance), check),
+            false => Check {
+                service_id: instance::id(instance),
+                service_name: &instance.service,
+                service_tags: &instance.record.tags,
+                ..self.node_check(node(instance), check)
+            },
+        })
+    }
+
+    pub(super) fn node_check(self, node: &'a str, check: instance::Check<'a>) -> Check<'a> {
+        let shown = |text| if self.has_details { text } else { "" };
         Check {
-            node: node(instance),
-            id,
-            name,
-            status,
-            notes: "",
-            output,
-            service_id: "",
+            node,
+            id: check.id,
+            name: check.name,
+            status: check.status.name(),
+            notes: shown(check.notes),
+            output: shown(check.output),
+            service_id: Cow::Borrowed(""),
             service_name: "",
             service_tags: &[],
+            kind: check.kind,
         }
+    }
+
+    pub(super) fn lease_check(self, node: &'a str, is_renewed: bool) -> Check<'a> {
+        let (status, output) = match is_renewed {
+            false => (CheckStatus::Critical, "The lease is not renewed"),
+            true => (CheckStatus::Passing, "The lease is renewed"),
+        };
+        let (id, name) = ("serfHealth".into(), "Serf Health Status".into());
+        let check = instance::Check { id, name, kind: "", notes: "", status, output, is_of_node: true };
+        Check { output, ..self.node_check(node, check) }
+    }
+}
+
+impl Check<'_> {
+    pub(super) fn is_of_node(&self) -> bool {
+        self.service_name.is_empty()
     }
 }
 
 /// Instances that no agent has registered have their address as the node.
-fn node(instance: &Instance) -> &str {
+pub(super) fn node(instance: &Instance) -> &str {
     split_id(&instance.id).1.unwrap_or(&instance.record.address)
 }

@@ -18,7 +18,10 @@ use tokio::{
 
 pub(in crate::serve) use self::list::{List, Scope};
 use crate::{
-    serve::problem::{Problem, Result},
+    serve::{
+        instance::CheckedInstance,
+        problem::{Problem, Result},
+    },
     services::{Change, Instance, Services, check_name},
 };
 
@@ -34,7 +37,7 @@ const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(10);
 const SINGLES_MAX: usize = 1000;
 
 /// How long a response waits until the copy shows the change that the request has made.
-const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
+pub(in crate::serve) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::serve) struct Catalog {
     services: Services,
@@ -94,6 +97,16 @@ impl Catalog {
         service: &str,
         id: &str,
         is_expected: impl Fn(Option<&Instance>) -> bool,
+    ) {
+        self.wait_for_checks(service, id, |found| is_expected(found.map(|one| &one.instance))).await;
+    }
+
+    /// Like [`Catalog::wait_until_visible`], for a change of the checks.
+    pub(in crate::serve) async fn wait_for_checks(
+        self: &Arc<Self>,
+        service: &str,
+        id: &str,
+        is_expected: impl Fn(Option<&CheckedInstance>) -> bool,
     ) {
         let visible = async {
             let mut subscription = self.subscribe(Scope::service(service));
@@ -158,6 +171,7 @@ impl Catalog {
         if service.is_none() {
             self.singles().clear();
         }
+        follower.has_checks = true;
         let first = follower.changes().await;
         self.list().clear(service);
         self.apply(first);

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_client::Client;
+use tenure_client::{Client, etcdserverpb::Member};
 use tokio::{sync::watch, time::sleep};
 
 use crate::serve::problem::{Problem, Result};
@@ -13,26 +13,57 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 pub(in crate::serve) struct Pulse {
     client: Client,
     /// `None` until the first attempt has ended.
-    leader: watch::Sender<Option<Result<String>>>,
+    members: watch::Sender<Option<Result<Members>>>,
+}
+
+/// The `host:port` of members.
+#[derive(Clone, PartialEq)]
+struct Members {
+    leader: String,
+    voters: Vec<String>,
 }
 
 impl Pulse {
     pub(in crate::serve) fn new(client: Client) -> Pulse {
-        Pulse { client, leader: watch::Sender::new(None) }
+        Pulse { client, members: watch::Sender::new(None) }
     }
 
     /// The `host:port` of the leader.
     pub(in crate::serve) async fn leader(&self) -> Result<String> {
-        let mut leader = self.leader.subscribe();
-        let known = leader.wait_for(Option::is_some).await.expect("`self` has the sender");
+        Ok(self.members().await?.leader)
+    }
+
+    pub(in crate::serve) async fn voters(&self) -> Result<Vec<String>> {
+        Ok(self.members().await?.voters)
+    }
+
+    async fn members(&self) -> Result<Members> {
+        let mut members = self.members.subscribe();
+        let known = members.wait_for(Option::is_some).await.expect("`self` has the sender");
         known.clone().expect("it was waited for")
+    }
+
+    /// Why the last attempt has failed, if it has.
+    pub(in crate::serve) fn failure(&self) -> Option<Problem> {
+        self.members.borrow().as_ref()?.as_ref().err().cloned()
+    }
+
+    pub(in crate::serve) async fn until_failure(&self) -> Problem {
+        let mut members = self.members.subscribe();
+        let failed = members.wait_for(|members| matches!(members, Some(Err(_)))).await;
+        failed.ok().and_then(|members| members.clone()?.err()).expect("it was waited for")
     }
 
     pub(in crate::serve) async fn run(self: Arc<Self>) {
         loop {
-            let leader = self.ask().await;
-            let pause = if leader.is_ok() { PAUSE } else { PAUSE_AFTER_ERROR };
-            match (self.leader.send_replace(Some(leader.clone())), leader) {
+            let new = self.ask().await;
+            let pause = if new.is_ok() { PAUSE } else { PAUSE_AFTER_ERROR };
+            let old = self.members.borrow().clone();
+            // Each blocked query for keys waits for a change.
+            if old.as_ref() != Some(&new) {
+                self.members.send_replace(Some(new.clone()));
+            }
+            match (old, new) {
                 (Some(Err(_)), Ok(_)) => tracing::info!("the agent can use the cluster again"),
                 (None | Some(Ok(_)), Err(error)) => {
                     tracing::warn!(%error, "the agent cannot use the cluster")
@@ -43,13 +74,18 @@ impl Pulse {
         }
     }
 
-    async fn ask(&self) -> Result<String> {
+    async fn ask(&self) -> Result<Members> {
         // A linearizable read fails without a quorum, and moves the client to a member that has one.
         let members = self.client.member_list(true).await?.members;
         let id = self.client.status().await?.leader;
         let leader = members.iter().find(|member| member.id == id);
         let leader = leader.ok_or_else(|| Problem::unavailable("the cluster has no leader"))?;
-        let url = leader.client_ur_ls.iter().chain(&leader.peer_ur_ls).next().unwrap_or(&leader.name);
-        Ok(url.split_once("://").map_or(&**url, |(_, place)| place).to_owned())
+        let voters = members.iter().filter(|member| !member.is_learner).map(place).collect();
+        Ok(Members { leader: place(leader), voters })
     }
+}
+
+fn place(member: &Member) -> String {
+    let url = member.client_ur_ls.iter().chain(&member.peer_ur_ls).next().unwrap_or(&member.name);
+    url.split_once("://").map_or(&**url, |(_, place)| place).to_owned()
 }

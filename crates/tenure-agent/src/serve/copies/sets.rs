@@ -2,14 +2,17 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
     time::Duration,
 };
 
 use tenure_client::Client;
-use tokio::{sync::watch, task::JoinSet, time::timeout};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
-use super::index;
 use crate::{
     config::{ConfigError, ConfigSet, Latest, Reader},
     serve::problem::{Problem, Result},
@@ -23,22 +26,25 @@ const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::serve) struct Sets {
     client: Client,
-    /// Each with the index at which it was last asked for.
-    followed: Mutex<HashMap<String, (Arc<Followed>, u64)>>,
-    /// The index of the last change of any set.
-    pub(in crate::serve) any: watch::Sender<u64>,
+    /// Each with the time at which it was last asked for.
+    followed: Mutex<HashMap<String, (Arc<Followed>, Instant)>>,
+    /// The highest index that a change has given to any set.
+    pub(in crate::serve) any: watch::Sender<i64>,
 }
 
 pub(in crate::serve) struct Followed {
     pub(in crate::serve) latest: watch::Receiver<Latest>,
-    /// The index for blocking queries. It changes after the items in `latest`, so read it first.
-    pub(in crate::serve) index: watch::Receiver<u64>,
+    /// The index for blocking queries: a revision since which the items are unchanged. It changes after the items in `latest`, so read
+    /// it first.
+    pub(in crate::serve) index: watch::Receiver<i64>,
+    /// Whether the agent has found ordinary keys of Consul's KV store under the name of the set.
+    pub(in crate::serve) has_keys: AtomicBool,
     _task: JoinSet<()>,
 }
 
 impl Sets {
     pub(in crate::serve) fn new(client: Client) -> Sets {
-        Sets { client, followed: Mutex::default(), any: watch::Sender::new(index::next()) }
+        Sets { client, followed: Mutex::default(), any: watch::Sender::new(1) }
     }
 
     pub(in crate::serve) fn count(&self) -> usize {
@@ -57,7 +63,7 @@ impl Sets {
             let full = || Problem::too_many(format!("callers wait for changes of {SETS_MAX} other sets"));
             all.remove(&oldest.ok_or_else(full)?);
         }
-        let start = || (Arc::new(Followed::start(reader, self.any.clone())), index::next());
+        let start = || (Arc::new(Followed::start(reader, self.any.clone())), Instant::now());
         Ok(Arc::clone(&all.entry(name.to_owned()).or_insert_with(start).0))
     }
 
@@ -85,32 +91,33 @@ impl Sets {
     fn find(&self, name: &str) -> Option<Arc<Followed>> {
         let mut all = self.lock();
         let (followed, asked_at) = all.get_mut(name)?;
-        *asked_at = index::latest();
+        *asked_at = Instant::now();
         Some(Arc::clone(followed))
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Arc<Followed>, u64)>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Arc<Followed>, Instant)>> {
         self.followed.lock().expect("nothing panics while it is locked")
     }
 }
 
 impl Followed {
-    fn start(mut reader: Reader, any: watch::Sender<u64>) -> Followed {
-        let ((sender, index), latest) = (watch::channel(index::next()), reader.subscribe());
+    fn start(mut reader: Reader, any: watch::Sender<i64>) -> Followed {
         let (mut task, mut old) = (JoinSet::new(), reader.latest());
+        let ((sender, index), latest) = (watch::channel(old.changed_at), reader.subscribe());
         task.spawn(async move {
             loop {
                 reader.changed().await;
                 let new = reader.latest();
                 if new.items != old.items || exists(&new) != exists(&old) {
-                    sender.send_replace(index::next());
-                    // Spring ignores a change if another prefix has the same index.
-                    any.send_replace(index::next());
+                    // The end of an override leaves no revision in the set.
+                    let index = if new.changed_at > *sender.borrow() { new.changed_at } else { new.revision };
+                    sender.send_replace(index);
+                    any.send_modify(|any| *any = index.max(*any));
                 }
                 old = new;
             }
         });
-        Followed { latest, index, _task: task }
+        Followed { latest, index, has_keys: AtomicBool::new(false), _task: task }
     }
 }
 

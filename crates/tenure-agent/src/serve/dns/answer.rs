@@ -1,212 +1,273 @@
-//! Answers a DNS query with the healthy instances of a service, in random order. Records have the TTL 0, so nobody caches them.
+//! Answers a DNS query as the authoritative server of the agent's domains (RFC 1034, section 4.3.2).
+//!
+//! One answer deviates from the RFCs, as Consul's does: `NAME.service` can be an alias and still have SRV records. `_NAME._tcp.service` is
+//! never an alias.
 
-use std::{collections::HashSet, net::IpAddr};
+use std::{collections::HashSet, net::IpAddr, time::Duration};
 
+use futures_util::{StreamExt, stream};
 use hickory_proto::{
-    op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
+    op::{OpCode, Query, ResponseCode},
     rr::{
-        DNSClass, Name, RData, Record, RecordType,
-        rdata::{CNAME, SOA, SRV},
+        DNSClass, Name, RData,
+        RecordType::{self, A, AAAA, ANY},
+        rdata::{CNAME, NS, SOA, SRV},
     },
-    serialize::binary::{BinDecodable, BinEncodable, BinEncoder},
 };
-use rand::seq::SliceRandom;
+use tokio::time::sleep;
 
-use super::question::{Question, label};
-use crate::{
-    serve::{
-        context::Context,
-        instance::{has_tag, weight},
-    },
-    services::{Instance, State},
+use super::{
+    question::Domain,
+    targets::{Endpoint, Host, Targets, sample},
+    wire::{Record, Request, Response, Transport},
+    zone::{Found, Zone},
 };
 
-/// The largest answer over UDP, whatever the client offers. HAProxy takes this much.
-const UDP_BYTES_MAX: u16 = 8192;
+/// A longer chain of aliases counts as a loop.
+const ALIASES_MAX: usize = 8;
 
-/// The size of the shortest record, which limits how many are built.
-const RECORD_BYTES_MIN: usize = 16;
+/// How many host names of a service one query resolves. It resolves as many again if they lead to further names.
+const HOSTS_MAX: usize = 64;
 
-#[derive(Clone, Copy)]
-pub(super) enum Transport {
-    Udp,
-    Tcp,
-}
+/// How many lookups one query runs at once, so that it leaves room for other queries.
+const LOOKUPS_MAX: usize = 16;
+
+/// How long a query waits for resolvers. The C library repeats a query after 5 s.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The same if the answer is useful without them. HAProxy repeats a query after 1 s.
+const OPTIONAL_WAIT_MAX: Duration = Duration::from_millis(750);
 
 /// `None` if the bytes are no query.
-pub(super) async fn answer(agent: &Context, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
-    let header =
-        Header::from_bytes(bytes).ok().filter(|header| header.metadata.message_type == MessageType::Query)?;
-    let mut response = Message::response(header.metadata.id, header.metadata.op_code);
-    response.metadata = Metadata::response_from_request(&header.metadata);
-    let request = Message::from_vec(bytes).ok().filter(|request| request.queries.len() == 1);
-    let size = match transport {
-        Transport::Udp => request.as_ref().map_or(512, Message::max_payload).min(UDP_BYTES_MAX),
-        Transport::Tcp => u16::MAX,
-    };
-    let code = match request {
-        None => ResponseCode::FormErr,
-        Some(request) => respond(agent, request, &mut response, usize::from(size) / RECORD_BYTES_MIN).await,
+pub(super) async fn answer(zone: &Zone, bytes: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
+    let request = Request::read(&bytes, transport)?;
+    let mut response = Response::to(&request);
+    let code = match accept(&request) {
+        Err(code) => code,
+        Ok((query, domain)) => {
+            let (kind, count_max) = (query.query_type, request.record_count_max());
+            let mut search =
+                Search { zone, kind, count_max, domain, aliases: Vec::new(), response: &mut response };
+            let code = search.run(&query.name).await;
+            if code == ResponseCode::ServFail {
+                response.answers.clear();
+            } else {
+                // No server is the authority for all classes (RFC 1034, section 3.7.1).
+                response.metadata.authoritative = query.query_class == DNSClass::IN;
+            }
+            code
+        }
     };
     response.metadata.response_code = code;
-    agent.metrics.dns_queries.with_label_values(&[code.to_str()]).inc();
-    encode(response, size)
+    zone.agent.metrics.dns_queries.with_label_values(&[code.to_str()]).inc();
+    response.write(&request)
 }
 
-async fn respond(
-    agent: &Context,
-    mut request: Message,
-    response: &mut Message,
+fn accept(request: &Request) -> Result<(&Query, Domain), ResponseCode> {
+    if request.offer.is_some_and(|offer| offer.version != 0) {
+        return Err(ResponseCode::BADVERS);
+    }
+    if request.metadata.op_code != OpCode::Query {
+        return Err(ResponseCode::NotImp);
+    }
+    let query = request.query.as_ref().filter(|_| !request.is_malformed).ok_or(ResponseCode::FormErr)?;
+    // OPT, TKEY, TSIG, zone transfers and mailboxes. They are not types of data (RFC 6895, section 3.1).
+    let is_meta = matches!(u16::from(query.query_type), 41 | 249..=254);
+    if is_meta || !matches!(query.query_class, DNSClass::IN | DNSClass::ANY) {
+        return Err(ResponseCode::NotImp);
+    }
+    Ok((query, Domain::of(&query.name).ok_or(ResponseCode::Refused)?))
+}
+
+/// The search for the records of one query.
+struct Search<'a> {
+    zone: &'a Zone,
+    kind: RecordType,
     count_max: usize,
-) -> ResponseCode {
-    let query = request.queries.remove(0);
-    response.queries.push(query.clone());
-    if let Some(offered) = &request.edns {
-        response.edns.insert(Edns::new()).set_max_payload(UDP_BYTES_MAX);
-        if offered.version() != 0 {
-            return ResponseCode::BADVERS;
+    /// That of the current name.
+    domain: Domain,
+    /// The names to which aliases have led. The last one is the current name.
+    aliases: Vec<Name>,
+    response: &'a mut Response,
+}
+
+enum Content<'a> {
+    Data(Vec<RData>),
+    /// The name is an alias of one of these hosts.
+    Alias(&'a [Name]),
+}
+
+impl Search<'_> {
+    async fn run(&mut self, asked: &Name) -> ResponseCode {
+        loop {
+            let found = self.zone.find(self.aliases.last().unwrap_or(asked)).await;
+            let content = match &found {
+                Found::Unknown => return ResponseCode::ServFail,
+                Found::Missing => return self.deny(ResponseCode::NXDomain),
+                Found::Apex => Content::Data(self.apex().await),
+                Found::Name { targets, may_be_alias } => self.content(targets, *may_be_alias).await,
+            };
+            let hosts = match content {
+                Content::Alias(hosts) => hosts,
+                Content::Data(data) if data.is_empty() => return self.deny(ResponseCode::NoError),
+                Content::Data(data) => {
+                    self.add_answers(data);
+                    return ResponseCode::NoError;
+                }
+            };
+            let follows = !matches!(self.kind, RecordType::CNAME | ANY);
+            let is_loop = |host: &Name| follows && (host == asked || self.aliases.contains(host));
+            let host = sample(hosts, ALIASES_MAX + 1).find(|host| !is_loop(host));
+            let Some(host) = host.filter(|_| self.aliases.len() < ALIASES_MAX) else {
+                return ResponseCode::ServFail;
+            };
+            self.add_answers(vec![RData::CNAME(CNAME(host.clone()))]);
+            let Some(domain) = Domain::of(host).filter(|_| follows) else { return ResponseCode::NoError };
+            self.domain = domain;
+            self.aliases.push(host.clone());
         }
     }
-    if request.metadata.op_code != OpCode::Query || !matches!(query.query_class, DNSClass::IN | DNSClass::ANY)
-    {
-        return ResponseCode::NotImp;
-    }
-    let domain = query.name.trim_to(1);
-    let exists = match Question::of(&query.name, &agent.settings.datacenter) {
-        Question::Foreign => return ResponseCode::Refused,
-        Question::Missing => false,
-        Question::Parent => true,
-        Question::Address(address) => {
-            response.answers.extend(wants(&query, address).then(|| record(&query.name, address.into())));
-            true
-        }
-        Question::Service(readings) => match targets(agent, readings).await {
-            None => return ResponseCode::ServFail,
-            Some(targets) => {
-                add_records(&query, &domain, &targets, count_max, response);
-                !targets.is_empty()
+
+    async fn apex(&mut self) -> Vec<RData> {
+        let server = self.domain.name_server();
+        match self.kind {
+            RecordType::SOA => vec![soa(self.domain)],
+            RecordType::NS => {
+                self.add_additionals(&[&server]).await;
+                vec![RData::NS(NS(server))]
             }
-        },
-    };
-    response.metadata.authoritative = true;
-    if response.answers.is_empty() {
-        let is_asked = query.query_type == RecordType::SOA && query.name == domain;
-        let soa =
-            record(&domain, RData::SOA(SOA::new(domain.clone(), domain.clone(), 1, 3600, 600, 86_400, 0)));
-        if is_asked { response.answers.push(soa) } else { response.authorities.push(soa) }
-    }
-    if exists { ResponseCode::NoError } else { ResponseCode::NXDomain }
-}
-
-#[derive(PartialEq, Eq, Hash)]
-enum Host {
-    Address(IpAddr),
-    Name(Name),
-}
-
-struct Target {
-    host: Host,
-    port: u16,
-    weight: u16,
-}
-
-/// The healthy instances for the first reading that has instances. `None` if the agent has no copy of the list.
-async fn targets(agent: &Context, readings: Vec<(String, Option<String>)>) -> Option<Vec<Target>> {
-    for (service, tag) in readings {
-        match agent.catalog.age(Some(&service)).await {
-            Ok(_) => {}
-            Err(problem) if problem.status.is_client_error() => continue,
-            Err(_) => return None,
+            ANY => vec![soa(self.domain), RData::NS(NS(server))],
+            _ => Vec::new(),
         }
-        let list = agent.catalog.list();
-        if list.of_service(&service).next().is_none() {
-            continue;
-        }
-        let is_wanted =
-            |one: &&Instance| one.state == State::Healthy && tag.iter().all(|tag| has_tag(one, tag));
-        let mut targets: Vec<_> = list.of_service(&service).filter(is_wanted).filter_map(target).collect();
-        targets.shuffle(&mut rand::rng());
-        return Some(targets);
     }
-    Some(Vec::new())
-}
 
-/// `None` if the address is neither an IP address nor a host name.
-fn target(instance: &Instance) -> Option<Target> {
-    let address = &instance.record.address;
-    let host = match address.trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(address) => Host::Address(address.to_canonical()),
-        Err(_) => Host::Name(
-            Name::from_utf8(address)
-                .ok()
-                .filter(|name| name.num_labels() > 0)?
-                .append_domain(&Name::root())
-                .ok()?,
-        ),
-    };
-    Some(Target { host, port: instance.record.port.unwrap_or(0), weight: weight(instance) })
-}
+    /// With resolvers, foreign hosts become addresses of the name itself. unbound and BIND would resolve the target of an alias again, and
+    /// they do not know the names of containers.
+    async fn content<'t>(&mut self, targets: &'t Targets, may_be_alias: bool) -> Content<'t> {
+        if self.kind == RecordType::SRV && !targets.endpoints.is_empty() {
+            return Content::Data(self.services(targets).await);
+        }
+        let can_be_alias = may_be_alias && targets.has_only_hosts();
+        if can_be_alias && (self.zone.resolvers.is_empty() || !targets.has_foreign_hosts) {
+            return Content::Alias(&targets.hosts);
+        }
+        let kinds: &[_] = match self.kind {
+            A => &[A],
+            AAAA => &[AAAA],
+            // A subset of the types is enough (RFC 8482, section 4.1).
+            ANY => &[A, AAAA],
+            _ => return Content::Data(Vec::new()),
+        };
+        let mut addresses = targets.addresses(kinds, self.count_max);
+        if !targets.hosts.is_empty() {
+            let hosts: Vec<_> = sample(&targets.hosts, HOSTS_MAX).collect();
+            let wait_max = if targets.has_only_hosts() { WAIT_MAX } else { OPTIONAL_WAIT_MAX };
+            let resolved = Box::pin(self.resolve(&hosts, kinds, wait_max)).await;
+            if can_be_alias && resolved.is_empty() {
+                return Content::Alias(&targets.hosts);
+            }
+            addresses.extend(resolved.into_iter().flat_map(|(_, addresses)| addresses));
+            addresses.sort_unstable();
+            addresses.dedup();
+            addresses = sample(&addresses, self.count_max).copied().collect();
+        }
+        if self.kind == ANY && addresses.is_empty() {
+            return Content::Data(self.services(targets).await);
+        }
+        Content::Data(addresses.into_iter().map(RData::from).collect())
+    }
 
-fn add_records(query: &Query, domain: &Name, targets: &[Target], count_max: usize, response: &mut Message) {
-    let mut seen = HashSet::new();
-    if query.query_type == RecordType::SRV {
-        let mut hosts = HashSet::new();
-        for Target { host, port, weight } in
-            targets.iter().filter(|one| seen.insert((&one.host, one.port))).take(count_max)
-        {
+    /// The SRV records. The addresses of their targets become additional records.
+    async fn services(&mut self, targets: &Targets) -> Vec<RData> {
+        let (mut records, mut seen, mut hosts) = (Vec::new(), HashSet::new(), Vec::new());
+        for Endpoint { host, port, weight } in sample(&targets.endpoints, self.count_max) {
+            let is_new = seen.insert(host);
             let name = match host {
-                Host::Name(name) => name.clone(),
+                Host::Name(name) => {
+                    hosts.extend((is_new && hosts.len() < HOSTS_MAX).then_some(&**name));
+                    Name::clone(name)
+                }
                 Host::Address(address) => {
-                    let labels = [label(*address).into_bytes(), b"addr".to_vec()];
-                    let name = Name::from_labels(labels)
-                        .and_then(|name| name.append_domain(domain))
-                        .expect("it is short");
-                    response
-                        .additionals
-                        .extend(hosts.insert(address).then(|| record(&name, (*address).into())));
+                    let name = self.domain.name_of(*address);
+                    let record = || Record { owner: Some(name.clone()), data: (*address).into() };
+                    self.response.additionals.extend(is_new.then(record));
                     name
                 }
             };
-            response.answers.push(record(&query.name, RData::SRV(SRV::new(1, *weight, *port, name))));
+            records.push(RData::SRV(SRV::new(1, *weight, *port, name)));
         }
-        return;
+        if !hosts.is_empty() {
+            self.add_additionals(&hosts).await;
+        }
+        records
     }
-    let addresses = targets.iter().filter_map(|target| match target.host {
-        Host::Address(address) => {
-            Some(address).filter(|address| wants(query, *address) && seen.insert((&target.host, 0)))
+
+    async fn add_additionals(&mut self, hosts: &[&Name]) {
+        let resolved = Box::pin(self.resolve(hosts, &[A, AAAA], OPTIONAL_WAIT_MAX)).await;
+        let mut all: Vec<_> = resolved
+            .iter()
+            .flat_map(|(place, addresses)| addresses.iter().map(|one| (*place, *one)))
+            .collect();
+        all.sort_unstable();
+        all.dedup();
+        let record = |(place, address): (usize, IpAddr)| Record {
+            owner: Some(hosts[place].clone()),
+            data: address.into(),
+        };
+        self.response.additionals.extend(all.into_iter().take(self.count_max).map(record));
+    }
+
+    /// The addresses behind host names, each list with the place of its name. A name that nobody knows has no list.
+    async fn resolve(
+        &self,
+        hosts: &[&Name],
+        kinds: &[RecordType],
+        wait_max: Duration,
+    ) -> Vec<(usize, Vec<IpAddr>)> {
+        let mut names: Vec<_> = hosts.iter().copied().cloned().enumerate().collect();
+        let (mut resolved, mut lookups, mut room) = (Vec::new(), Vec::new(), self.count_max);
+        let mut next = 0;
+        while let Some((place, name)) = names.get(next).cloned() {
+            next += 1;
+            if Domain::of(&name).is_none() {
+                let kinds = kinds.iter().filter(|_| !self.zone.resolvers.is_empty());
+                lookups.extend(kinds.map(|kind| (place, name.clone(), *kind)));
+            } else if let Found::Name { targets, .. } = self.zone.find(&name).await {
+                let addresses = targets.addresses(kinds, room);
+                room = room.saturating_sub(addresses.len());
+                resolved.extend((!targets.has_only_hosts()).then_some((place, addresses)));
+                for host in sample(&targets.hosts, 2 * HOSTS_MAX - names.len()) {
+                    let further = (place, host.clone());
+                    if !names.contains(&further) {
+                        names.push(further);
+                    }
+                }
+            }
         }
-        Host::Name(_) => None,
-    });
-    response.answers.extend(addresses.take(count_max).map(|address| record(&query.name, address.into())));
-    // An alias must be the only record of its name.
-    if let Some(Target { host: Host::Name(name), .. }) = targets.first()
-        && targets.iter().all(|target| matches!(target.host, Host::Name(_)))
-    {
-        response.answers.push(record(&query.name, RData::CNAME(CNAME(name.clone()))));
+        if !lookups.is_empty() {
+            let resolvers = &self.zone.resolvers;
+            let look_up = |(place, name, kind): (usize, Name, RecordType)| async move {
+                resolvers.addresses(&name, kind).await.map(|addresses| (place, addresses))
+            };
+            let results = stream::iter(lookups).map(look_up).buffer_unordered(LOOKUPS_MAX);
+            resolved
+                .extend(results.take_until(sleep(wait_max)).collect::<Vec<_>>().await.into_iter().flatten());
+        }
+        resolved
+    }
+
+    fn add_answers(&mut self, data: Vec<RData>) {
+        let owner = self.aliases.last();
+        self.response.answers.extend(data.into_iter().map(|data| Record { owner: owner.cloned(), data }));
+    }
+
+    /// The SOA record says that nobody may cache the negative answer (RFC 2308, section 3).
+    fn deny(&mut self, code: ResponseCode) -> ResponseCode {
+        self.response.authorities.push(Record { owner: Some(self.domain.name(&[])), data: soa(self.domain) });
+        code
     }
 }
 
-fn wants(query: &Query, address: IpAddr) -> bool {
-    [RecordType::ANY, if address.is_ipv4() { RecordType::A } else { RecordType::AAAA }]
-        .contains(&query.query_type)
-}
-
-fn record(name: &Name, data: RData) -> Record {
-    Record::from_rdata(name.clone(), 0, data)
-}
-
-/// If the message is too large, the additional records are left out first. If answers are left out too, it is marked as truncated.
-fn encode(mut message: Message, size: u16) -> Option<Vec<u8>> {
-    loop {
-        let mut bytes = Vec::with_capacity(512);
-        let mut encoder = BinEncoder::new(&mut bytes);
-        encoder.set_max_size(size);
-        message.emit(&mut encoder).ok()?;
-        let length = encoder.offset();
-        bytes.truncate(length);
-        if message.additionals.is_empty() || !Header::from_bytes(&bytes).ok()?.metadata.truncation {
-            return Some(bytes);
-        }
-        message.additionals.clear();
-    }
+fn soa(domain: Domain) -> RData {
+    RData::SOA(SOA::new(domain.name_server(), domain.name(&["hostmaster"]), 1, 3600, 600, 86_400, 0))
 }

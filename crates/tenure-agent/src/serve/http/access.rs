@@ -26,6 +26,9 @@ pub(in crate::serve) enum Need {
     App,
     Read,
     Sessions,
+    /// Consul's KV store, in which only the kv token shows more than configuration sets.
+    Keys,
+    Kv,
     Admin,
 }
 
@@ -66,6 +69,8 @@ impl Need {
             Need::App => &[Role::App],
             Need::Read => &[Role::Read],
             Need::Sessions => &[Role::Sessions],
+            Need::Keys => &[Role::Kv, Role::App, Role::Read],
+            Need::Kv => &[Role::Kv],
         }
     }
 }

@@ -28,7 +28,7 @@ pub(in crate::serve) const BODY_BYTES_MAX: usize = 3 << 20;
 /// The limit for reasons, notes and authors. The server has the same one for the reason of a revoke.
 pub(in crate::serve) const TEXT_BYTES_MAX: usize = 256;
 
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
+pub(in crate::serve) const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(in crate::serve) type Body = UnsyncBoxBody<Bytes, Problem>;
 pub(in crate::serve) type Response = hyper::Response<Body>;
@@ -48,13 +48,7 @@ pub(in crate::serve) struct Call {
 impl Call {
     /// The body must be a JSON object, whatever its `Content-Type` says: `curl -d` sends that of a form.
     pub(in crate::serve) async fn object(&mut self, bytes_max: usize) -> Result<Map<String, Value>> {
-        let text = tenure_text::decode(&self.json_bytes(bytes_max).await?)
-            .map_err(|why| Problem::invalid(format!("the body is not text: {why}")))?;
-        if text.trim().is_empty() {
-            return Ok(Map::new());
-        }
-        serde_json::from_str(&text)
-            .map_err(|error| Problem::invalid(format!("the body is not a JSON object: {error}")))
+        parse_object(&self.json_bytes(bytes_max).await?)
     }
 
     pub(in crate::serve) async fn fields(&mut self) -> Result<Fields> {
@@ -93,11 +87,23 @@ impl Call {
             self.memory.push(memory);
             Ok(bytes)
         };
-        let late = |_| {
-            Problem::new(StatusCode::REQUEST_TIMEOUT, format!("the body took longer than {BODY_TIME_MAX:?}"))
-        };
-        timeout(BODY_TIME_MAX, read).await.map_err(late)?
+        timeout(BODY_TIME_MAX, read).await.map_err(|_| too_late())?
     }
+}
+
+/// An empty body counts as an empty object.
+pub(in crate::serve) fn parse_object(body: &[u8]) -> Result<Map<String, Value>> {
+    let text =
+        tenure_text::decode(body).map_err(|why| Problem::invalid(format!("the body is not text: {why}")))?;
+    if text.trim().is_empty() {
+        return Ok(Map::new());
+    }
+    serde_json::from_str(&text)
+        .map_err(|error| Problem::invalid(format!("the body is not a JSON object: {error}")))
+}
+
+pub(in crate::serve) fn too_late() -> Problem {
+    Problem::new(StatusCode::REQUEST_TIMEOUT, format!("the body took longer than {BODY_TIME_MAX:?}"))
 }
 
 /// The parameters of a URL, decoded. Each value is there as bytes, and as text in which invalid UTF-8 is replaced.
@@ -155,8 +161,13 @@ impl Query {
             Some(text) => {
                 tenure_text::switch(text).ok_or_else(|| invalid_parameter(name, "use true or false"))
             }
-            None => Ok(self.0.iter().any(|(key, ..)| key == name)),
+            None => Ok(self.has(name)),
         }
+    }
+
+    /// Whether the parameter is there, even if it is empty.
+    pub(in crate::serve) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, ..)| key == name)
     }
 }
 

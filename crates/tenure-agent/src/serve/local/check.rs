@@ -1,4 +1,4 @@
-//! Reads a check of a registration: an object in Consul's format, or a text as in `tenure service register --check`.
+//! Reads a check: an object in Consul's format, or a text as in `tenure service register --check`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -6,16 +6,18 @@ use hyper::{
     HeaderMap, Method,
     header::{HeaderName, HeaderValue},
 };
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value, value::RawValue};
 
-use super::node::Node;
+use super::{
+    node::Node,
+    source::{Added, Origin, raw},
+};
 use crate::{
     serve::{
         fields::Fields,
         problem::{Problem, Result},
     },
-    services::{Action, CheckError, CheckSpec, HttpRequest, Reach, Record},
+    services::{Action, CheckError, CheckSpec, CheckState, HttpRequest, Level, Reach, Record},
 };
 
 /// The shortest interval and TTL. More frequent checks would load the agent and the service.
@@ -24,15 +26,18 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The default timeout of a check, as in Consul.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The ID of the check that stands for the maintenance of the node.
+pub(in crate::serve) const NODE_MAINTENANCE: &str = "_node_maintenance";
+
+/// The same for an instance, whose ID follows.
+pub(in crate::serve) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
 
-/// Where a registration comes from. Only files are trusted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Origin {
-    Http,
-    File,
-}
+/// Every agent keeps these in memory. A longer ID of a separate check is refused, and the texts are cut.
+const ID_BYTES_MAX: usize = 1024;
+const NAME_CHARS_MAX: usize = 256;
+const NOTES_CHARS_MAX: usize = 1024;
 
 impl Origin {
     /// Where its checks may connect, if that is limited.
@@ -49,58 +54,92 @@ pub(super) struct Owner<'a> {
 }
 
 pub(super) struct Defined {
-    id: Option<String>,
+    pub(super) id: String,
+    pub(super) origin: Origin,
+    /// The check as it was given.
+    json: Box<RawValue>,
+    name: String,
+    notes: String,
     pub(super) spec: CheckSpec,
-    starts_healthy: bool,
-    /// Set if the target is an address that the check may not connect to.
+    /// The field `Status`.
+    pub(super) first_level: Option<Level>,
+    /// Set if it may not connect to its target now, or has a setting that is not supported. That stops only a new check.
     pub(super) refusal: Option<Problem>,
 }
 
-#[derive(Clone)]
-pub(super) struct CheckId {
-    pub(super) id: String,
-    pub(super) has_ttl: bool,
-    pub(super) starts_healthy: bool,
-}
-
 impl Defined {
-    pub(super) fn id(&self, default: impl FnOnce() -> String) -> CheckId {
-        CheckId {
-            id: self.id.clone().unwrap_or_else(default),
-            has_ttl: self.spec.waits_for_reports(),
-            starts_healthy: self.starts_healthy,
+    pub(super) fn into_added(self) -> Added {
+        Added { id: self.id, origin: self.origin, check: self.json }
+    }
+
+    /// How it is listed, apart from its result. `default_id` is left out. It is `None` for the node, whose checks have no defaults.
+    pub(super) fn label(&self, default_id: Option<&str>) -> CheckState {
+        let kind = match self.spec.action {
+            Action::Http(..) => "http",
+            Action::Tcp(_) => "tcp",
+            Action::Grpc(_) => "grpc",
+            Action::Command(_) => "script",
+            Action::Report => "ttl",
+        };
+        let name = if self.name.is_empty() && default_id.is_none() { &self.id } else { &self.name };
+        CheckState {
+            id: if Some(&*self.id) == default_id { "" } else { &self.id }.into(),
+            name: format!("{name:.NAME_CHARS_MAX$}").into(),
+            kind: kind.into(),
+            notes: format!("{:.NOTES_CHARS_MAX$}", self.notes).into(),
+            is_of_node: default_id.is_none(),
+            ..CheckState::default()
         }
     }
 }
 
-/// `name` is the field of `outer` that had the value.
+/// Takes a check from outside of a registration. Also returns the ID of its instance, unless it belongs to the node.
+pub(super) fn separate(object: Map<String, Value>, origin: Origin) -> Result<(Option<String>, Added)> {
+    let check = raw(&object);
+    let mut fields = Fields::new(object);
+    let id = fields.text("ID")?.or(fields.text("CheckID")?).or(fields.text("Name")?);
+    let id = id.ok_or_else(|| fields.invalid("Name", "is missing"))?;
+    if id.len() > ID_BYTES_MAX {
+        return Err(fields.invalid("ID", format!("must not be longer than {ID_BYTES_MAX} bytes")));
+    }
+    if ["serfHealth", NODE_MAINTENANCE].contains(&&*id) || id.starts_with(SERVICE_MAINTENANCE) {
+        return Err(fields.invalid("ID", format!("{id:?} is reserved")));
+    }
+    Ok((fields.text("ServiceID")?, Added { id, origin, check }))
+}
+
+/// `name` is the field of `outer` that had the value. The ID is empty if it has none.
 pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> Result<Defined> {
     let invalid = |why: String| outer.invalid(name, why);
-    let mut tls = owner.node.check_tls.clone();
-    let (mut id, mut starts_healthy, mut server_name) = (None, false, None);
+    let (json, mut tls) = (raw(&value), owner.node.check_tls.clone());
+    let (mut id, mut title, mut notes) = (None, String::new(), String::new());
+    let (mut first_level, mut server_name, mut refusal) = (None, None, None);
     let spec: CheckSpec = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
         value => {
             let mut fields = outer.inner(name, value)?;
             let spec = spec(&mut fields, invalid)?;
             id = fields.text("CheckID")?.or(fields.text("ID")?);
-            starts_healthy = is_passing(&mut fields)?;
+            (title, notes) = (description(&mut fields, "Name"), description(&mut fields, "Notes"));
+            first_level = fields.level("Status")?;
+            let warn_after = fields.take("FailuresBeforeWarning").and_then(|count| count.as_u64());
+            if warn_after.is_some_and(|count| (1..spec.schedule.fail.into()).contains(&count)) {
+                refusal = Some(fields.invalid("FailuresBeforeWarning", "is not supported; leave it out"));
+            }
+            fields.refuse_acls_and_namespaces()?;
             server_name = fields.text("TLSServerName")?;
             let request = http_request(&mut fields)?;
             if fields.or_default("TLSSkipVerify")? {
                 tls = tls.without_verification();
             }
-            // These only describe a check, or tune features that the agent lacks.
-            for name in
-                ["Name", "Notes", "ServiceID", "FailuresBeforeWarning", "OutputMaxSize", "DisableRedirects"]
-            {
+            // The caller knows the instance. The agent always cuts the output, and never follows redirects.
+            for name in ["ServiceID", "OutputMaxSize", "DisableRedirects"] {
                 fields.take(name);
             }
             fields.finish()?;
             spec.request(|default| *default = request)
         }
     };
-    let mut refusal = None;
     match &spec.action {
         Action::Command(_) if owner.origin == Origin::Http => {
             return Err(invalid(
@@ -114,12 +153,22 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             let server = to.server(&owner.record.address, owner.record.port);
             let host = server.map_err(|error| invalid(error.to_string()))?.host;
             let reach = owner.origin.reach(owner.node).zip(host.parse().ok());
-            refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid);
+            refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid).or(refusal);
             tls = tls.server_name(server_name.unwrap_or(host));
         }
         Action::Command(_) | Action::Report => {}
     }
-    Ok(Defined { id, spec: spec.tls(tls), starts_healthy, refusal })
+    let (id, origin, spec) = (id.unwrap_or_default(), owner.origin, spec.tls(tls));
+    Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal })
+}
+
+/// Any value is accepted, because it has no effect on the check.
+fn description(fields: &mut Fields, name: &str) -> String {
+    match fields.take(name) {
+        None | Some(Value::Null) => String::new(),
+        Some(Value::String(text)) => text,
+        Some(other) => other.to_string(),
+    }
 }
 
 fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
@@ -167,14 +216,6 @@ fn duration(fields: &mut Fields, name: &str) -> Result<Option<Duration>> {
         _ => fields.duration(name)?,
     };
     Ok(time.filter(|time| !time.is_zero()))
-}
-
-fn is_passing(fields: &mut Fields) -> Result<bool> {
-    match fields.text("Status")?.as_deref() {
-        Some("passing") => Ok(true),
-        None | Some("critical" | "warning") => Ok(false),
-        Some(_) => Err(fields.invalid("Status", "use passing, warning or critical")),
-    }
 }
 
 fn http_request(fields: &mut Fields) -> Result<HttpRequest> {

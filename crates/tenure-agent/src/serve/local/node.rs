@@ -2,6 +2,7 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
+use sha2::{Digest, Sha256};
 use tenure_client::{Client, Tls};
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
         settings::{Settings, StartError},
         state_dir::StateDir,
     },
-    services::{Reach, check_name, local_address},
+    services::{NAME_BYTES_MAX, Reach, check_name, local_address},
 };
 
 pub(in crate::serve) struct Node {
@@ -41,8 +42,21 @@ impl Node {
         })
     }
 
-    pub(super) fn stored_id(&self, id: &str) -> String {
-        format!("{id}@{}", self.name)
+    pub(super) fn stored_id(&self, key: &str) -> String {
+        format!("{key}@{}", self.name)
+    }
+
+    /// What stands for an ID in the cluster. That is the ID itself, unless libraries and older agents would not list it: `pg/1` becomes
+    /// `pg-1~HASH`. The key of a key is the same key.
+    pub(super) fn key(&self, id: &str) -> String {
+        if check_name(id).and(check_name(&self.stored_id(id))).is_ok() {
+            return id.to_owned();
+        }
+        let hash = format!("~{:.16x}", Sha256::digest(id));
+        let room = NAME_BYTES_MAX.saturating_sub(self.stored_id(&hash).len());
+        let mut readable = id.replace(|one: char| one == '/' || one.is_whitespace() || one.is_control(), "-");
+        readable.truncate((0..=room).rfind(|end| readable.is_char_boundary(*end)).unwrap_or(0));
+        readable + &hash
     }
 }
 

@@ -1,151 +1,172 @@
-//! The instances of an agent and their checks, by the IDs that callers know.
+//! The instances of an agent and their checks. An instance's key is its ID in the cluster without `@NODE`; the node's is [`NODE`].
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::HashMap;
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, value::RawValue};
 use tenure_client::LeaseId;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use super::{
-    check::{CheckId, Origin},
-    definition::Definition,
-    node::Node,
+    definition::{Definition, Earlier, NODE, Progress},
+    saved::Saved,
+    source::{Origin, Source},
 };
 use crate::{
     serve::problem::{Problem, Result},
-    services::{Handle, Outcome, Stage},
+    services::{Handle, Level, Outcome, Stage},
 };
-
-/// How many IDs of removed instances are remembered.
-const REMOVED_MAX: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct Table {
-    pub(super) entries: HashMap<String, Box<Entry>>,
-    /// The ID of each check, with that of its instance.
-    pub(super) checks: HashMap<String, String>,
-    pub(super) removed: VecDeque<String>,
+    pub(super) entries: HashMap<Box<str>, Box<Entry>>,
+    /// The ID of each check, with the key of its entry.
+    pub(super) checks: HashMap<Box<str>, Box<str>>,
     /// The last problem that was logged. Thousands of instances can have the same one.
     pub(super) logged: String,
     pub(super) is_closed: bool,
 }
 
 pub(super) struct Entry {
-    pub(super) service: String,
-    pub(super) check_ids: Vec<CheckId>,
-    /// `None` while it waits for its predecessor to stop.
-    pub(super) registration: Option<Running>,
-    pub(super) saved: Saved,
-    pub(super) is_on_disk: bool,
+    pub(super) service: Box<str>,
+    pub(super) source: Source,
+    pub(super) checks: Box<[OwnCheck]>,
+    pub(super) task: Task,
+    /// The lease in its file.
+    pub(super) lease: Option<LeaseId>,
+    /// The results in its file. `None` if the file is out of date in other ways, or does not exist.
+    pub(super) saved_outcomes: Option<Box<[Option<Outcome>]>>,
+    pub(super) has_unsaved_reports: bool,
 }
 
-/// The task that keeps an instance registered.
+pub(super) struct OwnCheck {
+    pub(super) id: Box<str>,
+    pub(super) has_ttl: bool,
+    /// When its TTL began, if that is known.
+    pub(super) reported_at: Option<Instant>,
+}
+
+pub(super) enum Task {
+    /// It waits for its predecessor to stop, and will continue with these results.
+    Waiting(Vec<Option<Outcome>>),
+    Running(Running),
+}
+
+/// The task that runs the checks, and keeps an instance registered. The stage of the node never changes.
 pub(super) struct Running {
     pub(super) handle: Handle,
     pub(super) stage: watch::Receiver<Stage>,
 }
 
-/// The content of an instance's file.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Saved {
-    pub(super) origin: Origin,
-    pub(super) registration: Box<RawValue>,
-    pub(super) lease: Option<i64>,
-    /// The last result of each check, by its ID.
-    pub(super) outcomes: BTreeMap<String, Outcome>,
-}
-
-/// An instance of this agent, under its names in the cluster.
-pub(in crate::serve) struct Own {
-    pub(in crate::serve) service: String,
-    pub(in crate::serve) id: String,
-    pub(in crate::serve) check_count: usize,
-}
-
 impl Table {
+    pub(super) fn instances(&self) -> impl Iterator<Item = (&str, &Entry)> {
+        self.entries.iter().map(|(key, entry)| (&**key, &**entry)).filter(|(key, _)| *key != NODE)
+    }
+
     pub(super) fn admit(&self, new: &Definition, count_max: usize) -> Result<()> {
-        let id = &new.id;
-        match self.entries.get(id) {
+        let key = &*new.key;
+        let count = self.entries.len() - usize::from(self.entries.contains_key(NODE));
+        match self.entries.get(key) {
             _ if self.is_closed => return Err(Problem::unavailable("the agent is stopping")),
             None if count_max == 0 => {
                 return Err(Problem::forbidden("this agent takes no registrations; use `tenure agent`"));
             }
-            None if self.entries.len() >= count_max => {
+            None if key != NODE && count >= count_max => {
                 return Err(Problem::too_many(format!(
                     "the agent has {count_max} instances; raise its --max-instances"
                 )));
             }
-            Some(old) if (old.saved.origin, new.origin) == (Origin::File, Origin::Http) => {
+            Some(old) if (old.source.origin, new.source.origin) == (Origin::File, Origin::Http) => {
                 return Err(Problem::conflict(format!(
-                    "field ID: {id:?} is declared in a file of the agent"
+                    "field ID: {key:?} is declared in a file of the agent"
                 )));
             }
             _ => {}
         }
-        for CheckId { id: check, .. } in &new.check_ids {
-            if let Some(other) = self.checks.get(check).filter(|other| *other != id) {
-                return Err(Problem::conflict(format!(
-                    "field CheckID: {check:?} is a check of the instance {other:?}"
-                )));
-            }
+        for id in new.checks.iter().map(|check| &*check.id) {
+            let owner = match self.checks.get(id).map(|other| &**other).filter(|other| *other != key) {
+                None => continue,
+                Some(NODE) => "the node".to_owned(),
+                Some(other) => format!("the instance {other:?}"),
+            };
+            return Err(Problem::conflict(format!("field CheckID: {id:?} is a check of {owner}")));
         }
         Ok(())
     }
 
     /// Returns the entry that it replaces.
-    pub(super) fn insert(&mut self, new: &Definition, saved: Saved, is_on_disk: bool) -> Option<Box<Entry>> {
-        let old = self.take(&new.id);
-        self.checks.extend(new.check_ids.iter().map(|check| (check.id.clone(), new.id.clone())));
-        let (service, check_ids) = (new.instance.service.clone(), new.check_ids.clone());
-        self.entries.insert(
-            new.id.clone(),
-            Box::new(Entry { service, check_ids, registration: None, saved, is_on_disk }),
-        );
+    pub(super) fn insert(&mut self, new: &Definition, progress: &Progress) -> Option<Box<Entry>> {
+        let (old, key) = (self.remove(&new.key), &*new.key);
+        self.checks.extend(new.checks.iter().map(|check| (check.id.as_str().into(), key.into())));
+        let (mut checks, mut outcomes) = (Vec::new(), Vec::new());
+        for check in &new.checks {
+            let Earlier { outcome, reported_at } = Earlier::of(check, progress);
+            let has_ttl = check.spec.waits_for_reports();
+            checks.push(OwnCheck { id: check.id.as_str().into(), has_ttl, reported_at });
+            outcomes.push(outcome);
+        }
+        let entry = Entry {
+            service: new.instance.service.as_str().into(),
+            source: new.source.clone(),
+            checks: checks.into(),
+            task: Task::Waiting(outcomes),
+            lease: None,
+            saved_outcomes: None,
+            has_unsaved_reports: true,
+        };
+        self.entries.insert(key.into(), Box::new(entry));
         old
     }
 
-    pub(super) fn remove(&mut self, id: &str) -> Option<Box<Entry>> {
-        self.removed.truncate(REMOVED_MAX - 1);
-        self.removed.push_front(id.to_owned());
-        self.take(id)
-    }
-
-    fn take(&mut self, id: &str) -> Option<Box<Entry>> {
-        let entry = self.entries.remove(id)?;
-        entry.check_ids.iter().for_each(|check| drop(self.checks.remove(&check.id)));
+    pub(super) fn remove(&mut self, key: &str) -> Option<Box<Entry>> {
+        let entry = self.entries.remove(key)?;
+        entry.checks.iter().for_each(|check| drop(self.checks.remove(&check.id)));
         Some(entry)
     }
 }
 
 impl Entry {
-    pub(super) fn outcomes(&self) -> BTreeMap<String, Outcome> {
-        let outcomes = self.registration.iter().flat_map(|registration| registration.handle.outcomes.now());
-        self.check_ids
-            .iter()
-            .zip(outcomes)
-            .filter_map(|(check, outcome)| Some((check.id.clone(), outcome?)))
-            .collect()
+    pub(super) fn running(&self) -> Option<&Running> {
+        if let Task::Running(running) = &self.task { Some(running) } else { None }
+    }
+
+    pub(super) fn into_handle(self) -> Option<Handle> {
+        if let Task::Running(running) = self.task { Some(running.handle) } else { None }
+    }
+
+    /// `None` for a check without a result.
+    pub(super) fn outcomes(&self) -> Vec<Option<Outcome>> {
+        match &self.task {
+            Task::Waiting(outcomes) => outcomes.clone(),
+            Task::Running(running) => running.handle.outcomes.now(),
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        let earlier = |(check, outcome): (&OwnCheck, _)| {
+            (check.id.to_string(), Earlier { outcome, reported_at: check.reported_at })
+        };
+        self.checks.iter().zip(self.outcomes()).map(earlier).collect()
     }
 
     /// The new content of its file, or `None` if the file is up to date.
-    pub(super) fn to_save(&self, lease: Option<LeaseId>) -> Option<Saved> {
-        let (lease, outcomes) = (lease.map(|lease| lease.0).or(self.saved.lease), self.outcomes());
-        let is_saved = self.is_on_disk && (lease, &outcomes) == (self.saved.lease, &self.saved.outcomes);
-        (!is_saved).then(|| Saved { lease, outcomes, ..self.saved.clone() })
+    pub(super) fn to_save(&self, lease: Option<LeaseId>, outcomes: &[Option<Outcome>]) -> Option<Saved> {
+        if (self.lease, self.saved_outcomes.as_deref()) == (lease, Some(outcomes)) {
+            return None;
+        }
+        let Source { origin, registration, edits } = self.source.clone();
+        let results = self.checks.iter().zip(outcomes);
+        let outcomes = results.filter_map(|(check, outcome)| Some((check.id.to_string(), outcome.clone()?)));
+        let lease = lease.map(|lease| lease.0);
+        Some(Saved { origin, registration, edits: Some(edits), lease, outcomes: outcomes.collect() })
     }
 
-    pub(super) fn own(&self, node: &Node, id: &str) -> Own {
-        Own { service: self.service.clone(), id: node.stored_id(id), check_count: self.check_ids.len() }
-    }
-}
-
-impl Saved {
-    pub(super) fn new(Definition { origin, json, .. }: &Definition) -> Saved {
-        Saved { origin: *origin, registration: json.clone(), lease: None, outcomes: BTreeMap::new() }
-    }
-
-    pub(super) fn object(&self) -> Result<Map<String, Value>> {
-        serde_json::from_str(self.registration.get()).map_err(Problem::invalid)
+    /// The times of reports if their file is out of date. Those of critical checks do not matter.
+    pub(super) fn reports_to_save(&self, outcomes: &[Option<Outcome>]) -> Option<Vec<(String, Instant)>> {
+        let can_expire = |(check, outcome): &(&OwnCheck, &Option<Outcome>)| {
+            check.has_ttl && outcome.as_ref().is_some_and(|outcome| outcome.level != Level::Critical)
+        };
+        let running = self.checks.iter().zip(outcomes).filter(can_expire);
+        let times: Vec<_> =
+            running.filter_map(|(one, _)| Some((one.id.to_string(), one.reported_at?))).collect();
+        (self.has_unsaved_reports && !times.is_empty()).then_some(times)
     }
 }

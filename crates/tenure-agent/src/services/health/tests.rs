@@ -139,6 +139,22 @@ async fn the_worst_check_decides_and_earlier_results_last_for_one_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_age_of_an_earlier_report_counts_toward_the_first_ttl() {
+    let start = |age| {
+        let mut check = CheckSpec::reports(30 * SECOND);
+        check.schedule.report_age = age * SECOND;
+        Running::start(&[(check, "")], &[Some(Outcome::new(Level::Passing, "a"))])
+    };
+    assert_eq!(start(30).checks.verdict().phase, Critical);
+    let mut running = start(20);
+    assert_eq!(running.checks.verdict().phase, Passing);
+    assert_eq!(running.becomes(Critical, "no result within 30s").await, 10_000);
+    running.report(0, Level::Passing, "b");
+    running.becomes(Passing, "b").await;
+    assert_eq!(running.becomes(Critical, "no result within 30s").await, 40_000);
+}
+
+#[tokio::test(start_paused = true)]
 async fn checks_pause_while_the_service_is_stopping_and_must_then_pass_again() {
     let mut running = Running::start(&[(probed(), "+?")], &[]);
     running.becomes(Passing, "[warning] run 0").await;

@@ -4,7 +4,6 @@ use tenure_client::Reason;
 use tonic::Code;
 
 use super::{Phase::*, Role::*, *};
-use crate::services::outcome::Level;
 
 const OWN_LEASE: LeaseId = LeaseId(1);
 const WRITTEN: i64 = 10;
@@ -22,7 +21,7 @@ fn memory(role: Role) -> Memory {
         Owner => Stage::Registered { lease: OWN_LEASE },
         StandIn => Stage::Replaced,
     };
-    Memory { role, stage, attached: Some(OWN_LEASE), written: WRITTEN, assumed: None }
+    Memory { role, stage, attached: Some(OWN_LEASE), written: WRITTEN }
 }
 
 fn verdict(phase: Phase) -> Verdict {
@@ -85,17 +84,6 @@ fn the_plan_follows_from_the_key_the_role_and_the_health() {
     ] {
         let planned = words(plan(&found, &mut memory(role), verdict(phase)));
         assert_eq!(planned, expected, "{role:?}, {phase:?}, {found:?}");
-    }
-}
-
-#[test]
-fn a_resumed_instance_keeps_its_health_until_the_first_result() {
-    let mut memory = Memory { assumed: Some(verdict(Warning)), ..memory(Owner) };
-    for (phase, level) in
-        [(Unchecked, Level::Warning), (Passing, Level::Passing), (Unchecked, Level::Critical)]
-    {
-        let Step::Write(entry) = plan(&OWN, &mut memory, verdict(phase)).step else { panic!("no write") };
-        assert_eq!(entry.outcome.level, level);
     }
 }
 

@@ -6,7 +6,9 @@ use anyhow::Result;
 use bytes::Bytes;
 use tenure_agent::{
     config::{self, ConfigSet},
-    cron, services, web_session,
+    cron,
+    serve::CONSUL_PREFIX,
+    services, web_session,
 };
 use tenure_client::{
     Client, KeyRange,
@@ -69,7 +71,7 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
 }
 
 fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
-    let Features { service, config, job, lock, election, sessions, list: _ } = features;
+    let Features { service, config, job, lock, election, sessions, consul, list: _ } = features;
     let mut keys = Vec::new();
     for name in service {
         keys.extend(services::key_ranges(Some(name))?);
@@ -85,6 +87,9 @@ fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
     }
     if *sessions {
         keys.extend(web_session::key_ranges());
+    }
+    if *consul {
+        keys.push(KeyRange::prefix(CONSUL_PREFIX));
     }
     Ok(keys)
 }

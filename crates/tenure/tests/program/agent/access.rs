@@ -25,7 +25,9 @@ fn routes(agent: &Agent) -> Vec<(String, String, String)> {
             item.as_object().expect(path).iter().filter(|(name, _)| *name != "parameters")
         {
             let need = operation["x-needs"].as_str().expect(path).to_owned();
-            routes.push((method.to_uppercase(), path.replace(['{', '}'], ""), need));
+            let path =
+                path.replace("{session}", "00000000-0000-0000-0000-000000000000").replace(['{', '}'], "");
+            routes.push((method.to_uppercase(), path, need));
         }
     }
     assert!(routes.len() > 50);
@@ -38,17 +40,19 @@ fn each_route_accepts_only_its_tokens() {
     let agent = Agent::start(&server.admin(), &["--require-tokens"]);
     for (method, path, need) in routes(&agent) {
         let accepted: &[&str] = match &*need {
-            "Nothing" | "SessionToken" => &["none", "unknown", "read", "app", "sessions", "admin"],
-            "ServiceLists" => &["none", "read", "app", "sessions", "admin"],
+            "Nothing" | "SessionToken" => &["none", "unknown", "read", "app", "sessions", "kv", "admin"],
+            "ServiceLists" => &["none", "read", "app", "sessions", "kv", "admin"],
             "Find" => &["read", "app", "admin"],
             "App" => &["app", "admin"],
             "Read" => &["read", "admin"],
             "Sessions" => &["sessions", "admin"],
+            // The path is outside of configuration sets.
+            "Keys" | "Kv" => &["kv", "admin"],
             _ => &["admin"],
         };
         // Only these needs allow changes.
-        assert!(method == "GET" || ["App", "Sessions", "Admin"].contains(&&*need), "{method} {path}");
-        for (caller, header) in ["none", "unknown", "read", "app", "sessions", "admin"]
+        assert!(method == "GET" || ["App", "Sessions", "Kv", "Admin"].contains(&&*need), "{method} {path}");
+        for (caller, header) in ["none", "unknown", "read", "app", "sessions", "kv", "admin"]
             .into_iter()
             .zip(["Tenure-Token", "X-Consul-Token"].iter().cycle())
         {
@@ -69,7 +73,7 @@ fn each_route_accepts_only_its_tokens() {
         }
     }
     let log = agent.process.stderr.text();
-    assert!(["read", "app", "sessions", "admin"].iter().all(|role| !log.contains(&agent.token(role))));
+    assert!(["read", "app", "sessions", "kv", "admin"].iter().all(|role| !log.contains(&agent.token(role))));
 }
 
 #[test]
@@ -108,6 +112,11 @@ fn an_agent_that_logs_in_shows_no_details_without_a_token() {
     );
     agent.put("/v1/agent/check/pass/service:web?note=secret", json!({})).ok();
     agent.put("/v1/agent/service/maintenance/web?enable=true&reason=secret", json!({})).ok();
+    let disk = json!({"Name": "disk", "Notes": "secret", "TTL": "1h", "Status": "passing"});
+    agent.put("/v1/agent/check/register", disk).ok();
+    let own = |request: Request| request.send().text().contains("secret");
+    let path = "/v1/agent/health/service/id/web";
+    assert!(own(agent.request("GET", path)) && !own(agent.anonymous("GET", path)));
     let lists = [
         "health/service/web",
         "health/checks/web",

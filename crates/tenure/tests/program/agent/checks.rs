@@ -74,7 +74,7 @@ fn all_ttl_checks_of_an_instance_must_pass() {
     register(&agent, json!({"Name": "web", "Checks": [{"TTL": "1h"}, {"TTL": "1h", "CheckID": "disk"}]}));
     agent.put("/v1/agent/check/fail/disk?note=full", json!({})).ok();
     agent.put("/v1/agent/check/pass/service:web:1", json!({})).ok();
-    wait_for("the failure is listed", || agent.get("/v1/health/checks/web").json()[0]["Output"] == "full");
+    wait_for("the failure is listed", || agent.get("/v1/health/checks/web").json()[1]["Output"] == "full");
     agent.put("/v1/agent/check/pass/disk", json!({})).ok();
     wait_for_ids(&agent, "web?passing", &["web"]);
     // Neither a restart nor a second registration makes the agent forget the result of the other check.

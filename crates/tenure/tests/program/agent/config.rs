@@ -1,4 +1,4 @@
-//! Configuration sets, through Tenure's routes and as Consul's keys.
+//! Configuration sets, through Tenure's routes.
 
 use serde_json::{Value, json};
 
@@ -69,57 +69,6 @@ fn a_stream_shows_inherited_items_and_overrides_until_they_end() {
     agent.delete(&path).ok();
     assert_eq!(events.event(), json!({"log.level": "info"}));
     agent.delete(&path).fails(404, "has no override");
-}
-
-#[test]
-fn items_are_consuls_keys() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    agent.put(SHOP, json!({"log": {"level": "info", "file": ""}, "workers": 4})).ok();
-    let pairs = agent.get("/v1/kv/config/shop/?recurse").json();
-    let pairs: Vec<_> =
-        pairs.as_array().expect("a list").iter().map(|pair| json!([pair["Key"], pair["Value"]])).collect();
-    assert_eq!(
-        json!(pairs),
-        json!([
-            ["config/shop/log.file", null],
-            ["config/shop/log.level", "aW5mbw=="],
-            ["config/shop/workers", "NA=="]
-        ])
-    );
-    assert_eq!(agent.get("/v1/kv/config/shop/log/level?raw&consistent").ok().text(), "info");
-    assert_eq!(
-        agent.get("/v1/kv/config/shop?keys&separator=.").json(),
-        json!(["config/shop/log.", "config/shop/workers"])
-    );
-    for path in ["config/shop/other", "config/common/?recurse", "other/key"] {
-        let missing = agent.get(&format!("/v1/kv/{path}"));
-        assert!(
-            missing.status == 404 && missing.index() > 0 && missing.header("X-Consul-LastContact").is_some(),
-            "{path}"
-        );
-    }
-    agent.get("/v1/kv/?recurse").fails(400, "name a configuration set");
-}
-
-/// Spring waits for `APP,PROFILE` first, which is usually empty.
-#[test]
-fn any_change_ends_the_wait_for_a_prefix() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    server.done(&["config", "set", "shop", "workers", "4"]);
-    let before = agent.get("/v1/kv/config/shop/?recurse").index();
-    let (empty, one) =
-        (agent.block("/v1/kv/config/common/?recurse"), agent.block("/v1/kv/config/shop/workers?raw"));
-    server.done(&["config", "set", "shop", "workers", "8"]);
-    assert_eq!((empty.reply().status, one.reply().text()), (404, "8".to_owned()));
-    let changed = agent.get("/v1/kv/config/shop/?recurse").index();
-    assert!(changed > before && changed != agent.get("/v1/kv/config/common/?recurse").index());
-
-    // Spring refreshes its beans if the index changes.
-    let other = agent.block("/v1/kv/config/shop/?recurse");
-    server.done(&["config", "set", "common", "a", "1"]);
-    assert_eq!(other.reply().index(), changed);
 }
 
 #[test]

@@ -36,6 +36,7 @@ fn an_instance_is_listed_as_it_was_registered_in_any_spelling() {
     let service = json!({"ID": "web", "Service": "web", "Tags": ["Blue"], "Address": "10.0.0.7", "TaggedAddresses": addresses,
         "Meta": {"zone": "b"}, "Port": 80, "Weights": {"Passing": 5, "Warning": 2}, "EnableTagOverride": false});
     assert_eq!((&entry["Service"], &entry["Node"]["Node"]), (&service, &json!("a")));
+    assert_eq!(entry["Node"]["TaggedAddresses"]["wan"], "10.0.0.7");
     assert_eq!(agent.get("/v1/agent/services").json(), json!({"web": service}));
     assert_eq!(agent.get("/v1/agent/service/web").json(), service);
     assert_eq!(agent.get("/v1/catalog/services?consistent").json(), json!({"web": ["Blue"]}));
@@ -183,6 +184,60 @@ fn any_agent_deregisters_an_instance_unless_its_id_is_ambiguous() {
 }
 
 #[test]
+fn an_agent_never_looks_elsewhere_for_an_id_that_it_has_refused_or_removed() {
+    let server = Server::start();
+    let [mut a, b] = ["a", "b"].map(|node| Agent::start(&server.admin(), &["--node", node]));
+    let all = ["invalid", "large", "removed"];
+    all.into_iter().for_each(|id| register(&b, with_ttl(id)));
+    a.put("/v1/agent/service/register", json!({"Name": "invalid", "Port": -1})).fails(400, "Port");
+    a.put("/v1/agent/service/register", json!({"Name": "large", "Tags": ["a".repeat(70_000)]}))
+        .fails(413, "64 KiB");
+    register(&a, with_ttl("removed"));
+    a.put("/v1/agent/service/deregister/removed", json!({})).ok();
+    a.restart();
+    a.wait_until_healthy();
+    wait_for_ids(&a, "web", &all);
+    for id in all {
+        a.put(&format!("/v1/agent/service/deregister/{id}"), json!({})).fails(404, "Unknown service ID");
+    }
+    a.put("/v1/agent/service/deregister/removed@b", json!({})).ok();
+    wait_for_ids(&a, "web", &all[..2]);
+}
+
+#[test]
+fn with_a_flag_the_instance_of_another_agent_needs_its_node() {
+    let server = Server::start();
+    let a = Agent::start(&server.admin(), &["--require-node-names"]);
+    let b = Agent::start(&server, &["--node=b"]);
+    ["1", "pg/2"].into_iter().for_each(|id| register(&b, with_ttl(id)));
+    server.done(&["put", "/services/web/3", "10.0.0.3:80"]);
+    wait_for_ids(&a, "web", &["1", "3", "pg/2"]);
+    let deregister = |id: &str| a.put(&format!("/v1/agent/service/deregister/{id}"), json!({}));
+    ["1", "web/1", "pg/2", "web/pg/2", "3"].into_iter().for_each(|id| deregister(id).fails(404, "ID@NODE"));
+    ["web/1@b", "pg/2@b", "web/3"].into_iter().for_each(|id| drop(deregister(id).ok()));
+    wait_for_ids(&a, "web", &[]);
+}
+
+#[test]
+fn any_id_is_accepted_and_libraries_list_its_instance() {
+    let server = Server::start();
+    let mut agent = Agent::start(&server, &[]);
+    let long = "支".repeat(100);
+    let all = ["pg-1", "pg/1", &long];
+    all.into_iter().for_each(|id| register(&agent, with_ttl(id)));
+    agent.restart();
+    agent.wait_until_healthy();
+    wait_for_ids(&agent, "web?passing", &all);
+    assert_eq!(agent.get("/v1/agent/service/pg/1").json()["ID"], "pg/1");
+    assert_eq!(agent.get("/v1/health/checks/web").json()[1]["CheckID"], "service:pg/1");
+    let listed = server.json(&["service", "get", "web"]);
+    let stored = listed[1]["id"].as_str().expect("an ID");
+    assert!(stored.starts_with("pg-1~") && listed[2]["state"] == "healthy", "{listed}");
+    agent.delete(&format!("/api/v1/services/web/{stored}")).ok();
+    agent.get("/v1/agent/service/pg/1").fails(404, "Unknown service ID");
+}
+
+#[test]
 fn wrong_registrations_are_refused_with_the_name_of_the_field() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
@@ -190,7 +245,6 @@ fn wrong_registrations_are_refused_with_the_name_of_the_field() {
         (json!({"Name": null}), "field Name: is missing"),
         (json!({"Name": "a/b"}), "field Name: must not contain a slash"),
         (json!({"Name": "a\r\nb"}), "field Name: must not contain line breaks"),
-        (json!({"ID": "x".repeat(120)}), "field ID: together with @a"),
         (json!({"Port": "80"}), "field Port: must be a number"),
         (json!({"Port": 65536}), "field Port: must be a number"),
         (json!({"Address": "a b"}), "field Address"),
@@ -204,6 +258,12 @@ fn wrong_registrations_are_refused_with_the_name_of_the_field() {
         (json!({"Meta": {"consul-details": "{}"}}), "field Meta"),
         (json!({"Prot": 80}), "field Prot: is unknown; did you mean Port?"),
         (json!({"Connect": {"Native": true}}), "Consul Connect is not supported"),
+        (json!({"Connect": {"SidecarService": {}}}), "field Connect.SidecarService"),
+        (
+            json!({"Check": {"TCP": ":1", "Interval": "1s", "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 3}}),
+            "field Check.FailuresBeforeWarning: is not supported",
+        ),
+        (json!({"token": "a"}), "field Token: Consul's ACLs are not supported"),
         (json!({"Check": {"TTL": 10}}), "field Check.TTL: the unit is missing"),
         (json!({"Check": {"TTL": "1s", "TCP": ":1"}}), "field Check: needs exactly one of"),
         (json!({"Checks": [{"TTL": "1s"}, {"TCP": ":1"}]}), "field Checks[1].Interval: is missing"),
@@ -235,11 +295,11 @@ fn missing_features_of_consul_are_named() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
     for (method, path, status, why) in [
-        ("PUT", "session/create", 501, "sessions"),
+        ("PUT", "event/fire/deploy", 501, "events"),
+        ("GET", "query/web/execute", 501, "prepared queries"),
+        ("GET", "snapshot", 501, "tenure snapshot"),
         ("GET", "acl/tokens", 501, "ACLs"),
         ("GET", "health/connect/web", 501, "Connect"),
-        ("PUT", "kv/a?acquire=1", 405, "writes to Consul's KV store"),
-        ("DELETE", "kv/a", 405, "writes to Consul's KV store"),
         ("GET", "health/service/web?filter=a", 400, "parameter filter: is not supported"),
         ("GET", "agent/services?filter=a", 400, "parameter filter: is not supported"),
         ("GET", "health/service/web?dc=other", 400, "parameter dc: only dc1 exists"),

@@ -288,21 +288,36 @@ fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
     let flags = ["agent", "--listen", &address, "--dns=0", "--address=192.0.2.7", "--ttl=8760h", &root];
     let agent = server.spawn(&[&flags[..], &files].concat());
     agent.stderr.wait_for("the agent is listening");
-    let get = |path, token: &str| Request::new(&address, "GET", path).header("Tenure-Token", token).send();
+    let get =
+        |path: &str, token: &str| Request::new(&address, "GET", path).header("Tenure-Token", token).send();
     wait_for("the agent is healthy", || get("/health", &admin.1).status == 200);
     for (role, token) in [&admin, &app, &read, &sessions] {
         assert_eq!(get("/api/v1/agent", token).json()["role"], *role);
     }
     let checks = get("/v1/agent/checks", &admin.1).json();
-    for (id, status, output, lease) in [
-        ("db-1", "warning", "behind", "2171b16532a4b962"),
-        ("db-2", "critical", "down", "595a3556242f51b3"),
-        ("db-3", "passing", "", "6921dbfdc159fbac"),
-        ("mail", "passing", "", "19c1099d9ac63a67"),
-        ("web-2", "passing", "", "7c0afcbbcefcf00c"),
+    assert_eq!(checks.as_object().expect("an object").len(), 5);
+    for (id, status, output) in [
+        ("_service_maintenance:db-3", "critical", ""),
+        ("disk", "passing", ""),
+        ("lag", "warning", "behind"),
+        ("service:db-2", "critical", "down"),
+        ("service:web-2", "passing", ""),
     ] {
-        let check = &checks[format!("service:{id}")];
+        let check = &checks[id];
         assert_eq!([&check["Node"], &check["Status"], &check["Output"]], ["node-1", status, output], "{id}");
+    }
+    for (id, status, lease) in [
+        ("db-1", "warning", "2171b16532a4b962"),
+        ("db-2", "critical", "595a3556242f51b3"),
+        ("db-3", "maintenance", "6921dbfdc159fbac"),
+        ("mail", "passing", "19c1099d9ac63a67"),
+        ("web-2", "passing", "7c0afcbbcefcf00c"),
+    ] {
+        assert_eq!(
+            get(&format!("/v1/agent/health/service/id/{id}?format=text"), &admin.1).text(),
+            status,
+            "{id}"
+        );
         shows(server, &["lease", "ls"], &[lease, "active", &format!("/{id}@node-1")]);
     }
     let web = get("/v1/agent/service/web-2", &admin.1).json();

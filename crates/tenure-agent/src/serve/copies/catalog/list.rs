@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::{
-    serve::copies::index,
+    serve::{copies::index, instance::CheckedInstance},
     services::{Change, Instance},
 };
 
@@ -33,8 +33,9 @@ pub(in crate::serve) struct List {
 
 /// One service.
 pub(in crate::serve) struct Listing {
-    /// By ID and exact name.
-    instances: BTreeMap<(String, String), Box<Instance>>,
+    /// Sorted by ID and exact name. A map would store both twice.
+    #[expect(clippy::vec_box, reason = "an insertion moves only pointers")]
+    instances: Vec<Box<CheckedInstance>>,
     index: watch::Sender<u64>,
     subscription_count: usize,
     /// The responses to the most common queries. Each change removes them.
@@ -61,9 +62,9 @@ impl List {
     }
 
     /// A list that is not kept up to date.
-    pub(in crate::serve) fn of(instances: Vec<Instance>) -> List {
+    pub(in crate::serve) fn of(instances: Vec<Change>) -> List {
         let mut list = List::new();
-        instances.into_iter().for_each(|instance| list.apply(Change { instance, is_removed: false }));
+        instances.into_iter().for_each(|instance| list.apply(instance));
         list
     }
 
@@ -72,16 +73,21 @@ impl List {
     }
 
     pub(in crate::serve) fn of_service(&self, name: &str) -> impl Iterator<Item = &Instance> {
-        self.services.get(&name.to_ascii_lowercase()).into_iter().flat_map(Listing::instances)
+        let listing = self.services.get(&name.to_ascii_lowercase());
+        listing.into_iter().flat_map(Listing::instances).map(|one| &one.instance)
     }
 
     pub(in crate::serve) fn instances(&self) -> impl Iterator<Item = &Instance> {
+        self.checked_instances().map(|one| &one.instance)
+    }
+
+    pub(in crate::serve) fn checked_instances(&self) -> impl Iterator<Item = &CheckedInstance> {
         self.services.values().flat_map(Listing::instances)
     }
 
-    pub(in crate::serve) fn instance(&self, service: &str, id: &str) -> Option<&Instance> {
+    pub(in crate::serve) fn instance(&self, service: &str, id: &str) -> Option<&CheckedInstance> {
         let listing = self.services.get(&service.to_ascii_lowercase())?;
-        listing.instances.get(&(id.to_owned(), service.to_owned())).map(Box::as_ref)
+        Some(&listing.instances[listing.position(service, id).ok()?])
     }
 
     pub(in crate::serve) fn index(&self, scope: &Scope) -> u64 {
@@ -113,14 +119,19 @@ impl List {
         }
     }
 
-    pub(super) fn apply(&mut self, Change { instance, is_removed }: Change) {
+    pub(super) fn apply(&mut self, Change { instance, is_removed, checks }: Change) {
         let (name, index) = (instance.service.to_ascii_lowercase(), index::next());
-        let key = (instance.id.clone(), instance.service.clone());
         let listing = self.entry(&name);
-        let old = listing.instances.remove(&key);
-        let has_same_members = !is_removed && old.is_some_and(|old| old.record.tags == instance.record.tags);
-        if !is_removed {
-            listing.instances.insert(key, Box::new(instance));
+        let position = listing.position(&instance.service, &instance.id);
+        let has_same_members =
+            !is_removed && position.is_ok_and(|at| listing.instances[at].record.tags == instance.record.tags);
+        match (position, is_removed) {
+            (Ok(at), true) => drop(listing.instances.remove(at)),
+            (Err(_), true) => {}
+            (Ok(at), false) => *listing.instances[at] = CheckedInstance::stored(instance, checks),
+            (Err(at), false) => {
+                listing.instances.insert(at, Box::new(CheckedInstance::stored(instance, checks)))
+            }
         }
         listing.responses = Default::default();
         listing.index.send_replace(index);
@@ -132,16 +143,26 @@ impl List {
         self.everything.send_replace(index);
     }
 
+    /// The routes about nodes share the indexes for all services.
+    pub(in crate::serve) fn note_change_of_nodes(&mut self) {
+        let index = index::next();
+        self.members.send_replace(index);
+        self.everything.send_replace(index);
+    }
+
     /// Removes the instances of a service, or of all.
     pub(super) fn clear(&mut self, service: Option<&str>) {
         let removed = self.instances().filter(|instance| service.is_none_or(|name| instance.service == name));
         let removed: Vec<_> = removed.cloned().collect();
-        removed.into_iter().for_each(|instance| self.apply(Change { instance, is_removed: true }));
+        removed
+            .into_iter()
+            .rev()
+            .for_each(|instance| self.apply(Change { instance, is_removed: true, checks: None }));
     }
 
     fn entry(&mut self, name: &str) -> &mut Listing {
         self.services.entry(name.to_owned()).or_insert_with(|| Listing {
-            instances: BTreeMap::new(),
+            instances: Vec::new(),
             index: watch::Sender::new(self.missing_index),
             subscription_count: 0,
             responses: Default::default(),
@@ -158,8 +179,12 @@ impl List {
 }
 
 impl Listing {
-    pub(in crate::serve) fn instances(&self) -> impl Iterator<Item = &Instance> {
-        self.instances.values().map(Box::as_ref)
+    pub(in crate::serve) fn instances(&self) -> impl Iterator<Item = &CheckedInstance> {
+        self.instances.iter().map(Box::as_ref)
+    }
+
+    fn position(&self, service: &str, id: &str) -> Result<usize, usize> {
+        self.instances.binary_search_by(|one| (&*one.id, &*one.service).cmp(&(id, service)))
     }
 }
 
@@ -171,7 +196,7 @@ mod tests {
     fn change(service: &str, state: State, is_removed: bool) -> Change {
         let record = serde_json::from_str(r#"{"address": "a"}"#).expect("valid");
         let instance = Instance { service: service.into(), id: "1".into(), state, maintenance: None, record };
-        Change { instance, is_removed }
+        Change { instance, is_removed, checks: None }
     }
 
     #[test]

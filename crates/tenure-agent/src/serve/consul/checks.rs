@@ -1,0 +1,212 @@
+//! `/v1/agent/`: the checks of this agent, their reports, maintenance, and the health of its instances.
+//!
+//! A response to a change waits a moment until the agent's copy of the list shows it.
+
+use std::collections::BTreeMap;
+
+use hyper::{StatusCode, header::ACCEPT};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::{
+    agent::{REGISTRATION_BYTES_MAX, unknown_service, view},
+    long_output,
+    query::check_parameters,
+};
+use crate::{
+    serve::{
+        context::Context,
+        copies::catalog::VISIBLE_WAIT_MAX,
+        fields::Fields,
+        http::call::{Builder, Call, Response, content, empty, invalid_parameter, json},
+        instance::{Check, CheckedInstance},
+        local::{Changed, NODE_MAINTENANCE, Own, SERVICE_MAINTENANCE},
+        problem::Result,
+    },
+    services::{CheckState, CheckStatus, Instance, Level, ServiceError},
+};
+
+/// Consul's words.
+const NO_REASON: &str =
+    "Maintenance mode is enabled for this node, but no reason was provided. This is a default message.";
+
+pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let (local, view) = (&call.agent.local, view(&call));
+    let own = with_maintenance(&call, local.instances(None).collect()).await?;
+    let of_node = local.node_checks().borrow().clone();
+    let checks = of_node.iter().map(|check| view.node_check(&local.node.name, Check::of(check)));
+    let checks = checks.chain(own.iter().flat_map(|own| view.checks(own)));
+    Ok(json(&checks.map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>()))
+}
+
+/// Only the cluster knows the maintenance of instances.
+async fn with_maintenance(
+    call: &Call,
+    own: Vec<(Instance, Vec<CheckState>)>,
+) -> Result<Vec<CheckedInstance>> {
+    let mut all = Vec::new();
+    for (instance, states) in own {
+        call.agent.catalog.age(Some(&instance.service)).await?;
+        let list = call.agent.catalog.list();
+        let maintenance =
+            list.instance(&instance.service, &instance.id).and_then(|one| one.maintenance.clone());
+        all.push(CheckedInstance { instance: Instance { maintenance, ..instance }, states: states.into() });
+    }
+    Ok(all)
+}
+
+pub(in crate::serve) async fn health_by_id(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let own = with_maintenance(&call, call.agent.local.instance(&call.path[0]).into_iter().collect()).await?;
+    let missing = || json!({"AggregatedStatus": "critical", "Service": null, "Checks": null});
+    Ok(health(&call, &own, "ServiceId", |mut found| found.pop().unwrap_or_else(missing)))
+}
+
+pub(in crate::serve) async fn health_by_name(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let own = with_maintenance(&call, call.agent.local.instances(Some(&call.path[0])).collect()).await?;
+    Ok(health(&call, &own, "ServiceName", Value::Array))
+}
+
+/// The worst of all checks decides the status code, for load balancers.
+fn health(
+    call: &Call,
+    own: &[CheckedInstance],
+    what: &str,
+    body: impl FnOnce(Vec<Value>) -> Value,
+) -> Response {
+    let (code, text) = match aggregate(own) {
+        _ if own.is_empty() => (StatusCode::NOT_FOUND, format!("{what} {} Not Found", call.path[0])),
+        (code, status) => (code, status.to_owned()),
+    };
+    let accepts_text =
+        call.headers.get(ACCEPT).is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+    if call.query.text("format").map_or(accepts_text, |format| format == "text") {
+        return content("text/plain", text).with_status(code);
+    }
+    let view = view(call);
+    let entry = |one| {
+        let (status, checks) =
+            (aggregate(std::slice::from_ref(one)).1, view.all_checks(one).collect::<Vec<_>>());
+        json!({"AggregatedStatus": status, "Service": view.service(one), "Checks": checks})
+    };
+    json(&body(own.iter().map(entry).collect())).with_status(code)
+}
+
+fn aggregate(own: &[CheckedInstance]) -> (StatusCode, &'static str) {
+    let checks = own.iter().flat_map(CheckedInstance::checks);
+    match checks.map(|check| (check.kind == "maintenance", check.status)).max().unwrap_or_default() {
+        (true, _) => (StatusCode::SERVICE_UNAVAILABLE, "maintenance"),
+        (_, CheckStatus::Critical) => (StatusCode::SERVICE_UNAVAILABLE, "critical"),
+        (_, CheckStatus::Warning) => (StatusCode::TOO_MANY_REQUESTS, "warning"),
+        (_, CheckStatus::Passing) => (StatusCode::OK, "passing"),
+    }
+}
+
+pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let object = call.object(REGISTRATION_BYTES_MAX).await?;
+    let changed = call.agent.local.add_check(object).await?;
+    Ok(when_visible(&call.agent, changed).await)
+}
+
+/// As in Consul, an unknown ID is no error, and the check of a maintenance can be removed too.
+pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let (agent, id) = (&call.agent, &call.path[0]);
+    if let Some(changed) = agent.local.remove_check(id).await? {
+        return Ok(when_visible(agent, changed).await);
+    }
+    match id.strip_prefix(SERVICE_MAINTENANCE).and_then(|id| agent.local.own(id)) {
+        Some(own) => set_service_maintenance(agent, own, None).await,
+        None if id == NODE_MAINTENANCE => set_node_maintenance(agent, None).await,
+        None => Ok(empty()),
+    }
+}
+
+pub(in crate::serve) async fn node_maintenance(call: Call) -> Result<Response> {
+    let reason = maintenance_reason(&call)?;
+    let reason = reason.as_deref().map(|reason| if reason.is_empty() { NO_REASON } else { reason });
+    set_node_maintenance(&call.agent, reason).await
+}
+
+pub(in crate::serve) async fn service_maintenance(call: Call) -> Result<Response> {
+    let reason = maintenance_reason(&call)?;
+    let own = call.agent.local.own(&call.path[0]).ok_or_else(|| unknown_service(&call.path[0]))?;
+    set_service_maintenance(&call.agent, own, reason.as_deref()).await
+}
+
+/// `None` if the maintenance ends.
+fn maintenance_reason(call: &Call) -> Result<Option<String>> {
+    check_parameters(call)?;
+    let is_on = call.query.text("enable").and_then(tenure_text::switch);
+    let is_on = is_on.ok_or_else(|| invalid_parameter("enable", "use true or false"))?;
+    Ok(is_on.then_some(call.query.short("reason")?))
+}
+
+async fn set_node_maintenance(agent: &Context, reason: Option<&str>) -> Result<Response> {
+    agent.local.set_maintenance(reason).await?;
+    Ok(when_visible(agent, Changed { id: NODE_MAINTENANCE.to_owned(), owner: None }).await)
+}
+
+async fn set_service_maintenance(
+    agent: &Context,
+    Own { service, id }: Own,
+    reason: Option<&str>,
+) -> Result<Response> {
+    let changed = match reason {
+        Some(reason) => agent.services.start_maintenance(&service, &id, reason).await,
+        None => agent.services.end_maintenance(&service, &id).await,
+    };
+    match changed {
+        Err(ServiceError::NotInMaintenance { .. }) => {}
+        changed => changed?,
+    }
+    let is_done = |one: &CheckedInstance| one.maintenance.is_some() == reason.is_some();
+    agent.catalog.wait_for_checks(&service, &id, |found| found.is_none_or(is_done)).await;
+    Ok(empty())
+}
+
+pub(in crate::serve) async fn pass(call: Call) -> Result<Response> {
+    report(&call, Level::Passing, call.query.text("note").unwrap_or_default()).await
+}
+
+pub(in crate::serve) async fn warn(call: Call) -> Result<Response> {
+    report(&call, Level::Warning, call.query.text("note").unwrap_or_default()).await
+}
+
+pub(in crate::serve) async fn fail(call: Call) -> Result<Response> {
+    report(&call, Level::Critical, call.query.text("note").unwrap_or_default()).await
+}
+
+pub(in crate::serve) async fn update(mut call: Call) -> Result<Response> {
+    let mut fields = Fields::new(long_output::read(&mut call.body).await?);
+    let level = fields.level("Status")?.ok_or_else(|| fields.invalid("Status", "is missing"))?;
+    let output: String = fields.or_default("Output")?;
+    fields.finish()?;
+    report(&call, level, &output).await
+}
+
+async fn report(call: &Call, level: Level, output: &str) -> Result<Response> {
+    check_parameters(call)?;
+    match call.agent.local.report(&call.path[0], level, output).await? {
+        // The node can have thousands of instances.
+        (Changed { owner: None, .. }, false) => Ok(empty()),
+        (changed, _) => Ok(when_visible(&call.agent, changed).await),
+    }
+}
+
+/// Responds when the instances that a check counts for show it with its current status, or without it if it is gone.
+async fn when_visible(agent: &Context, Changed { id, owner }: Changed) -> Response {
+    let is_current = |found: &CheckedInstance| {
+        found.checks().find(|check| check.id == id).map(|check| check.status) == agent.local.status(&id)
+    };
+    let visible = async {
+        for own in owner.map_or_else(|| agent.local.all_own(), |own| vec![own]) {
+            agent.catalog.wait_for_checks(&own.service, &own.id, |found| found.is_none_or(is_current)).await;
+        }
+    };
+    let _ = timeout(VISIBLE_WAIT_MAX, visible).await;
+    empty()
+}

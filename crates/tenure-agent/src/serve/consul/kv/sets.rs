@@ -1,0 +1,145 @@
+//! Configuration sets as Consul's keys. The item `log.level` of the set `shop` is `config/shop/log.level`.
+//!
+//! While a set exists, it hides the ordinary keys in its folder, and nobody can write there.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use hyper::StatusCode;
+use serde_json::Value;
+use tenure_client::{Get, KeyRange};
+
+use crate::{
+    config::{
+        ConfigError, ConfigSet, Latest,
+        items::{Items, get, leaves, plain},
+        keys::set_key,
+    },
+    names,
+    serve::{
+        context::Context,
+        copies::sets::{Followed, exists},
+        kv::{Entry, Operation, Selection},
+        problem::{Problem, Result},
+    },
+};
+
+pub(super) const PREFIX: &str = "config/";
+
+/// A set at one moment.
+pub(super) struct Shown {
+    name: String,
+    items: Arc<Items>,
+    pub(super) exists: bool,
+    pub(super) index: i64,
+    pub(super) age: Duration,
+}
+
+/// The name after `config/`, if a set can have it, and whether the path goes on into its folder.
+pub(super) fn name(path: &str) -> Option<(&str, bool)> {
+    let rest = path.strip_prefix(PREFIX)?;
+    let (name, is_inside) = rest.split_once('/').map_or((rest, false), |(name, _)| (name, true));
+    names::check(name).is_ok().then_some((name, is_inside))
+}
+
+/// The name of the set in whose folder the key is.
+pub(super) fn folder(key: &str) -> Option<&str> {
+    name(key).filter(|(_, is_inside)| *is_inside).map(|(name, _)| name)
+}
+
+/// The cluster's keys of the sets whose whole folder has this prefix.
+pub(super) fn range(prefix: &str) -> Option<KeyRange> {
+    let start = if PREFIX.starts_with(prefix) { "" } else { prefix.strip_prefix(PREFIX)? };
+    (!start.contains('/')).then(|| KeyRange::prefix(set_key(start)))
+}
+
+/// Refuses operations in the folder of a set.
+pub(in crate::serve::consul) async fn protect(agent: &Context, operations: &[Operation]) -> Result<()> {
+    let names: BTreeSet<_> = operations.iter().filter_map(|operation| folder(&operation.key)).collect();
+    for name in names {
+        if agent.client.get(Get::key(set_key(name)).count_only()).await?.count > 0 {
+            let text = format!(
+                "{PREFIX}{name}/ shows a configuration set; change it with `tenure config set`, or at /api/v1/config/{name}"
+            );
+            return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, text));
+        }
+    }
+    Ok(())
+}
+
+impl Shown {
+    /// A missing set has the index of all sets. Spring then stops waiting for it once any has changed.
+    pub(super) fn copy(agent: &Context, name: &str, followed: &Followed) -> Shown {
+        let (index, latest) = (*followed.index.borrow(), followed.latest.borrow());
+        let index = if exists(&latest) { index } else { *agent.sets.any.borrow() };
+        Shown {
+            name: name.to_owned(),
+            items: latest.items.clone(),
+            exists: exists(&latest),
+            index,
+            age: latest.age(),
+        }
+    }
+
+    /// Reads the set from the cluster. If it has not changed, it keeps the index of the copy.
+    pub(super) async fn read(agent: &Context, name: &str, copy: Option<Shown>) -> Result<Shown> {
+        let (items, exists, index) = match ConfigSet::new(&agent.client, name)?.read().await {
+            Err(ConfigError::NoSet(_)) => (Arc::default(), false, *agent.sets.any.borrow()),
+            complete => {
+                let Latest { items, changed_at, .. } = Latest::from(&complete?);
+                (items, true, changed_at)
+            }
+        };
+        let same = copy.filter(|copy| (copy.exists, &copy.items) == (exists, &items));
+        let index = same.map_or(index, |copy| copy.index);
+        Ok(Shown { name: name.to_owned(), items, exists, index, age: Duration::ZERO })
+    }
+
+    /// In the order of their keys.
+    pub(super) fn entries(&self, selection: Selection) -> Vec<Entry> {
+        let folder = format!("{PREFIX}{}/", self.name);
+        let entry = |key: String, value: &Value| Entry {
+            key,
+            value: if value.is_null() { String::new() } else { plain(value) }.into(),
+            is_item: true,
+            create_index: self.index,
+            modify_index: self.index,
+            ..Entry::default()
+        };
+        let path = selection.path();
+        if let Selection::Key(key) = selection {
+            let Some(item) = key.strip_prefix(&folder) else { return Vec::new() };
+            let dotted = item.replace('/', ".");
+            let element = || {
+                properties(&self.items).into_iter().find(|(name, _)| *name == dotted).map(|(_, value)| value)
+            };
+            let found = get(&self.items, item).or_else(|| get(&self.items, &dotted));
+            let found = found.or_else(|| item.contains('[').then(element)?);
+            return found.map(|value| entry(key.to_owned(), value)).into_iter().collect();
+        }
+        let all = properties(&self.items).into_iter().map(|(name, value)| (format!("{folder}{name}"), value));
+        let mut entries: Vec<_> =
+            all.filter(|(key, _)| key.starts_with(path)).map(|(key, value)| entry(key, value)).collect();
+        entries.sort_by(|one, other| one.key.cmp(&other.key));
+        entries
+    }
+}
+
+/// The values with their names as properties: `log.level`, `hosts[0]`, `servers[0].port`. Empty lists and objects have none.
+fn properties(items: &Items) -> Vec<(String, &Value)> {
+    let mut rest: Vec<_> = leaves(items).into_iter().map(|(path, value)| (path.join("."), value)).collect();
+    let mut properties = Vec::new();
+    while let Some((name, value)) = rest.pop() {
+        match value {
+            Value::Array(elements) => {
+                rest.extend(
+                    elements.iter().enumerate().map(|(at, element)| (format!("{name}[{at}]"), element)),
+                );
+            }
+            Value::Object(fields) => {
+                rest.extend(fields.iter().map(|(field, value)| (format!("{name}.{field}"), value)));
+            }
+            _ => properties.push((name, value)),
+        }
+    }
+    properties
+}

@@ -1,0 +1,100 @@
+//! Reads the body of a report, whose output can have any length. It cuts the strings of the JSON while they arrive.
+
+use http_body_util::BodyExt;
+use hyper::{StatusCode, body::Incoming};
+use serde_json::{Map, Value};
+use tokio::time::timeout;
+
+use crate::serve::{
+    http::call::{BODY_TIME_MAX, parse_object, too_late},
+    problem::{Problem, Result},
+};
+
+/// It has room for the longest output that is stored, even if all of it is escaped.
+const STRING_BYTES_MAX: usize = 32 * 1024;
+
+/// The limit for what remains. Headers can take as much.
+const KEPT_BYTES_MAX: usize = 64 * 1024;
+
+pub(super) async fn read(body: &mut Incoming) -> Result<Map<String, Value>> {
+    let mut cutter = Cutter::default();
+    let read = async {
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| Problem::invalid(format!("cannot read the body: {error}")))?;
+            for byte in frame.data_ref().into_iter().flatten() {
+                cutter.push(*byte);
+            }
+            if cutter.kept.len() > KEPT_BYTES_MAX {
+                let text = "apart from its output, the body is larger than the limit of 64 KiB";
+                return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+            }
+        }
+        Ok(())
+    };
+    timeout(BODY_TIME_MAX, read).await.map_err(|_| too_late())??;
+    // The output of a failed program need not be UTF-8.
+    parse_object(&cutter.kept).or_else(|_| parse_object(String::from_utf8_lossy(&cutter.kept).as_bytes()))
+}
+
+#[derive(Default)]
+struct Cutter {
+    kept: Vec<u8>,
+    /// Where the current string begins in `kept`.
+    start: Option<usize>,
+    follows_backslash: bool,
+    /// How many digits of `\uXXXX` are still to come.
+    digit_count: u8,
+    is_cutting: bool,
+}
+
+impl Cutter {
+    fn push(&mut self, byte: u8) {
+        let is_plain = !self.follows_backslash && self.digit_count == 0;
+        match self.start {
+            None => self.start = (byte == b'"').then_some(self.kept.len()),
+            Some(_) if is_plain && byte == b'"' => (self.start, self.is_cutting) = (None, false),
+            Some(start) => {
+                let is_long = self.kept.len() - start > STRING_BYTES_MAX;
+                self.is_cutting |= is_long && is_plain && self.is_between_characters(byte);
+                self.digit_count = if self.follows_backslash && byte == b'u' {
+                    4
+                } else {
+                    self.digit_count.saturating_sub(1)
+                };
+                self.follows_backslash = is_plain && byte == b'\\';
+            }
+        }
+        if !self.is_cutting {
+            self.kept.push(byte);
+        }
+    }
+
+    /// A character can have several bytes, or two escapes.
+    fn is_between_characters(&self, next: u8) -> bool {
+        let is_half = matches!(
+            self.kept[..],
+            [.., b'\\', b'u', b'd' | b'D', b'8' | b'9' | b'a' | b'b' | b'A' | b'B', _, _]
+        );
+        !is_half && next & 0xc0 != 0x80
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_is_cut_between_characters_and_the_next_field_remains() {
+        for unit in ["a", "€", r#"\""#, r"\\", r"\u001b", r"\ud83d\ude00"] {
+            for padding in 0..12 {
+                let output = "-".repeat(padding) + &unit.repeat(40_000 / unit.len());
+                let mut cutter = Cutter::default();
+                format!(r#"{{"Output":"{output}","Status":"critical"}}"#)
+                    .bytes()
+                    .for_each(|byte| cutter.push(byte));
+                assert!(cutter.kept.len() < STRING_BYTES_MAX + 64, "{unit}");
+                assert_eq!(parse_object(&cutter.kept).expect(unit)["Status"], "critical");
+            }
+        }
+    }
+}

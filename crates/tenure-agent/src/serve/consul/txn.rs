@@ -1,0 +1,99 @@
+//! `/v1/txn`: several operations on keys, which take effect together or not at all.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hyper::StatusCode;
+use serde_json::{Map, Value, json};
+
+use super::{
+    kv::{BODY_BYTES_MAX, Pair, check_key, sets, too_large},
+    query::{check_parameters, check_tenancy, retryable},
+};
+use crate::serve::{
+    fields::Fields,
+    http::call::{Builder, Call, Response, json},
+    kv::{Operation, Refusal, Verb},
+    problem::{Problem, Result},
+};
+
+/// Consul's limit.
+const OPERATIONS_MAX: usize = 64;
+
+const VERBS: [(&str, Verb); 13] = [
+    ("set", Verb::Set),
+    ("cas", Verb::Cas),
+    ("lock", Verb::Lock),
+    ("unlock", Verb::Unlock),
+    ("delete", Verb::Delete),
+    ("delete-cas", Verb::DeleteCas),
+    ("delete-tree", Verb::DeleteTree),
+    ("get", Verb::Get),
+    ("get-or-empty", Verb::GetOrEmpty),
+    ("get-tree", Verb::GetTree),
+    ("check-index", Verb::CheckIndex),
+    ("check-session", Verb::CheckSession),
+    ("check-not-exists", Verb::CheckNotExists),
+];
+
+pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    let body = call.json_bytes(BODY_BYTES_MAX).await.map_err(|problem| too_large(&call, problem))?;
+    let unreadable = |why: String| Problem::invalid(format!("Failed to parse body: {why}"));
+    let objects: Option<Vec<Map<String, Value>>> =
+        serde_json::from_str(&tenure_text::decode(&body).map_err(unreadable)?)
+            .map_err(|error| unreadable(error.to_string()))?;
+    let objects = objects.unwrap_or_default();
+    if objects.len() > OPERATIONS_MAX {
+        let text = format!("Transaction contains too many operations ({} > {OPERATIONS_MAX})", objects.len());
+        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+    }
+    let (mut operations, mut mistakes) = (Vec::new(), Vec::new());
+    for (place, object) in objects.into_iter().enumerate() {
+        match operation(object).map_err(|problem| unreadable(format!("operation {place}: {problem}")))? {
+            Ok(operation) => operations.push(operation),
+            Err(why) => mistakes.push((place, why)),
+        }
+    }
+    if !mistakes.is_empty() {
+        return Ok(failed(mistakes));
+    }
+    sets::protect(&call.agent, &operations).await.map_err(retryable)?;
+    Ok(match call.agent.kv.apply(&operations).await.map_err(retryable)? {
+        Ok(entries) => {
+            let results: Vec<_> = entries.iter().map(|entry| json!({"KV": Pair::from(entry)})).collect();
+            json(&json!({"Results": results, "Errors": null}))
+        }
+        Err(failures) => failed(
+            failures.into_iter().map(|(place, Refusal::Unmet(why) | Refusal::Session(why))| (place, why)),
+        ),
+    })
+}
+
+/// The inner error is one that Consul reports as a failed operation.
+fn operation(object: Map<String, Value>) -> Result<Result<Operation, String>> {
+    let mut outer = Fields::new(object);
+    if let Some(name) = ["Node", "Service", "Check", "Session"].into_iter().find(|name| outer.is_set(name)) {
+        return Err(outer.invalid(name, "is not supported; a transaction can only have operations on keys"));
+    }
+    let kv = outer.required("KV")?;
+    let mut fields = outer.inner("KV", kv)?;
+    outer.finish()?;
+    let (verb, key): (String, String) = (fields.or_default("Verb")?, fields.or_default("Key")?);
+    check_key(&key)?;
+    let value = BASE64_STANDARD.decode(fields.or_default::<String>("Value")?.replace(['\r', '\n'], ""));
+    let value = value.map_err(|error| fields.invalid("Value", format!("is not base64: {error}")))?.into();
+    let (flags, index, session) =
+        (fields.or_default("Flags")?, fields.or_default("Index")?, fields.or_default("Session")?);
+    check_tenancy(&mut fields)?;
+    fields.finish()?;
+    Ok(match VERBS.iter().find(|(name, _)| *name == verb) {
+        None => Err(format!("unknown KV verb {verb:?}")),
+        Some((_, verb)) if key.is_empty() && *verb != Verb::DeleteTree => Err("Must provide key".to_owned()),
+        Some(&(_, verb)) => Ok(Operation { verb, key, value, flags, index, session }),
+    })
+}
+
+fn failed(failures: impl IntoIterator<Item = (usize, String)>) -> Response {
+    let errors: Vec<_> =
+        failures.into_iter().map(|(place, why)| json!({"OpIndex": place, "What": why})).collect();
+    json(&json!({"Results": null, "Errors": errors})).with_status(StatusCode::CONFLICT)
+}

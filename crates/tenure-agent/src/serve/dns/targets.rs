@@ -1,0 +1,130 @@
+//! Where a name leads: addresses, host names and ports, without duplicates. A query takes a random sample, so it does not read them all.
+
+use std::{collections::HashSet, net::IpAddr};
+
+use hickory_proto::rr::{Name, RecordType};
+use rand::seq::IndexedRandom;
+
+use super::question::Domain;
+use crate::{serve::instance::weight, services::Instance};
+
+#[derive(Default)]
+pub(super) struct Targets {
+    v4: Vec<IpAddr>,
+    v6: Vec<IpAddr>,
+    pub(super) hosts: Vec<Name>,
+    /// Whether some of `hosts` are outside the agent's domains.
+    pub(super) has_foreign_hosts: bool,
+    /// Only services have them.
+    pub(super) endpoints: Vec<Endpoint>,
+}
+
+pub(super) struct Endpoint {
+    pub(super) host: Host,
+    pub(super) port: u16,
+    pub(super) weight: u16,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum Host {
+    Address(IpAddr),
+    Name(Box<Name>),
+}
+
+impl Targets {
+    pub(super) fn of_host(host: Option<Host>) -> Targets {
+        let mut targets = Targets::default();
+        host.into_iter().for_each(|host| targets.add(host));
+        targets
+    }
+
+    pub(super) fn of_instances<'a>(instances: impl Iterator<Item = &'a Instance>) -> Targets {
+        let (mut targets, mut hosts, mut endpoints) = (Targets::default(), HashSet::new(), HashSet::new());
+        for instance in instances {
+            let Some(host) = Host::parse(&instance.record.address) else { continue };
+            let port = instance.record.port.unwrap_or(0);
+            if hosts.insert(host.clone()) {
+                targets.add(host.clone());
+            }
+            if endpoints.insert((host.clone(), port)) {
+                targets.endpoints.push(Endpoint { host, port, weight: weight(instance) });
+            }
+        }
+        targets
+    }
+
+    fn add(&mut self, host: Host) {
+        match host {
+            Host::Address(address @ IpAddr::V4(_)) => self.v4.push(address),
+            Host::Address(address) => self.v6.push(address),
+            Host::Name(name) => {
+                self.has_foreign_hosts |= Domain::of(&name).is_none();
+                self.hosts.push(*name);
+            }
+        }
+    }
+
+    pub(super) fn has_only_hosts(&self) -> bool {
+        self.v4.is_empty() && self.v6.is_empty() && !self.hosts.is_empty()
+    }
+
+    /// A sample for each type, which is A or AAAA.
+    pub(super) fn addresses(&self, kinds: &[RecordType], count_max: usize) -> Vec<IpAddr> {
+        let all = |kind: &RecordType| if *kind == RecordType::A { &self.v4 } else { &self.v6 };
+        kinds.iter().flat_map(|kind| sample(all(kind), count_max)).copied().collect()
+    }
+}
+
+/// In random order.
+pub(super) fn sample<T>(all: &[T], count_max: usize) -> impl Iterator<Item = &T> {
+    all.choose_multiple(&mut rand::rng(), count_max)
+}
+
+impl Host {
+    /// `None` if the text is neither an IP address nor a host name in ASCII.
+    pub(super) fn parse(text: &str) -> Option<Host> {
+        if let Ok(address) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
+            return Some(Host::Address(address.to_canonical()));
+        }
+        // `from_utf8` forbids underscores, which the names of containers have.
+        let mut name = Name::from_ascii(text).ok()?.to_lowercase();
+        name.set_fqdn(true);
+        (name.num_labels() > 0).then(|| Host::Name(Box::new(name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_names_are_read_as_people_write_them() {
+        let shown = |text: &str| match Host::parse(text) {
+            Some(Host::Name(name)) => name.to_ascii(),
+            Some(Host::Address(address)) => address.to_string(),
+            None => String::new(),
+        };
+        for (text, expected) in [
+            ("shop_db_1", "shop_db_1."),
+            ("3f4e8a1b9c2d", "3f4e8a1b9c2d."),
+            ("DB.shop_default.", "db.shop_default."),
+            ("xn--bcher-kva.test", "xn--bcher-kva.test."),
+            ("[::ffff:10.0.0.1]", "10.0.0.1"),
+        ] {
+            assert_eq!(shown(text), expected);
+        }
+        for text in [
+            "",
+            ".",
+            "bücher.test",
+            "a..b",
+            "a b",
+            "/run/a.sock",
+            "db:80",
+            &"a".repeat(64),
+            &"abc.".repeat(64),
+        ] {
+            assert_eq!(shown(text), "", "{text}");
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Reads the bytes of a query, and writes those of a response within the size that the client accepts.
+
+use hickory_proto::{
+    ProtoError,
+    op::{Edns, Header, HeaderCounts, MessageType, Metadata, Query, emit_message_parts},
+    rr::{self, DNSClass, Name, RData, RecordType},
+    serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder},
+};
+
+/// Every client accepts this much over UDP.
+const UDP_BYTES_MIN: u16 = 512;
+
+/// The largest answer over UDP, whatever the client offers. HAProxy takes this much.
+const UDP_BYTES_MAX: u16 = 8192;
+
+/// A message can have 64 KiB. A resolver needs room for its own records, such as cookies. BIND would otherwise return no records at all.
+const TCP_BYTES_MAX: u16 = 63 << 10;
+
+/// The size of the shortest record.
+const RECORD_BYTES_MIN: u16 = 16;
+
+/// A compressed name that points to the question, which follows the header.
+const QUESTION_POINTER: u16 = 0xc000 | 12;
+
+/// The flag TC in the third byte of the header.
+const TRUNCATED: u8 = 0b10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Udp,
+    Tcp,
+}
+
+pub(super) struct Request {
+    pub(super) metadata: Metadata,
+    /// `None` unless there is exactly one.
+    pub(super) query: Option<Query>,
+    pub(super) offer: Option<Offer>,
+    pub(super) is_malformed: bool,
+    transport: Transport,
+}
+
+/// What a client says about itself with EDNS.
+#[derive(Clone, Copy)]
+pub(super) struct Offer {
+    pub(super) version: u8,
+    udp_bytes: u16,
+    accepts_dnssec: bool,
+}
+
+pub(super) struct Response {
+    pub(super) metadata: Metadata,
+    pub(super) answers: Vec<Record>,
+    pub(super) authorities: Vec<Record>,
+    pub(super) additionals: Vec<Record>,
+}
+
+/// Its TTL is 0, so nobody caches it.
+pub(super) struct Record {
+    /// `None` is the name in the question. The library compresses only 120 names, which would halve the records in a long answer.
+    pub(super) owner: Option<Name>,
+    pub(super) data: RData,
+}
+
+impl Request {
+    /// `None` if the bytes are no query.
+    pub(super) fn read(bytes: &[u8], transport: Transport) -> Option<Request> {
+        let mut decoder = BinDecoder::new(bytes);
+        let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
+        if metadata.message_type != MessageType::Query {
+            return None;
+        }
+        let mut request = Request { metadata, query: None, offer: None, is_malformed: false, transport };
+        request.is_malformed = request.read_sections(&mut decoder, counts).is_none();
+        Some(request)
+    }
+
+    /// Keeps what it has read before an error, because FORMERR without EDNS means that the server lacks EDNS (RFC 6891, section 7).
+    fn read_sections(&mut self, decoder: &mut BinDecoder<'_>, counts: HeaderCounts) -> Option<()> {
+        for _ in 0..counts.queries {
+            self.query = Some(Query::read(decoder).ok()?).filter(|_| counts.queries == 1);
+        }
+        let first_additional = usize::from(counts.answers) + usize::from(counts.authorities);
+        for place in 0..first_additional + usize::from(counts.additionals) {
+            if let Some(offer) = Offer::read(decoder.clone(u16::try_from(decoder.index()).ok()?))
+                && (self.offer.replace(offer).is_some() || place < first_additional)
+            {
+                return None;
+            }
+            rr::Record::read(decoder).ok()?;
+        }
+        Some(())
+    }
+
+    /// So many records never fit into the response. This limits how many are built.
+    pub(super) fn record_count_max(&self) -> usize {
+        (self.response_bytes_max() / RECORD_BYTES_MIN).into()
+    }
+
+    fn response_bytes_max(&self) -> u16 {
+        match self.transport {
+            Transport::Udp => {
+                self.offer.map_or(0, |offer| offer.udp_bytes).clamp(UDP_BYTES_MIN, UDP_BYTES_MAX)
+            }
+            Transport::Tcp => TCP_BYTES_MAX,
+        }
+    }
+}
+
+impl Offer {
+    /// `None` if the next record has another type than OPT.
+    fn read(mut decoder: BinDecoder<'_>) -> Option<Offer> {
+        Name::read(&mut decoder).ok()?;
+        RecordType::read(&mut decoder).ok().filter(|kind| *kind == RecordType::OPT)?;
+        let udp_bytes = decoder.read_u16().ok()?.unverified();
+        let [_, version, flags, _] = decoder.read_u32().ok()?.unverified().to_be_bytes();
+        Some(Offer { version, udp_bytes, accepts_dnssec: flags & 0x80 != 0 })
+    }
+}
+
+impl Response {
+    pub(super) fn to(request: &Request) -> Response {
+        let metadata = Metadata::response_from_request(&request.metadata);
+        Response { metadata, answers: Vec::new(), authorities: Vec::new(), additionals: Vec::new() }
+    }
+
+    /// If it is too large, the additional records are left out first (RFC 2181, section 9), and then answers.
+    pub(super) fn write(mut self, request: &Request) -> Option<Vec<u8>> {
+        let mut bytes = self.write_what_fits(request)?;
+        if bytes[2] & TRUNCATED != 0 && !self.additionals.is_empty() {
+            self.additionals.clear();
+            bytes = self.write_what_fits(request)?;
+        }
+        // The flag asks the client to use TCP. If it does already, BIND reports a failure.
+        if request.transport == Transport::Tcp {
+            bytes[2] &= !TRUNCATED;
+        }
+        Some(bytes)
+    }
+
+    fn write_what_fits(&self, request: &Request) -> Option<Vec<u8>> {
+        let edns = request.offer.map(|offer| {
+            let mut edns = Edns::new();
+            edns.set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(offer.accepts_dnssec);
+            edns
+        });
+        let mut bytes = Vec::with_capacity(UDP_BYTES_MIN.into());
+        let mut encoder = BinEncoder::new(&mut bytes);
+        encoder.set_max_size(request.response_bytes_max());
+        emit_message_parts(
+            &self.metadata,
+            &mut request.query.iter(),
+            &mut self.answers.iter(),
+            &mut self.authorities.iter(),
+            &mut self.additionals.iter(),
+            edns.as_ref(),
+            None,
+            &mut encoder,
+        )
+        .ok()?;
+        let length = encoder.offset();
+        bytes.truncate(length);
+        Some(bytes)
+    }
+}
+
+impl BinEncodable for Record {
+    fn emit(&self, encoder: &mut BinEncoder<'_>) -> Result<(), ProtoError> {
+        match &self.owner {
+            Some(name) => name.emit(encoder)?,
+            None => encoder.emit_u16(QUESTION_POINTER)?,
+        }
+        self.data.record_type().emit(encoder)?;
+        DNSClass::IN.emit(encoder)?;
+        encoder.emit_u32(0)?;
+        let place = encoder.place::<u16>()?;
+        self.data.emit(encoder)?;
+        let length = encoder.len_since_place(&place) as u16;
+        place.replace(encoder, length)
+    }
+}

@@ -1,0 +1,43 @@
+//! Consul's KV store and sessions, as keys and leases of the cluster. The agent keeps no copy of them.
+//!
+//! docs/internals/decisions/0028-consul-keys.md explains the design.
+
+mod batches;
+mod delays;
+mod entry;
+pub(super) mod keys;
+mod plan;
+mod read;
+mod session;
+mod watches;
+mod write;
+
+use std::sync::Arc;
+
+use tenure_client::Client;
+
+use self::{batches::Batches, watches::Watches};
+pub(super) use self::{
+    entry::Entry,
+    plan::{Operation, Refusal, Verb},
+    read::{Found, Selection},
+    session::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms},
+};
+
+pub(super) struct Store {
+    client: Client,
+    reads: Arc<Batches>,
+    writes: Arc<Batches>,
+    pub(super) watches: Arc<Watches>,
+}
+
+impl Store {
+    pub(super) fn new(client: Client) -> Store {
+        Store {
+            reads: Batches::new(client.clone()),
+            writes: Batches::new(client.clone()),
+            watches: Watches::new(client.clone()),
+            client,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Where Consul's keys, sessions and nodes are in the cluster.
+//!
+//! What Consul knows about a key besides its value is in keys that directly follow it. So one range reads, watches or deletes all of it.
+
+use bytes::Bytes;
+use tenure_client::KeyRange;
+
+/// The prefix of all keys that the agent needs for Consul's KV store, sessions and nodes.
+pub const CONSUL_PREFIX: &str = "/consul/";
+
+pub(super) const VALUES: &str = "/consul/kv/";
+pub(super) const DELAYS: &str = "/consul/lock-delays/";
+pub(in crate::serve) const SESSIONS: &str = "/consul/sessions/";
+pub(in crate::serve) const NODES: &str = "/consul/nodes/";
+
+/// The suffix for the flags and the lock index, unless both are 0.
+pub(super) const META: &str = "\0meta";
+
+/// The suffix for the ID of the session that holds the key. It is attached to the session's lease.
+pub(super) const HOLDER: &str = "\0session";
+
+pub(super) fn value(key: &str) -> Bytes {
+    beside(key, "")
+}
+
+pub(super) fn beside(key: &str, suffix: &str) -> Bytes {
+    [VALUES, key, suffix].concat().into()
+}
+
+/// The value and all that is beside it.
+pub(in crate::serve) fn entry(key: &str) -> KeyRange {
+    KeyRange::between(value(key), beside(key, "\u{1}"))
+}
+
+pub(in crate::serve) fn tree(prefix: &str) -> KeyRange {
+    KeyRange::prefix(value(prefix))
+}
+
+pub(super) fn delay(key: &str) -> Bytes {
+    [DELAYS, key].concat().into()
+}
+
+/// As in Consul, the case of a node's name does not matter.
+pub(in crate::serve) fn node(name: &str) -> String {
+    format!("{NODES}{}", name.to_lowercase())
+}
+
+/// The prefix of the sessions that depend on checks of this node.
+pub(in crate::serve) fn checked_sessions(node: &str) -> String {
+    format!("/consul/checked-sessions/{}/", node.to_lowercase())
+}

@@ -1,0 +1,120 @@
+//! Reads keys and lists of keys.
+
+use hyper::StatusCode;
+use tenure_client::{Get, KeyRange, Txn, etcdserverpb::RangeResponse, kv::records};
+
+use super::{
+    Store,
+    batches::revision,
+    entry::{Entry, name},
+    keys,
+};
+use crate::serve::problem::{Problem, Result};
+
+/// The agent has a list in memory several times: as records, as entries and as JSON.
+const LIST_BYTES_MAX: usize = 128 << 20;
+
+/// A list with a separator skips the rest of a folder after this many records.
+const PAGE_LEN: i64 = 1000;
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::serve) enum Selection<'a> {
+    Key(&'a str),
+    Tree(&'a str),
+    /// Only the names in a tree. Those that go on after the separator are cut there.
+    Names {
+        prefix: &'a str,
+        separator: Option<&'a str>,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(in crate::serve) struct Found {
+    /// In the order of their keys.
+    pub(in crate::serve) entries: Vec<Entry>,
+    pub(in crate::serve) revision: i64,
+}
+
+impl<'a> Selection<'a> {
+    /// The key or the prefix.
+    pub(in crate::serve) fn path(self) -> &'a str {
+        let (Selection::Key(path) | Selection::Tree(path) | Selection::Names { prefix: path, .. }) = self;
+        path
+    }
+
+    pub(in crate::serve) fn is_list(self) -> bool {
+        !matches!(self, Selection::Key(_))
+    }
+
+    pub(in crate::serve) fn range(self) -> KeyRange {
+        if self.is_list() { keys::tree(self.path()) } else { keys::entry(self.path()) }
+    }
+
+    /// The folder under which a key with this prefix is listed, if it is not listed by itself.
+    pub(in crate::serve) fn folder(self, key: &str) -> Option<&str> {
+        let Selection::Names { prefix, separator: Some(separator) } = self else { return None };
+        Some(&key[..prefix.len() + key[prefix.len()..].find(separator)? + separator.len()])
+    }
+}
+
+impl Store {
+    /// With `is_stale`, it also works without a leader.
+    pub(in crate::serve) async fn read(&self, selection: Selection<'_>, is_stale: bool) -> Result<Found> {
+        let get = |range| if is_stale { Get::new(range).serializable() } else { Get::new(range) };
+        let found = match selection {
+            Selection::Key(_) if !is_stale => {
+                let response = self.reads.send(Txn::new().then(get(selection.range())), None).await?;
+                Found {
+                    entries: Entry::decode(records(&response, 0)).collect(),
+                    revision: revision(&response),
+                }
+            }
+            Selection::Key(_) | Selection::Tree(_) => entries(&self.list(get(selection.range())).await?),
+            Selection::Names { separator: None, .. } => {
+                entries(&self.list(get(selection.range()).keys_only()).await?)
+            }
+            Selection::Names { .. } => self.folders(selection, get).await?,
+        };
+        self.watches.note(found.revision);
+        Ok(found)
+    }
+
+    /// Its cost does not depend on the size of the folders.
+    async fn folders(&self, selection: Selection<'_>, get: impl Fn(KeyRange) -> Get) -> Result<Found> {
+        let (mut range, mut found) = (selection.range(), Found::default());
+        loop {
+            let page =
+                self.list(get(range.clone()).keys_only().limit(PAGE_LEN).revision(found.revision)).await?;
+            if found.revision == 0 {
+                found.revision = page.header.unwrap_or_default().revision;
+            }
+            for key in page.kvs.iter().filter_map(|record| name(&record.key)) {
+                let key = selection.folder(&key).unwrap_or(&key);
+                if found.entries.last().is_none_or(|last| last.key != key) {
+                    found.entries.push(Entry { key: key.to_owned(), ..Entry::default() });
+                }
+            }
+            let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(found) };
+            let folder = found.entries.last().and_then(|entry| selection.folder(&entry.key));
+            let after_folder = folder.map(|folder| keys::tree(folder).range_end).unwrap_or_default();
+            range.key = after_folder.max([&last.key[..], b"\0"].concat().into());
+        }
+    }
+
+    async fn list(&self, get: Get) -> Result<RangeResponse> {
+        self.client.get_at_most(get, LIST_BYTES_MAX).await?.ok_or_else(|| {
+            let text = format!(
+                "the list is larger than {} MiB; use a longer prefix, or ?keys",
+                LIST_BYTES_MAX >> 20
+            );
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+        })
+    }
+}
+
+fn entries(response: &RangeResponse) -> Found {
+    Found {
+        entries: Entry::decode(&response.kvs).collect(),
+        revision: response.header.unwrap_or_default().revision,
+    }
+}

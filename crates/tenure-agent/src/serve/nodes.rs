@@ -1,0 +1,236 @@
+//! The list of nodes: the agents that run now. Each has a key on a lease of its own.
+//!
+//! An agent joins the list when a caller needs it, when its node has checks, or when another agent has joined. So a cluster whose users
+//! need neither Consul's nodes nor its sessions has no such leases.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tenure_client::{
+    Cache, Client, Get, LeaseId, Put,
+    leases::{Granted, NewLease},
+    mvccpb::KeyValue,
+};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::{
+    copies::catalog::Catalog,
+    kv::keys::{self, NODES},
+    local::Local,
+    problem::{Problem, Result},
+    settings::Settings,
+};
+use crate::services::CheckState;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The server logs each refusal. A caller who needs the list ends this pause.
+const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(600);
+
+/// The first agent gives the others this much time to follow, before it shows the list.
+const OTHERS_WAIT: Duration = Duration::from_millis(300);
+
+pub(super) struct Nodes {
+    client: Client,
+    local: Arc<Local>,
+    catalog: Arc<Catalog>,
+    ttl: Duration,
+    /// False for the agent of a console, which is no node unless it is asked.
+    follows_others: bool,
+    /// Whether a caller has needed the list. Each new need sends it again.
+    is_needed: watch::Sender<bool>,
+    /// The lease of this node, or why it has none. `None` until that is known.
+    own: watch::Sender<Option<Result<LeaseId>>>,
+    /// The last copy, in the order of the names.
+    pub(super) list: watch::Sender<Vec<Node>>,
+}
+
+/// The value of a node's key.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Node {
+    pub(super) name: String,
+    pub(super) address: String,
+    pub(super) version: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) checks: Vec<CheckState>,
+    #[serde(skip)]
+    pub(super) lease: i64,
+}
+
+impl Nodes {
+    pub(super) fn new(
+        client: Client,
+        local: &Arc<Local>,
+        catalog: &Arc<Catalog>,
+        settings: &Settings,
+    ) -> Nodes {
+        Nodes {
+            client,
+            local: Arc::clone(local),
+            catalog: Arc::clone(catalog),
+            ttl: settings.ttl,
+            follows_others: settings.instance_count_max > 0,
+            is_needed: watch::Sender::new(false),
+            own: watch::Sender::new(None),
+            list: watch::Sender::default(),
+        }
+    }
+
+    /// Waits until this node is in the list.
+    pub(super) async fn join(&self) -> Result<()> {
+        let mut own = self.own.subscribe();
+        if !matches!(*own.borrow_and_update(), Some(Ok(_))) {
+            self.is_needed.send_replace(true);
+            own.changed().await.expect("`self` has the sender");
+        }
+        own.borrow().clone().expect("it never becomes unknown again").map(drop)
+    }
+
+    /// Like [`Nodes::join`], but it does not try again after a failure.
+    pub(super) async fn join_once(&self) {
+        if self.own.borrow().is_none() {
+            let _ = self.join().await;
+        }
+    }
+
+    /// Like [`Nodes::join`], but it does not cause the agent to join, and does not fail.
+    pub(super) async fn until_joined(&self) {
+        let _ = self.own.subscribe().wait_for(|own| matches!(own, Some(Ok(_)))).await;
+    }
+
+    /// Returns when this node loses its lease. Then the sessions that depend on it may end.
+    pub(super) async fn until_lost(&self) -> Problem {
+        self.until_joined().await;
+        let mut own = self.own.subscribe();
+        let lost = own.wait_for(|own| matches!(own, Some(Err(_)))).await;
+        lost.ok().and_then(|own| own.clone()?.err()).expect("it was waited for")
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<Node> {
+        let list = self.list.borrow();
+        let name = name.to_lowercase();
+        list.binary_search_by(|node| node.name.to_lowercase().cmp(&name)).ok().map(|at| list[at].clone())
+    }
+
+    /// Whether this node is the first in the list. That one works for all.
+    pub(super) fn is_first(&self) -> bool {
+        let own = self.own.borrow();
+        self.list.borrow().first().is_some_and(|first| *own == Some(Ok(LeaseId(first.lease))))
+    }
+
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut is_needed = self.is_needed.subscribe();
+        loop {
+            if !self.follows_others {
+                let _ = is_needed.wait_for(|is_needed| *is_needed).await;
+            }
+            let Err(problem) = self.take_part().await;
+            let is_forbidden = problem.is_forbidden();
+            is_needed.mark_unchanged();
+            self.own.send_replace(Some(Err(problem)));
+            sleep(RETRY_PAUSE).await;
+            if is_forbidden {
+                let _ = timeout(RETRY_PAUSE_FORBIDDEN, is_needed.changed()).await;
+            }
+        }
+    }
+
+    async fn take_part(&self) -> Result<Infallible> {
+        let copy = self.client.cache(NODES).open().await?;
+        let revision = self.update(&copy).await?;
+        let is_alone = self.list.borrow().is_empty();
+        let (mut is_needed, mut checks) = (self.is_needed.subscribe(), self.local.node_checks());
+        if is_alone {
+            tokio::select! {
+                () = copy.changed(revision) => {}
+                _ = is_needed.wait_for(|is_needed| *is_needed) => {}
+                _ = checks.wait_for(|checks| !checks.is_empty()) => {}
+            }
+        }
+        let granted = self.lease().await?;
+        let (alive, lease) = (self.client.hold(&granted, None), granted.id());
+        let mut revision = self.write(lease, &copy).await?;
+        if is_alone {
+            sleep(OTHERS_WAIT).await;
+            revision = self.update(&copy).await?;
+        }
+        self.own.send_replace(Some(Ok(lease)));
+        let follow = async {
+            while self.find(&self.local.node.name).is_some_and(|listed| listed.lease == lease.0) {
+                let has_new_checks = tokio::select! {
+                    () = copy.changed(revision) => false,
+                    _ = checks.changed() => true,
+                };
+                let listed = async {
+                    if has_new_checks { self.write(lease, &copy).await } else { self.update(&copy).await }
+                };
+                match listed.await {
+                    Ok(listed_at) => revision = listed_at,
+                    // The node keeps its lease, and so its sessions, while it cannot write.
+                    Err(problem) if has_new_checks && !problem.is_forbidden() => {
+                        sleep(RETRY_PAUSE).await;
+                        checks.mark_changed();
+                    }
+                    Err(problem) => return problem,
+                }
+            }
+            Problem::unavailable("the agent is no longer in the list of nodes")
+        };
+        Err(tokio::select! {
+            problem = follow => problem,
+            loss = alive.lost() => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
+        })
+    }
+
+    /// After a restart or an outage, the node keeps its lease, and so its sessions.
+    async fn lease(&self) -> Result<Granted> {
+        let name = &self.local.node.name;
+        let listed = self.client.get(Get::key(keys::node(name))).await?.kvs;
+        let old: Vec<_> =
+            listed.iter().filter(|record| record.lease != 0).map(|record| LeaseId(record.lease)).collect();
+        if let Some(granted) = self.client.renew_leases(&old).await?.pop() {
+            return Ok(granted);
+        }
+        let lease =
+            NewLease { ttl_ms: self.ttl.as_millis() as u64, holder: name.clone(), ..NewLease::default() };
+        Ok(self.client.grant_lease(lease).await?)
+    }
+
+    fn describe(&self, lease: LeaseId) -> Node {
+        let node = &self.local.node;
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let checks = self.local.node_checks().borrow().clone();
+        Node { name: node.name.clone(), address: node.address.clone(), version, checks, lease: lease.0 }
+    }
+
+    /// Returns when the list has the node, with the revision of the list.
+    async fn write(&self, lease: LeaseId, copy: &Cache) -> Result<i64> {
+        let own = self.describe(lease);
+        if self.find(&own.name).as_ref() != Some(&own) {
+            let value = serde_json::to_vec(&own).expect("all keys are texts");
+            let written = self.client.put(Put::new(keys::node(&own.name), value).lease(lease)).await?;
+            let visible = copy.changed(written.header.unwrap_or_default().revision - 1);
+            timeout(self.ttl, visible)
+                .await
+                .map_err(|_| Problem::unavailable("the list of nodes is out of date"))?;
+        }
+        self.update(copy).await
+    }
+
+    /// Returns the revision of the list.
+    async fn update(&self, copy: &Cache) -> Result<i64> {
+        let records = copy.list(NODES).await?;
+        let decode = |record: &KeyValue| {
+            let node = Node { lease: record.lease, ..serde_json::from_slice(&record.value).ok()? };
+            (record.key == keys::node(&node.name)).then_some(node)
+        };
+        let list: Vec<_> = records.value.iter().filter_map(decode).collect();
+        if *self.list.borrow() != list {
+            self.list.send_replace(list);
+            self.catalog.list().note_change_of_nodes();
+        }
+        Ok(records.revision)
+    }
+}

@@ -1,0 +1,134 @@
+//! One check with its status. The value of an agent's instance lists them in the field `checks`, so that all agents can show them.
+//!
+//! The field only explains the value's `health`, which alone decides. So readers that do not know the field lose nothing.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    health::{Phase, Verdict},
+    outcome::{Level, Outcome},
+};
+
+/// How much of the notes and the output of a node's check is copied. Each of thousands of instances can have a copy.
+const COPIED_CHARS_MAX: usize = 256;
+
+/// Defaults are left out, so the usual check is stored as `{"type":"ttl"}`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CheckState {
+    /// Empty for the default ID of an instance's only check.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) id: Box<str>,
+    /// Empty for the default name of an instance's check.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) name: Box<str>,
+    /// In Consul's words, such as `http`.
+    #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
+    pub(crate) kind: Box<str>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) notes: Box<str>,
+    #[serde(skip_serializing_if = "CheckStatus::is_passing")]
+    pub(crate) status: CheckStatus,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) output: Box<str>,
+    #[serde(rename = "node", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_of_node: bool,
+}
+
+/// A [`Level`] that can be stored and compared. The worst one is the greatest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum CheckStatus {
+    #[default]
+    Passing,
+    Warning,
+    Critical,
+}
+
+impl CheckStatus {
+    fn is_passing(&self) -> bool {
+        *self == CheckStatus::Passing
+    }
+
+    #[cfg(feature = "serve")]
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            CheckStatus::Passing => "passing",
+            CheckStatus::Warning => "warning",
+            CheckStatus::Critical => "critical",
+        }
+    }
+}
+
+impl From<Level> for CheckStatus {
+    fn from(level: Level) -> CheckStatus {
+        match level {
+            Level::Passing => CheckStatus::Passing,
+            Level::Warning => CheckStatus::Warning,
+            Level::Critical => CheckStatus::Critical,
+        }
+    }
+}
+
+impl CheckState {
+    pub(crate) fn with(self, Outcome { level, output }: Outcome) -> CheckState {
+        CheckState { status: level.into(), output: output.into(), ..self }
+    }
+
+    /// What a check of the node means for each of its instances. `None` if it passes.
+    pub(super) fn verdict(&self) -> Option<Verdict> {
+        let phase = match self.status {
+            CheckStatus::Passing => return None,
+            CheckStatus::Warning => Phase::Warning,
+            CheckStatus::Critical => Phase::Critical,
+        };
+        let detail = if self.output.is_empty() { &self.notes } else { &self.output };
+        let output = format!("{}: {detail:.COPIED_CHARS_MAX$}", self.name);
+        Some(Verdict { phase, output: output.trim_end_matches([':', ' ']).to_owned() })
+    }
+}
+
+/// The checks with their results.
+pub(super) fn judged(checks: Vec<CheckState>, verdicts: &[Verdict]) -> impl Iterator<Item = CheckState> {
+    checks.into_iter().zip(verdicts).map(|(check, verdict)| check.with(verdict.clone().into_outcome()))
+}
+
+/// The field `checks` of an instance.
+pub(super) fn pack(own: Vec<CheckState>, verdicts: &[Verdict], node: &[CheckState]) -> Vec<CheckState> {
+    // The result of an only check is that of the instance, and is not stored twice.
+    if own.len() == 1 && node.is_empty() {
+        return own;
+    }
+    let short = |text: &str| format!("{text:.COPIED_CHARS_MAX$}").into();
+    let copy = |check: &CheckState| CheckState {
+        notes: short(&check.notes),
+        output: short(&check.output),
+        ..check.clone()
+    };
+    node.iter().map(copy).chain(judged(own, verdicts)).collect()
+}
+
+/// Reverses [`pack`]. An instance of a library or of an older agent gets one check, and so does a value whose checks contradict its health.
+#[cfg(feature = "serve")]
+pub(crate) fn unpack_checks(stored: Option<Vec<CheckState>>, record: &super::Record) -> Vec<CheckState> {
+    let (level, output) = record.outcome();
+    let worst = |checks: &[CheckState]| checks.iter().map(|check| check.status).max().unwrap_or_default();
+    let only = match stored {
+        Some(mut checks) if checks.len() == 1 && !checks[0].is_of_node => checks.remove(0),
+        Some(checks) if worst(&checks) >= level.into() => return checks,
+        _ => CheckState::default(),
+    };
+    vec![only.with(Outcome::new(level, output))]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_only_check_is_stored_without_its_result() {
+        let own = vec![CheckState { kind: "ttl".into(), ..CheckState::default() }];
+        let packed = pack(own, &[Verdict { phase: Phase::Critical, output: "down".into() }], &[]);
+        assert_eq!(serde_json::to_string(&packed).unwrap(), r#"[{"type":"ttl"}]"#);
+    }
+}
