@@ -107,13 +107,13 @@ fetch_python() { scripts/install.sh pip clients/python/requirements.txt; }
 
 stage_java() {
 	with_program clients/java/test.sh
-	# Only the long tests run this application. Its warnings are errors.
-	mvn -q -B -f compat/spring compile
+	# Only the long tests run these programs. Their warnings are errors.
+	for project in spring micronaut kiwi; do mvn -q -B -f "compat/$project" compile; done
 }
 
 fetch_java() {
 	mvn -q -B -f clients/java dependency:resolve
-	mvn -q -B -f compat/spring dependency:resolve
+	for project in spring micronaut kiwi; do mvn -q -B -f "compat/$project" dependency:resolve; done
 }
 
 # Tests the libraries for Rust, Go and Python with the same faults, and on the same lock.

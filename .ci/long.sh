@@ -139,11 +139,20 @@ stage_access() {
 	programs grpcurl proxies shared_port
 }
 
-# Real programs that were written for Consul. `discovery` and `consul` need micromamba.
-stage_spring() { programs spring; }
-stage_discovery() { programs discovery nginx go_consul; }
-stage_consul() { programs py_consul go_consul differences --registry consul; }
+# Real programs that were written for Consul. `spring`, `discovery` and `consul` need micromamba.
+stage_spring() {
+	programs spring micronaut kiwi
+	programs spring micronaut kiwi --registry consul
+}
+stage_discovery() { programs discovery nginx resolvers; }
 stage_openapi() { programs openapi; }
+
+# Consul first, then Tenure. The gate has already tested Tenure with `py_consul` and `differences`.
+stage_consul() {
+	local suites=(go_consul consul_command vault consul_template npm_consul)
+	programs py_consul differences "${suites[@]}" --registry consul
+	programs "${suites[@]}"
+}
 
 # The scenarios of the client libraries, with a new seed and more faults.
 stage_holders() { with_program clients/scenarios/run.sh --long; }

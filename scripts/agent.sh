@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Compares Tenure's server and agent with a Consul server, which is its own agent: CPU time of HTTP and DNS queries,
-# memory, and the delay of blocked queries. It also compares a session check with the agent's health check.
+# Compares Tenure's server and agent with a Consul server, which is its own agent: CPU time of HTTP and DNS queries, of
+# keys and of locks, memory, and the delay of blocked queries. It also compares a session check with the agent's health check.
 #
 #   scripts/agent.sh                                       10,000 instances in 1,000 services
+#   scripts/agent.sh -kv                                   only KV reads, KV writes and lock handovers
 #   scripts/agent.sh -services 20 -waiters 50 -round 1s    a short trial; -help lists all options
 #
 # Needs Linux and Go, and micromamba unless CONSUL_BIN is set. TENURE_BIN chooses the program, as for bench.sh.

@@ -3,6 +3,8 @@
 # own directory, and is installed only once.
 #
 #   scripts/install.sh go etcd etcdctl       etcd's programs, in the version of compat/tools/go.mod
+#   scripts/install.sh gotool DIRECTORY      the tools of the Go module in this directory
+#   scripts/install.sh npm DIRECTORY         the packages of the package-lock.json in this directory; prints node_modules
 #   scripts/install.sh pip FILE              the Python packages of a file with versions and hashes
 #   scripts/install.sh conda grpcurl=1.9.3   packages of conda-forge
 #   scripts/install.sh debian nginx          a program of Debian or Ubuntu, unless it is on the PATH
@@ -29,6 +31,26 @@ from_go() {
 		nice go build -C "$root/compat/tools" -trimpath -ldflags '-s -w' -o "$bin/$program.new" "$package"
 		mv "$bin/$program.new" "$bin/$program"
 	done
+}
+
+from_gotool() {
+	bin="$cache/gotool-$(cat "$1"/go.{mod,sum} | checksum)/bin"
+	[ ! -e "$bin/../complete" ] || return 0
+	echo "building the tools of $1 (a minute, once)"
+	GOBIN="$bin" nice go install -C "$1" -trimpath -ldflags '-s -w' tool
+	touch "$bin/../complete"
+}
+
+from_npm() {
+	local prefix
+	prefix="$cache/npm-$(checksum <"$1/package-lock.json")"
+	bin="$prefix/node_modules"
+	[ ! -e "$prefix/complete" ] || return 0
+	echo "installing the packages of $1"
+	mkdir -p "$prefix"
+	cp "$1"/package{,-lock}.json "$prefix"
+	(cd "$prefix" && npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier)
+	touch "$prefix/complete"
 }
 
 from_pip() {
@@ -79,7 +101,11 @@ from_debian() {
 }
 
 case "${1:-}" in
-go | pip | conda | debian) "from_$1" "${@:2}" >&2 ;;
-*) echo "usage: scripts/install.sh go PROGRAM… | pip FILE | conda PACKAGE=VERSION… | debian PROGRAM [PACKAGE]" >&2 && exit 2 ;;
+go | gotool | npm | pip | conda | debian) "from_$1" "${@:2}" >&2 ;;
+*)
+	echo "usage: scripts/install.sh go PROGRAM… | gotool DIRECTORY | npm DIRECTORY | pip FILE | conda PACKAGE=VERSION… |" \
+		"debian PROGRAM [PACKAGE]" >&2
+	exit 2
+	;;
 esac
 echo "$bin"

@@ -71,16 +71,28 @@ if runs grpcurl; then provide conda grpcurl=1.9.3; fi
 if runs arm64 tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl
 fi
-if [[ "$*" == *--registry[\ =]consul* ]]; then provide conda consul=1.7.3; fi
+if runs consul_command || [[ "$*" == *--registry[\ =]consul* ]]; then provide conda consul=1.7.3; fi
+if runs vault; then provide conda vault=2.0.1; fi
+if runs consul_template; then provide gotool "$root/compat/consul/template"; fi
+if runs npm_consul; then
+	command -v npm >/dev/null || provide conda nodejs=22
+	NODE_PATH="$("$install" npm "$root/compat/consul/npm")"
+	export NODE_PATH
+fi
 if runs discovery; then
 	provide debian haproxy
 	provide conda prometheus=2.34.0 traefik=3.7.1 nginx=1.31.1
 elif runs nginx; then
 	provide debian nginx
 fi
-if runs spring; then
-	nice mvn -q -B -f "$root/compat/spring" compile dependency:build-classpath -Dmdep.outputFile=target/classpath
+if runs resolvers; then
+	provide debian dnsmasq dnsmasq-base
+	provide debian unbound
+	provide debian named bind9
 fi
+for suite in spring micronaut kiwi; do
+	if runs "$suite"; then nice mvn -q -B -f "$root/compat/$suite" compile dependency:build-classpath -Dmdep.outputFile=target/classpath; fi
+done
 # The tests have no network, so this also downloads the modules for them.
 if runs go_consul; then nice go vet -C "$root/compat/consul" ./...; fi
 if runs openapi; then provide pip "$tests/schemathesis.txt"; fi

@@ -1,4 +1,4 @@
-// Tests with Consul's client for Go. `scripts/programs.sh go_consul` starts an agent and runs them.
+// Tests with Consul's client for Go. `scripts/programs.sh go_consul` starts three agents and runs them.
 package consul
 
 import (
@@ -12,18 +12,23 @@ import (
 )
 
 var (
-	address  = flag.String("agent", "", "the address of the agent")
-	isConsul = flag.Bool("consul", false, "the agent is Consul")
+	address       = flag.String("agent", "", "the address of the agent")
+	otherAddress  = flag.String("other", "", "the address of another agent")
+	victimAddress = flag.String("victim", "", "the address of an agent that a test kills")
+	victimPID     = flag.Int("victim-pid", 0, "the process ID of that agent")
+	isConsul      = flag.Bool("consul", false, "the agent is Consul")
 )
 
 // Only a failing test waits this long.
 const deadline = 2 * time.Minute
 
-func connect(t *testing.T) *api.Client {
-	if *address == "" {
-		t.Skip("needs -agent")
+func connect(t *testing.T) *api.Client { return connectTo(t, *address) }
+
+func connectTo(t *testing.T, address string) *api.Client {
+	if address == "" {
+		t.Skip("needs the addresses of the agents")
 	}
-	client, err := api.NewClient(&api.Config{Address: *address})
+	client, err := api.NewClient(&api.Config{Address: address})
 	check(t, err)
 	return client
 }
@@ -40,6 +45,16 @@ func equal[T any](t *testing.T, got, want T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %+v, want %+v", got, want)
 	}
+}
+
+// status returns the HTTP status of a refusal.
+func status(t *testing.T, err error) int {
+	t.Helper()
+	var refusal api.StatusError
+	if !errors.As(err, &refusal) {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	return refusal.Code
 }
 
 // await blocks on a service until its instances have these states. Only a change can end a query before the deadline.
@@ -145,18 +160,13 @@ func TestConfigurationIsReadAsKeys(t *testing.T) {
 }
 
 // docs/guides/integrations.md lists these differences.
-func TestOnlyConsulHasWritesSessionsAndFilters(t *testing.T) {
+func TestOnlyConsulHasFiltersAndWritesToConfiguration(t *testing.T) {
 	client := connect(t)
-	_, write := client.KV().Put(&api.KVPair{Key: "greeting"}, nil)
-	_, _, session := client.Session().Create(nil, nil)
+	_, write := client.KV().Put(&api.KVPair{Key: "config/shop/log.level", Value: []byte("info")}, nil)
 	_, _, filter := client.Health().Service("web", "", false, &api.QueryOptions{Filter: "Service.Port == 1"})
 	if *isConsul {
-		check(t, errors.Join(write, session, filter))
+		check(t, errors.Join(write, filter))
 		return
 	}
-	for status, err := range map[int]error{405: write, 501: session, 400: filter} {
-		var refusal api.StatusError
-		equal(t, errors.As(err, &refusal), true)
-		equal(t, refusal.Code, status)
-	}
+	equal(t, []int{status(t, write), status(t, filter)}, []int{405, 400})
 }

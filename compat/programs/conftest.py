@@ -22,12 +22,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.fixture(scope="session", autouse=True)
 def environment(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> None:
     """Puts `tenure` on the PATH, and removes the user's settings, which could lead a client to another server."""
-    prefixes = ("ETCD", "TENURE_", "PATRONI", "PG", "KUBE", "CONSUL", "SPRING", "TRAEFIK")
+    prefixes = ("ETCD", "TENURE_", "PATRONI", "PG", "KUBE", "CONSUL", "SPRING", "TRAEFIK", "VAULT", "NOMAD")
     for name in list(os.environ):
         if name.startswith(prefixes) or name.lower().endswith("_proxy"):
             del os.environ[name]
     # With files of the normal size, each member would first write 256 MiB of zeros.
     os.environ.update(TENURE_WAL_SEGMENT_BYTES="8388608", TENURE_BALLAST_BYTES="0")
+    # HashiCorp's programs must not look for updates or report their use.
+    os.environ.update(CHECKPOINT_DISABLE="1", OPTOUT_LICENSE_REPORTING="true")
     directory = tmp_path_factory.mktemp("bin")
     (directory / "tenure").symlink_to(pytestconfig.getoption("tenure").resolve(strict=True))
     os.environ["PATH"] = f"{directory}:{os.environ['PATH']}"

@@ -10,7 +10,7 @@ import requests
 
 from cluster import Cluster, members
 from ports import free_port
-from processes import Processes, run
+from processes import Process, Processes, run
 from waiting import DEADLINE_SECONDS
 
 T = TypeVar("T")
@@ -23,8 +23,12 @@ class Agent:
     dns_port: int
 
     @property
+    def address(self) -> str:
+        return f"127.0.0.1:{self.port}"
+
+    @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self.port}"
+        return f"http://{self.address}"
 
     def get(self, path: str) -> requests.Response:
         return requests.get(self.url + path, timeout=DEADLINE_SECONDS)
@@ -39,15 +43,17 @@ class Registry(ABC):
     def __init__(self, processes: Processes) -> None:
         self.processes = processes
         self._numbers = itertools.count(1)
+        self.process_of: dict[Agent, Process] = {}
         self.agent = self.add_agent()
 
-    def add_agent(self) -> Agent:
+    def add_agent(self, ttl: str = "2m") -> Agent:
+        """Tenure notices after `ttl` that the agent is dead. With the agent's default, instances could become late on a busy machine."""
         agent = Agent(f"node-{next(self._numbers)}", free_port(), free_port())
-        self._start(agent)
+        self.process_of[agent] = self._start(agent, ttl)
         return agent
 
     @abstractmethod
-    def _start(self, agent: Agent) -> None:
+    def _start(self, agent: Agent, ttl: str) -> Process:
         """Returns when the agent is ready."""
 
     @abstractmethod
@@ -64,7 +70,7 @@ class Tenure(Registry):
         self.cluster = Cluster(processes, tenure_as_etcd, members(1)).start()
         super().__init__(processes)
 
-    def _start(self, agent: Agent) -> None:
+    def _start(self, agent: Agent, ttl: str) -> Process:
         process = self.processes.start(
             agent.node,
             "tenure",
@@ -74,10 +80,10 @@ class Tenure(Registry):
             f"--dns=127.0.0.1:{agent.dns_port}",
             f"--state-dir={agent.node}",
             f"--node={agent.node}",
-            # On a busy machine, instances could become late with the default.
-            "--ttl=2m",
+            f"--ttl={ttl}",
         )
         process.wait_for("the agent to be ready", lambda: agent.get("/health").ok)
+        return process
 
     def configure(self, app: str, item: str, value: str) -> None:
         run("tenure", "config", "set", f"--endpoints={self.cluster.endpoints}", app, item, value)
@@ -91,11 +97,13 @@ class Consul(Registry):
 
     _gossip_port: int | None = None
 
-    def _start(self, agent: Agent) -> None:
+    def _start(self, agent: Agent, ttl: str) -> Process:
         gossip_port = free_port()
         if self._gossip_port is None:
             self._gossip_port = gossip_port
             role = ["-dev", f"-server-port={free_port()}", "-serf-wan-port=-1", "-grpc-port=-1"]
+            # These are the defaults without -dev. With its own, an agent counts as dead after a pause of 0.3 s.
+            role.append('-hcl=gossip_lan { probe_interval = "1s" probe_timeout = "500ms" suspicion_mult = 4 }')
         else:
             role = [f"-data-dir={agent.node}", f"-retry-join=127.0.0.1:{self._gossip_port}", "-retry-interval=1s"]
         process = self.processes.start(
@@ -117,6 +125,9 @@ class Consul(Registry):
             return bool(response.ok and response.json() and response.json()["Node"]["TaggedAddresses"])
 
         process.wait_for("the agent to be ready", is_in_catalog)
+        # Sessions need this check.
+        process.wait_for("the check of the node", lambda: "serfHealth" in agent.get(f"/v1/health/node/{agent.node}").text)
+        return process
 
     def configure(self, app: str, item: str, value: str) -> None:
         run("consul", "kv", "put", f"-http-addr={self.agent.url}", f"config/{app}/{item}", value)

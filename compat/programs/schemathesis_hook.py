@@ -4,11 +4,18 @@ import contextlib
 import itertools
 import json
 import os
+import re
 from typing import Any
 
 import requests
 
 _gets_real_names = itertools.cycle([True, False])
+
+# Consul has status 500 for these mistakes of callers.
+CONSULS_ERRORS = re.compile(
+    "missing session|invalid session|failed session lookup|Invalid Session TTL|Session TTL '|Invalid Behavior setting"
+    "|Missing node registration|Missing check '|Check '"
+)
 
 
 def confine(value: Any, target: str) -> Any:
@@ -47,7 +54,7 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
 
 
 def use_real_names(case: Any) -> None:
-    """Generated tokens and names of checks are always unknown, so the agent would not read the rest of the request."""
+    """Generated tokens and names of checks and sessions are always unknown, so the agent would not read the rest of the request."""
     agent = os.environ["AGENT_URL"]
     if case.path.split("/")[:4] == ["", "api", "v1", "session"]:
         token = requests.post(f"{agent}/api/v1/sessions", json={"user": "alice"}, timeout=60).json()["token"]
@@ -56,6 +63,16 @@ def use_real_names(case: Any) -> None:
         instance: dict[str, Any] = {"Name": "reporter", "Check": {"TTL": "10m"}}
         requests.put(f"{agent}/v1/agent/service/register", json=instance, timeout=60).raise_for_status()
         case.path_parameters["check"] = "service:reporter"
+    elif "session" in case.path_parameters or "acquire" in (case.query or {}):
+        session = requests.put(f"{agent}/v1/session/create", timeout=60).json()["ID"]
+        if "session" in case.path_parameters:
+            case.path_parameters["session"] = session
+        else:
+            case.query["acquire"] = session
+
+
+def status_500_is_consuls(context: Any, response: Any, case: Any) -> None:
+    assert response.status_code != 500 or CONSULS_ERRORS.match(response.text), response.text
 
 
 if "SCHEMATHESIS_HOOKS" in os.environ:
@@ -63,3 +80,4 @@ if "SCHEMATHESIS_HOOKS" in os.environ:
     import schemathesis  # type: ignore[import-not-found]
 
     schemathesis.hook(before_call)
+    schemathesis.check(status_500_is_consuls)

@@ -4,11 +4,12 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "integrations.md"
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = DOCS / "guides" / "integrations.md"
 
 
-def section(heading: str) -> str:
-    _, text = PAGE.read_text().split(f"\n## {heading}\n")
+def section(heading: str, page: Path = PAGE) -> str:
+    _, text = page.read_text().split(f"\n## {heading}\n")
     return text.partition("\n## ")[0]
 
 

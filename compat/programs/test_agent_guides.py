@@ -25,6 +25,8 @@ curl() {
     ("page", "heading", "expected"),
     [
         ("agent.md", "# The agent", ['"Status":"passing"', "1 1 8080 7f000001.addr.consul."]),
+        ("consul-keys.md", "# Consul's keys and locks", ['truehello["app/greeting"]']),
+        ("consul-keys.md", "## Locks", ['true{"Key":"app/leader","LockIndex":1}\ntrue']),
         ("services.md", "## With curl", ['"Address":"10.0.0.9"', '"id":"a@', "data: []"]),
         ("config-sets.md", "## With curl", ['{"log":{"level":"debug"},"workers":8}', '"note":"more orders"', 'data: {"log"']),
         ("sessions.md", "## With curl", ['"cart":["tea"]', "Tenure-User: alice", '{"ended":1}{"ended":0}']),

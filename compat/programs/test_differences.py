@@ -1,4 +1,4 @@
-"""The differences from Consul. The docstring of each test is the topic of its row in docs/guides/integrations.md."""
+"""The differences from Consul. The docstring of each test is the topic of its row in docs/reference/consul.md."""
 
 import re
 import socket
@@ -7,15 +7,18 @@ import time
 import pytest
 import requests
 
-from snippets import section
+from snippets import DOCS, section
 from waiting import DEADLINE_SECONDS, wait_for
 from websites import Website
 
 REGISTER = "/v1/agent/service/register"
+ADD_CHECK = "/v1/agent/check/register"
+A, NS, PTR = 1, 2, 12
 
 
 def test_the_page_lists_exactly_these_differences():
-    topics = re.findall(r"^\| (.+?) \|", section("Differences from Consul"), re.MULTILINE)[1:]
+    table = section("Differences from Consul", DOCS / "reference" / "consul.md")
+    topics = re.findall(r"^\| (.+?) \|", table, re.MULTILINE)[1:]
     assert topics == [test.__doc__ for name, test in globals().items() if name.startswith("test_") and test.__doc__]
 
 
@@ -39,21 +42,15 @@ def assert_refused(registry, response, status, word, consul=200):
     assert registry.pick(consul="", tenure=word) in response.text
 
 
-def test_kv_writes(registry, agent):
-    """writes to the KV store"""
-    assert_refused(registry, agent.put("/v1/kv/config/shop/workers", 4), 405, "tenure config set")
-
-
-def test_keys(registry, agent):
-    """keys"""
+def test_writes_to_sets(registry, agent):
+    """writes below `config/SET/`"""
+    agent.put("/v1/kv/config/shop/workers", 4).raise_for_status()
     registry.configure("shop", "workers", "4")
-    assert_refused(registry, agent.get("/v1/kv/?recurse"), 400, "configuration set")
-    agent.put("/v1/kv/greeting", "hello")
-    assert_refused(registry, agent.get("/v1/kv/greeting"), 404, "config/")
+    assert_refused(registry, agent.put("/v1/kv/config/shop/workers", 8), 405, "tenure config set")
 
 
 def test_modify_index(registry, agent):
-    """`ModifyIndex` of a key"""
+    """`ModifyIndex` of an item of a set"""
 
     def index_after_setting(item):
         registry.configure("shop", item, "1")
@@ -64,9 +61,57 @@ def test_modify_index(registry, agent):
     assert has_changed == registry.pick(consul=False, tenure=True)
 
 
-def test_sessions(registry, agent):
-    """sessions"""
-    assert_refused(registry, agent.put("/v1/session/create"), 501, "sessions")
+def test_empty_items(registry, agent):
+    """an empty item of a set"""
+    registry.configure("shop", "password", "")
+    assert agent.get("/v1/kv/config/shop/password").json()[0]["Value"] == registry.pick(consul=None, tenure="")
+
+
+def test_list_index(registry, agent):
+    """the index of a list"""
+
+    def index(query=""):
+        return agent.get(f"/v1/kv/app/?recurse{query}").headers["X-Consul-Index"]
+
+    agent.put("/v1/kv/app/a", 1).raise_for_status()
+    before = index()
+    agent.put("/v1/kv/other", 1).raise_for_status()
+    assert index(f"&index={before}&wait=10ms") == before
+    assert (int(index()) > int(before)) == registry.pick(consul=False, tenure=True)
+
+
+def test_double_slash(registry, agent):
+    """`//` in a key"""
+    agent.put("/v1/kv/a/b", 1).raise_for_status()
+    assert agent.get("/v1/kv/a//b").status_code == registry.pick(consul=200, tenure=404)
+
+
+def test_long_keys(registry, agent):
+    """keys above 2,048 bytes"""
+    assert_refused(registry, agent.put("/v1/kv/" + "k" * 2049, 1), 400, "2048 bytes")
+
+
+@pytest.mark.parametrize("name", ["flags", "cas"])
+def test_wrong_numbers(registry, agent, name):
+    """`flags` or `cas` that is no number"""
+    assert_refused(registry, agent.put(f"/v1/kv/a?{name}=x", 1), 400, name, consul=500)
+
+
+def test_catalog_in_transactions(registry, agent):
+    """nodes, services and checks in a transaction"""
+    operation = {"Node": {"Verb": "set", "Node": {"Node": "a", "Address": "127.0.0.1"}}}
+    assert_refused(registry, agent.put("/v1/txn", [operation]), 400, "Node")
+
+
+def test_unknown_session_fields(registry, agent):
+    """an unknown field of a session"""
+    wait_for("the node", lambda: agent.put("/v1/session/create").ok)
+    assert_refused(registry, agent.put("/v1/session/create", {"LockDealy": "1s"}), 400, "LockDelay")
+
+
+def test_wan_members(registry, agent):
+    """`agent/members?wan`"""
+    assert_refused(registry, agent.get("/v1/agent/members?wan=1"), 400, "wan")
 
 
 def test_acls(registry, agent):
@@ -77,6 +122,12 @@ def test_acls(registry, agent):
 def test_connect(registry, agent):
     """Connect"""
     assert_refused(registry, agent.get("/v1/connect/intentions"), 501, "Connect")
+
+
+@pytest.mark.parametrize("path", ["event/list", "query", "snapshot", "coordinate/nodes", "operator/raft/configuration"])
+def test_other_routes(registry, agent, path):
+    """events, prepared queries, snapshots, coordinates and the operator's routes"""
+    assert_refused(registry, agent.get(f"/v1/{path}"), 501, "not supported")
 
 
 def test_catalog_writes(registry, agent):
@@ -105,19 +156,29 @@ def test_default_address(registry, agent):
     assert register(agent)["Service"]["Address"] == registry.pick(consul="", tenure="127.0.0.1")
 
 
-def test_several_checks(registry, agent):
-    """several checks of an instance"""
-    register(agent, Checks=[{"CheckID": "disk", "TTL": "10m"}, {"CheckID": "queue", "TTL": "10m"}])
-    agent.put("/v1/agent/check/pass/disk").raise_for_status()
-    one = registry.pick(consul={"disk": "passing", "queue": "critical"}, tenure={"service:web": "critical"})
-    wait_for("one passing check", lambda: checks(agent, "Status") == one)
-    agent.put("/v1/agent/check/pass/queue").raise_for_status()
-    wait_for("two passing checks", lambda: checks(agent, "Status") == dict.fromkeys(one, "passing"))
+def test_slash_in_name(registry, agent):
+    """a service name with a slash"""
+    assert_refused(registry, agent.put(REGISTER, {"Name": "a/b"}), 400, "slash")
 
 
-def test_node_checks(registry, agent):
-    """checks without a service"""
-    assert_refused(registry, agent.put("/v1/agent/check/register", {"Name": "disk", "TTL": "10m"}), 501, "checks")
+def test_check_of_unknown_instance(registry, agent):
+    """a separate check for an unknown instance"""
+    response = agent.put(ADD_CHECK, {"Name": "disk", "ServiceID": "web", "TTL": "10m"})
+    assert_refused(registry, response, 404, "does not exist", consul=500)
+
+
+def test_check_of_other_instance(registry, agent):
+    """a check with the ID of another instance's check"""
+    register(agent, Check={"CheckID": "disk", "TTL": "10m"})
+    agent.put(REGISTER, {"Name": "db"}).raise_for_status()
+    assert_refused(registry, agent.put(ADD_CHECK, {"Name": "disk", "ServiceID": "db", "TTL": "10m"}), 409, "web")
+
+
+def test_check_added_again(registry, agent):
+    """a passing check that is added again as `critical`"""
+    for status in ["passing", "critical"]:
+        agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m", "Status": status}).raise_for_status()
+    assert agent.get("/v1/agent/checks").json()["disk"]["Status"] == registry.pick(consul="passing", tenure="critical")
 
 
 def test_alias_checks(registry, agent):
@@ -137,6 +198,14 @@ def test_check_output(processes, registry, agent):
     wait_for("the check to pass", lambda: list(checks(agent, "Status").values()) == ["passing"])
     (output,) = checks(agent, "Output").values()
     assert (site.health.read_text() in output) == registry.pick(consul=True, tenure=False)
+
+
+def test_output_without_a_change(processes, registry, agent):
+    """a new output of an HTTP, TCP or gRPC check"""
+    site = Website(processes)
+    register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/health", "Interval": "1s", "Status": "passing"})
+    wait_for("the second request", lambda: site.process.stderr.read_text().count("GET /health") >= 2)
+    assert bool(agent.get("/v1/agent/checks").json()["service:web"]["Output"]) == registry.pick(consul=True, tenure=False)
 
 
 def test_unknown_check(registry, agent):
@@ -169,12 +238,34 @@ def test_other_websites(registry, agent):
     assert_refused(registry, response, 403, "another website")
 
 
-def test_node_names(registry, agent):
-    """DNS names of nodes"""
-    header, type_a = bytes.fromhex("0001 0000 0001 0000 0000 0000"), bytes.fromhex("0001 0001")
+def ask(agent, name, kind):
+    """Returns the response to a DNS query over UDP, without EDNS."""
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
+    query = bytes.fromhex("0001 0000 0001 0000 0000 0000") + labels + bytes([0, 0, kind, 0, 1])
     with socket.socket(type=socket.SOCK_DGRAM) as connection:
         connection.settimeout(DEADLINE_SECONDS)
-        connection.sendto(header + b"\6node-1\4node\6consul\0" + type_a, ("127.0.0.1", agent.dns_port))
-        response = connection.recv(512)
+        connection.sendto(query, ("127.0.0.1", agent.dns_port))
+        return connection.recv(512)
+
+
+def test_reverse_lookups(registry, agent):
+    """reverse DNS lookups"""
+    response = ask(agent, "1.0.0.127.in-addr.arpa", PTR)
     code, answer_count = response[3] & 15, response[7]
-    assert (code, answer_count) == registry.pick(consul=(0, 1), tenure=(3, 0))
+    assert (code, answer_count) == registry.pick(consul=(0, 1), tenure=(5, 0))
+
+
+def test_long_dns_answers(registry, agent):
+    """a DNS answer over UDP for many instances"""
+    for number in range(40):
+        register(agent, ID=f"web-{number}", Address=f"10.0.0.{number + 1}")
+    wait_for("all instances", lambda: len(agent.get("/v1/health/service/web?passing").json()) == 40)
+    response = ask(agent, "web.service.consul", A)
+    is_truncated, answer_count = bool(response[2] & 2), response[7]
+    assert (is_truncated, answer_count) == registry.pick(consul=(False, 3), tenure=(True, 29))
+
+
+def test_name_server(registry, agent):
+    """the NS record"""
+    response = ask(agent, "consul", NS)
+    assert (b"\x02ns" in response, b"\x04node" in response) == registry.pick(consul=(False, True), tenure=(True, False))

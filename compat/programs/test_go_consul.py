@@ -13,8 +13,16 @@ GO = ["env", "GOPROXY=off", "go"]
 
 def test_the_go_tests_pass(registry, agent):
     registry.configure("shop", "log.level", "info")
-    flags = [f"-agent=127.0.0.1:{agent.port}", registry.pick(consul="-consul=true", tenure="-consul=false")]
-    output = run(*GO, "test", "-C", MODULE, "-count=1", "-v", ".", *flags)
+    other, victim = registry.add_agent(), registry.add_agent(ttl="10s")
+    flags = [
+        f"-agent={agent.address}",
+        f"-other={other.address}",
+        f"-victim={victim.address}",
+        f"-victim-pid={registry.process_of[victim].child.pid}",
+        registry.pick(consul="-consul=true", tenure="-consul=false"),
+    ]
+    # The tests of locks mostly wait.
+    output = run(*GO, "test", "-C", MODULE, "-count=1", "-parallel=16", "-v", ".", *flags)
     assert "--- PASS" in output and "--- SKIP" not in output
 
 

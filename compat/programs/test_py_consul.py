@@ -90,6 +90,45 @@ def test_maintenance_hides_an_instance(client):
     wait_for("its end", lambda: ids(client, passing=True))
 
 
+def test_checks_are_added_listed_and_removed_by_their_own_ids(client):
+    def listed():
+        fields = ["Name", "Notes", "Status", "Output", "Type", "ServiceID"]
+        return {check["CheckID"]: [check[name] for name in fields] for check in client.health.checks("web")[1]}
+
+    client.agent.service.register("web", "shop/1", check=consul.Check.ttl("10m"))
+    assert client.agent.check.register("Disk", consul.Check.ttl("10m"), "disk", "clean it", "shop/1")
+    client.agent.check.ttl_pass("service:shop/1")
+    client.agent.check.ttl_warn("disk", notes="full")
+    expected = {
+        "service:shop/1": ["Service 'web' check", "", "passing", "", "ttl", "shop/1"],
+        "disk": ["Disk", "clean it", "warning", "full", "ttl", "shop/1"],
+    }
+    wait_for("both checks", lambda: listed() == expected)
+    client.agent.service.register("web", "shop/1", tags=["blue"])
+    wait_for("the tag", lambda: ids(client, tag="blue"))
+    assert listed() == expected and client.agent.checks().keys() == expected.keys()
+    assert client.agent.check.deregister("disk") and client.agent.check.deregister("disk")
+    wait_for("the instance to pass", lambda: ids(client, passing=True) == ["shop/1"])
+
+
+def test_the_node_counts_for_its_instances(agent, client):
+    def health():
+        response = agent.get("/v1/agent/health/service/name/web?format=text")
+        return response.status_code, response.text, ids(client, passing=True)
+
+    client.agent.service.register("web")
+    assert client.agent.check.register("disk", consul.Check.ttl("10m"))
+    wait_for("the check to count", lambda: health() == (503, "critical", []))
+    client.agent.check.ttl_pass("disk")
+    wait_for("the check to pass", lambda: health() == (200, "passing", ["web"]))
+    assert client.health.checks("web")[1] == []
+    client.agent.maintenance("true", "new kernel")
+    wait_for("the maintenance", lambda: health() == (503, "maintenance", []))
+    assert client.agent.checks()["_node_maintenance"]["Notes"] == "new kernel"
+    client.agent.maintenance("false")
+    wait_for("its end", lambda: health() == (200, "passing", ["web"]))
+
+
 def test_a_query_blocks_until_its_service_changes(client):
     client.agent.service.register("web", "web-1")
     wait_for("the instance", lambda: ids(client))

@@ -1,47 +1,53 @@
 """Spring Boot applications with Spring Cloud Consul register, call each other, and follow their configuration."""
 
 import time
-from pathlib import Path
 
-import requests
+import pytest
 
-from ports import free_port
+from jvm import STORE, STORE_YAML, Application, import_store, put_keys
 from snippets import snippet
-from waiting import DEADLINE_SECONDS, wait_for
-
-BUILD = Path(__file__).parents[1] / "spring" / "target"
+from waiting import wait_for
 
 
-class Application:
-    def __init__(self, processes, agent, name):
-        self.port = free_port()
+class Spring(Application):
+    def __init__(self, processes, agent, name, settings=None):
         properties = processes.directory / f"{name}.properties"
         properties.write_text(snippet("Spring Boot", {"8500": agent.port, "shop": name}))
-        self.process = processes.start(
-            name,
-            "java",
-            "-XX:TieredStopAtLevel=1",
-            f"--class-path={BUILD / 'classes'}:{(BUILD / 'classpath').read_text()}",
-            "tenure.Application",
-            f"--spring.config.location={properties}",
-            f"--server.port={self.port}",
-            "--server.address=127.0.0.1",
-            "--spring.cloud.consul.discovery.ip-address=127.0.0.1",
-            "--spring.cloud.consul.discovery.health-check-interval=1s",
-            "--spring.cloud.loadbalancer.cache.enabled=false",
-        )
+        common = {
+            "spring.config.location": properties,
+            "server.address": "127.0.0.1",
+            "spring.cloud.consul.discovery.ip-address": "127.0.0.1",
+            "spring.cloud.consul.discovery.health-check-interval": "1s",
+            "spring.cloud.loadbalancer.cache.enabled": "false",
+        }
+        super().__init__(processes, "spring", name, "server.port", common | (settings or {}))
 
-    def wait_for(self, path, text):
-        def get():
-            return requests.get(f"http://127.0.0.1:{self.port}{path}", timeout=DEADLINE_SECONDS).text
+    def get(self, path):
+        # Spring serves requests before it is ready, but drops all refreshes until then.
+        super().get("/actuator/health/readiness")
+        return super().get(path)
 
-        self.process.wait_for(f"{text!r} at {path}", lambda: get() == text)
+    def wait_for_watch(self, key):
+        """Waits until a query for `key` has begun and ended. Needs the settings `WATCH`."""
+
+        def count():
+            return sum("ConfigWatch" in line and f"context {key}" in line for line in self.process.lines())
+
+        before = count()
+        self.process.wait_for(f"two answers for {key}", lambda: count() >= before + 2)
+
+
+# Spring watches one key after the other, by default each for 55 s.
+WATCH = {
+    "spring.cloud.consul.config.watch.wait-time": 1,
+    "logging.level.org.springframework.cloud.consul.config.ConfigWatch": "trace",
+}
 
 
 def test_two_applications_call_each_other(processes, registry, agent):
     registry.configure("application", "greeting.text", "hello")
     registry.configure("billing", "greeting.text", "please pay")
-    shop, billing = (Application(processes, agent, name) for name in ("shop", "billing"))
+    shop, billing = (Spring(processes, agent, name) for name in ("shop", "billing"))
     shop.wait_for("/call/billing", "billing: please pay")
     billing.wait_for("/call/shop", "shop: hello")
 
@@ -61,7 +67,7 @@ def test_an_override_changes_a_running_application_and_ends(processes, tenure):
 
     publish, override = snippet("Spring Boot", {}, place=1).splitlines()
     run(publish)
-    shop = Application(processes, tenure.agent, "shop")
+    shop = Spring(processes, tenure.agent, "shop")
     shop.wait_for("/greeting", "shop: hello")
 
     started = time.monotonic()
@@ -69,3 +75,42 @@ def test_an_override_changes_a_running_application_and_ends(processes, tenure):
     shop.wait_for("/greeting", "shop: sale")
     shop.wait_for("/greeting", "shop: hello")
     assert time.monotonic() - started >= 20
+
+
+@pytest.mark.parametrize(
+    ("form", "common", "own", "profile", "watched"),
+    [
+        ("YAML", "config/application/data", "config/shop/data", "config/shop,prod/data", "config/shop,prod/"),
+        ("FILES", "config/application.yml", "config/shop.yml", "config/shop,prod.yml", "config/shop,prod.yml"),
+    ],
+    ids=["YAML", "FILES"],
+)
+def test_documents_with_a_profile_refresh_only_after_a_change(processes, agent, form, common, own, profile, watched):
+    put_keys(agent, {common: STORE_YAML, own: "greeting.text: hello", profile: "greeting.text: welcome"})
+    shop = Spring(processes, agent, "shop", WATCH | {"spring.cloud.consul.config.format": form, "spring.profiles.active": "prod"})
+    assert shop.get("/greeting").text == "shop: welcome"
+    assert shop.get("/store").json() == STORE
+
+    put_keys(agent, {profile: "greeting.text: welcome", own.replace("shop", "billing"): "greeting.text: please pay", "other": "1"})
+    agent.put("/v1/agent/service/register", {"Name": "billing"}).raise_for_status()
+    shop.wait_for_watch(watched)
+    assert shop.get("/refreshes").json() == 0
+
+    put_keys(agent, {profile: "greeting.text: sale"})
+    shop.wait_for("/greeting", "shop: sale")
+    shop.wait_for_watch(watched)
+    assert shop.get("/refreshes").json() == 1
+
+
+def test_a_set_with_lists_and_empty_values_is_bound(processes, tenure):
+    import_store(tenure, "shop")
+    tenure.configure("shop", "greeting.text", "hello")
+    tenure.configure("shop,prod", "greeting.text", "welcome")
+    shop = Spring(processes, tenure.agent, "shop", WATCH | {"spring.profiles.active": "prod"})
+    assert shop.get("/greeting").text == "shop: welcome"
+    assert shop.get("/store").json() == STORE
+
+    tenure.configure("billing", "greeting.text", "please pay")
+    put_keys(tenure.agent, {"other": "1"})
+    shop.wait_for_watch("config/shop/")
+    assert shop.get("/refreshes").json() == 0

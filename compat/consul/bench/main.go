@@ -22,6 +22,7 @@ var (
 	roundCount   = flag.Int("rounds", 3, "how often each kind of query is measured")
 	roundTime    = flag.Duration("round", 3*time.Second, "how long a round takes")
 	usesCatalog  = flag.Bool("catalog", false, "register in Consul's catalog, which is faster and leaves out its agent's state")
+	onlyKeys     = flag.Bool("kv", false, "measure only KV reads, KV writes and lock handovers, without any instances")
 )
 
 func main() {
@@ -56,6 +57,18 @@ func main() {
 		row(name, ours, theirs, "ratio ≤ 0.33")
 	}
 
+	keys := func() {
+		queries("CPU per KV read, µs", system.keyReads)
+		queries("CPU per KV write, µs", system.keyWrites)
+		queries("CPU per lock handover, µs", system.lockHandovers)
+	}
+	if *onlyKeys {
+		fmt.Fprint(table, "no instances\tTenure\tConsul\tratio\ttarget\n")
+		keys()
+		check(table.Flush())
+		return
+	}
+
 	// This comes first, because the renewals of instances would add the same time to both figures.
 	log.Print("measuring: session checks")
 	session, health := compare(tenure.sessionChecks(), tenure.healthChecks())
@@ -75,6 +88,9 @@ func main() {
 	row(name+", p50, ms", ours.percentile(50), theirs.percentile(50), "")
 	row(name+", p99, ms", ours.percentile(99), theirs.percentile(99), "≤ 100 ms")
 	row(fmt.Sprintf("woken queries of %d other services", *serviceCount-1), float64(ours.woken), float64(theirs.woken), "0")
+
+	// This comes last, because the history of the keys would add to the memory.
+	keys()
 
 	fmt.Fprint(table, "\t\t\t\t\nTenure's agent\tsession/check\t/health\tratio\ttarget\n")
 	row("CPU per request, µs", session, health, "ratio ≤ 2")
