@@ -190,7 +190,12 @@ fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Chec
         let quoted: Vec<_> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
         kinds.extend((!words.is_empty()).then(|| CheckSpec::command(quoted.join(" "))));
     }
-    kinds.extend(fields.text("Script")?.map(CheckSpec::command));
+    let script = fields.text("Script")?;
+    // As in Consul, it has no effect on other checks.
+    if fields.is_set("Shell") && script.is_some() {
+        return Err(fields.invalid("Shell", "is not supported with Script; name the shell in Args"));
+    }
+    kinds.extend(script.map(CheckSpec::command));
     let mut duration = |name| duration(fields, name);
     kinds.extend(duration("TTL")?.map(CheckSpec::reports));
     let (interval, timeout, drop_after) =

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{
     check::{self, Defined, NODE_MAINTENANCE, Owner},
     node::Node,
-    source::{Added, Source},
+    source::{Added, Origin, Source},
 };
 use crate::{
     serve::{
@@ -73,7 +73,7 @@ pub(in crate::serve) struct Details {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::serve) struct TaggedAddress {
-    address: String,
+    pub(in crate::serve) address: String,
     port: u16,
 }
 
@@ -107,7 +107,7 @@ impl Definition {
         } else {
             names(&mut fields, node)?
         };
-        let record = record(&mut fields, node, (id != key).then_some(&id))?;
+        let record = record(&mut fields, source.origin, node, (id != key).then_some(&id))?;
         let checks =
             checks(&mut fields, &source, &id, Owner { origin: source.origin, node, record: &record })?;
         let refusal = connect(&mut fields)?;
@@ -224,6 +224,9 @@ fn connect(fields: &mut Fields) -> Result<Option<Problem>> {
     let connect = fields.peek("Connect").and_then(Value::as_object).cloned().unwrap_or_default();
     let has_sidecar = Fields::new(connect).take("SidecarService").is_some_and(|sidecar| sidecar.is_object());
     let sidecar = has_sidecar.then(|| fields.invalid("Connect.SidecarService", WHY));
+    if fields.peek("Kind").is_some_and(|kind| kind == "typical") {
+        fields.take("Kind");
+    }
     match ["Kind", "Proxy", "Connect"].into_iter().find(|name| fields.is_set(name)) {
         Some(name) => Err(sidecar.unwrap_or_else(|| fields.invalid(name, WHY))),
         None => Ok(sidecar),
@@ -231,20 +234,25 @@ fn connect(fields: &mut Fields) -> Result<Option<Problem>> {
 }
 
 /// `id` is set if the key differs from it.
-fn record(fields: &mut Fields, node: &Node, id: Option<&String>) -> Result<Record> {
+fn record(fields: &mut Fields, origin: Origin, node: &Node, id: Option<&String>) -> Result<Record> {
     let address = fields.text("Address")?.unwrap_or_else(|| node.address.clone());
     check_address(&address).map_err(|why| fields.invalid("Address", why))?;
     let port =
         fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
-    let mut meta: BTreeMap<String, String> = fields.or_default("Meta")?;
+    // As in Consul, `null` is an empty text in metadata and tags.
+    let meta: BTreeMap<String, Option<String>> = fields.or_default("Meta")?;
+    let mut meta: BTreeMap<_, _> =
+        meta.into_iter().map(|(key, text)| (key, text.unwrap_or_default())).collect();
+    let tags: Vec<Option<String>> = fields.or_default("Tags")?;
     if meta.contains_key(DETAILS) {
         return Err(fields.invalid("Meta", format!("the key {DETAILS} is reserved")));
     }
-    let details = Details { id: id.cloned(), ..details(fields)? };
+    let details = Details { id: id.cloned(), ..details(fields, origin)? };
     if id.is_some() || !details.addresses.is_empty() || details.weights.is_some() {
         meta.insert(DETAILS.to_owned(), serde_json::to_string(&details).expect("all keys are texts"));
     }
-    let (port, tags) = (port.filter(|port| *port != 0), fields.or_default("Tags")?);
+    let (port, tags) =
+        (port.filter(|port| *port != 0), tags.into_iter().map(Option::unwrap_or_default).collect());
     Ok(Record { address, port, tags, meta, health: Health::Critical, output: String::new() })
 }
 
@@ -261,7 +269,7 @@ fn check_address(address: &str) -> Result<(), &'static str> {
     }
 }
 
-fn details(fields: &mut Fields) -> Result<Details> {
+fn details(fields: &mut Fields, origin: Origin) -> Result<Details> {
     let mut details = Details::default();
     for (tag, value) in fields.or_default::<Map<String, Value>>("TaggedAddresses")? {
         let mut inner = fields.inner(&format!("TaggedAddresses.{}", tag.escape_debug()), value)?;
@@ -270,7 +278,14 @@ fn details(fields: &mut Fields) -> Result<Details> {
         details.addresses.insert(tag, address);
         inner.finish()?;
     }
-    if let Some(value) = fields.take("Weights").filter(|value| !is_empty(value)) {
+    let mut weights = fields.take("Weights");
+    // In Consul, only files have these defaults.
+    if let (Origin::File, Some(Value::Object(weights))) = (origin, &mut weights) {
+        let given = Fields::new(weights.clone());
+        let missing = ["Passing", "Warning"].into_iter().filter(|name| given.peek(name).is_none());
+        weights.extend(missing.map(|name| (name.to_owned(), 1.into())));
+    }
+    if let Some(value) = weights.filter(|value| !is_empty(value)) {
         let mut inner = fields.inner("Weights", value)?;
         details.weights =
             Some(Weights { passing: inner.required("Passing")?, warning: inner.or_default("Warning")? });

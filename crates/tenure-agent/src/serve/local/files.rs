@@ -1,5 +1,7 @@
 //! Reads the files that declare services. A file has one registration, or Consul's fields `service`, `services`, `check` and `checks`.
 
+mod hcl;
+
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -62,57 +64,17 @@ fn read_file(file: &Path) -> Result<Declared, String> {
     let bytes = fs::read(file).map_err(|error| error.to_string())?;
     let document = match format(file) {
         Some(format) => format.read(&bytes).map_err(|error| error.to_string())?,
-        None if is_hcl(file) => {
-            let body = hcl::parse(&tenure_text::decode(&bytes)?).map_err(|error| {
-                format!(
-                    "{error}\nThe syntax is HCL 2: each field of a block needs its own line, without a comma"
-                )
-            })?;
-            hcl_object(body)?
-        }
+        None if is_hcl(file) => hcl::read(&tenure_text::decode(&bytes)?)?,
         None => return Err("the format must be JSON, HCL, YAML or TOML, with that extension".to_owned()),
     };
-    // An editor or a failed script may have truncated it.
-    if document.is_empty() {
+    // An editor or a failed script may have truncated it. Consul's users have empty files in HCL, and `{}` in JSON.
+    let may_be_empty = is_hcl(file) || (format(file) == Some(FileFormat::Json) && bytes.contains(&b'{'));
+    if document.is_empty() && !may_be_empty {
         return Err(
             "it is empty; to declare no services, delete it or give `services` an empty list".to_owned()
         );
     }
     declared(document, is_hcl(file)).map_err(|problem| problem.message)
-}
-
-/// Repeated blocks become a list, and labels become nested objects. The library's conversion would let a field hide a block.
-fn hcl_object(body: hcl::Body) -> Result<Object, String> {
-    let mut object = Object::new();
-    for structure in body {
-        let (mut names, value) = match structure {
-            hcl::Structure::Attribute(hcl::Attribute { key, expr }) => {
-                let value =
-                    serde_json::to_value(hcl::Value::from(expr)).map_err(|error| error.to_string())?;
-                (vec![key.into_inner()], value)
-            }
-            hcl::Structure::Block(hcl::Block { identifier, labels, body }) => {
-                let labels = labels.into_iter().map(hcl::BlockLabel::into_inner);
-                (
-                    [identifier.into_inner()].into_iter().chain(labels).collect(),
-                    Value::Object(hcl_object(body)?),
-                )
-            }
-        };
-        let (name, mut parent) = (names.pop().expect("it has a name"), &mut object);
-        for outer in names {
-            let twice = format!("field {outer}: is set twice");
-            parent =
-                parent.entry(outer).or_insert(Value::Object(Object::new())).as_object_mut().ok_or(twice)?;
-        }
-        let items = |value| if let Value::Array(items) = value { items } else { vec![value] };
-        let merged = match parent.remove(&name) {
-            Some(earlier) => Value::Array([items(earlier), items(value)].concat()),
-            None => value,
-        };
-        parent.insert(name, merged);
-    }
-    Ok(object)
 }
 
 fn declared(document: Object, is_hcl: bool) -> Result<Declared> {
@@ -133,27 +95,4 @@ fn objects(fields: &mut Fields, names: [&str; 2], counts: fn(&Value) -> bool) ->
         _ => Err(fields.invalid(&name, "must be an object")),
     };
     items.into_iter().filter(|(_, value)| counts(value)).map(object).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn no_block_of_hcl_is_lost() {
-        let text = r#"
-            checks = [{id = "a"}]
-            checks { id = "b" }
-            service {
-              tagged_addresses "lan" { port = 1 }
-              tagged_addresses "wan" { port = 2 }
-              args = ["sh", "-c", "test -e ${HOME}"]
-            }
-        "#;
-        let service = json!({"tagged_addresses": {"lan": {"port": 1}, "wan": {"port": 2}}, "args": ["sh", "-c", "test -e ${HOME}"]});
-        let found = Value::Object(hcl_object(hcl::parse(text).unwrap()).unwrap());
-        assert_eq!(found, json!({"checks": [{"id": "a"}, {"id": "b"}], "service": service}));
-    }
 }
