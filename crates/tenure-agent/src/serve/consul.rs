@@ -7,6 +7,7 @@ pub(super) mod kv;
 mod long_output;
 pub(super) mod nodes;
 mod query;
+pub(super) mod service;
 pub(super) mod session;
 pub(super) mod txn;
 mod view;
@@ -34,6 +35,12 @@ pub(super) fn unsupported(path: &str) -> Problem {
         }
         () if has(&["/v1/catalog/register", "/v1/catalog/deregister"]) => {
             "writes to Consul's catalog are not supported; use /v1/agent/service/register and /v1/agent/service/deregister/ID"
+        }
+        () if has(&["/v1/agent/reload"]) => "reloading over HTTP is not supported; send SIGHUP to the agent",
+        () if has(&["/v1/agent/metrics"]) => "Consul's metrics are not supported; use /metrics",
+        () if has(&["/v1/agent/host"]) => "Consul's report about the host is not supported",
+        () if has(&["/v1/agent/join", "/v1/agent/leave", "/v1/agent/force-leave"]) => {
+            "joining and leaving over HTTP are not supported; a node leaves when the leases of its stopped agent expire"
         }
         () if has(&["/v1/event"]) => "Consul's events are not supported; watch a key instead",
         () if has(&["/v1/query"]) => "Consul's prepared queries are not supported",

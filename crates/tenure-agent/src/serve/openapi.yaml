@@ -81,7 +81,12 @@ paths:
     get:
       summary: One instance of this agent
       x-needs: ServiceLists
-      parameters: [&id {name: id, in: path, required: true, schema: {type: string}}]
+      parameters:
+        - &id {name: id, in: path, required: true, schema: {type: string}}
+        - {name: hash, in: query, schema: {type: string},
+          description: The `ContentHash` of an earlier response. The request blocks until the instance changes.}
+        - {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms,
+          description: "How long a request with `hash` can block. The maximum is 10 minutes."}
       responses: *consulObject
   /v1/agent/service/register:
     put:

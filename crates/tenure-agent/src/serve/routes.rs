@@ -60,7 +60,7 @@ routes! {
     GET    "/v1/agent/self"                               ServiceLists  consul::agent::itself;
     GET    "/v1/agent/services"                           ServiceLists  consul::agent::services;
     GET    "/v1/agent/checks"                             ServiceLists  consul::checks::list;
-    GET    "/v1/agent/service/{*id}"                      ServiceLists  consul::agent::service;
+    GET    "/v1/agent/service/{*id}"                      ServiceLists  consul::service::read;
     PUT    "/v1/agent/service/register"                   App           consul::agent::register;
     PUT    "/v1/agent/service/deregister/{*id}"           App           consul::agent::deregister;
     PUT    "/v1/agent/service/maintenance/{*id}"          App           consul::checks::service_maintenance;

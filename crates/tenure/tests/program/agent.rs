@@ -4,6 +4,7 @@ mod access;
 mod checks;
 mod config;
 mod console;
+mod definitions;
 mod dns;
 mod faults;
 mod kv;

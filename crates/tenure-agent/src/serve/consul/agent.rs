@@ -49,13 +49,6 @@ pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
     Ok(json(&services.map(|service| (service.id.clone(), service)).collect::<BTreeMap<_, _>>()))
 }
 
-pub(in crate::serve) async fn service(call: Call) -> Result<Response> {
-    check_parameters(&call)?;
-    let (instance, _) =
-        call.agent.local.instance(&call.path[0]).ok_or_else(|| unknown_service(&call.path[0]))?;
-    Ok(json(&view(&call).service(&instance)))
-}
-
 pub(super) fn view(call: &Call) -> View<'_> {
     View { datacenter: &call.agent.settings.datacenter, has_details: call.caller.may(Need::Find) }
 }

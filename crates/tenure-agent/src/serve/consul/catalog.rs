@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     query::{Read, with_index},
-    view::View,
+    view::{self, View},
 };
 use crate::{
     serve::{
@@ -21,7 +21,7 @@ use crate::{
         instance::{Check, has_tag, is_passing},
         problem::{Problem, Result},
     },
-    services::{Instance, check_name},
+    services::{Instance, State, check_name},
 };
 
 /// Lists the services. Only callers who may list instances see tags, because those of Traefik can contain passwords.
@@ -105,6 +105,13 @@ pub(in crate::serve) async fn state(call: Call) -> Result<Response> {
         let checks = of_nodes.chain(list.checked_instances().flat_map(|one| view.all_checks(one)));
         let checks =
             checks.filter(|check| !check.is_of_node() || seen.insert((check.node, check.id.clone())));
+        // A node is alive if it is in the list of nodes, or renews one of its instances.
+        let mut is_alive = BTreeMap::from_iter(nodes.iter().map(|node| (&*node.name, true)));
+        for instance in list.instances() {
+            *is_alive.entry(view::node(instance)).or_default() |= instance.state != State::Late;
+        }
+        let checks =
+            checks.chain(is_alive.into_iter().map(|(node, is_alive)| view.lease_check(node, is_alive)));
         encode(&checks.filter(|check| state == "any" || check.status == state).collect::<Vec<_>>())
     })
     .await

@@ -82,6 +82,7 @@ pub(super) struct Check<'a> {
     service_tags: &'a [String],
     #[serde(rename = "Type")]
     kind: &'a str,
+    definition: Empty,
 }
 
 /// An instance in Consul's catalog.
@@ -91,6 +92,7 @@ pub(super) struct Listed<'a> {
     #[serde(flatten)]
     node: Node<'a>,
     node_meta: Empty,
+    service_kind: &'a str,
     #[serde(rename = "ServiceID")]
     service_id: Cow<'a, str>,
     service_name: &'a str,
@@ -116,6 +118,7 @@ impl<'a> View<'a> {
         Listed {
             node: self.node(instance),
             node_meta: Empty {},
+            service_kind: "",
             service_id: service.id,
             service_name: service.service,
             service_tags: service.tags,
@@ -183,6 +186,7 @@ impl<'a> View<'a> {
             service_name: "",
             service_tags: &[],
             kind: check.kind,
+            definition: Empty {},
         }
     }
 

@@ -6,7 +6,10 @@ use hickory_proto::rr::{Name, RecordType};
 use rand::seq::IndexedRandom;
 
 use super::question::Domain;
-use crate::{serve::instance::weight, services::Instance};
+use crate::{
+    serve::instance::{details, weight},
+    services::Instance,
+};
 
 #[derive(Default)]
 pub(super) struct Targets {
@@ -43,8 +46,10 @@ impl Targets {
         for instance in instances {
             let Some(host) = Host::parse(&instance.record.address) else { continue };
             let port = instance.record.port.unwrap_or(0);
-            if hosts.insert(host.clone()) {
-                targets.add(host.clone());
+            for host in [host.clone()].into_iter().chain(other_family(instance, &host)) {
+                if hosts.insert(host.clone()) {
+                    targets.add(host);
+                }
             }
             if endpoints.insert((host.clone(), port)) {
                 targets.endpoints.push(Endpoint { host, port, weight: weight(instance) });
@@ -73,6 +78,14 @@ impl Targets {
         let all = |kind: &RecordType| if *kind == RecordType::A { &self.v4 } else { &self.v6 };
         kinds.iter().flat_map(|kind| sample(all(kind), count_max)).copied().collect()
     }
+}
+
+/// The tagged IPv6 address of an instance with an IPv4 address, and the reverse.
+fn other_family(instance: &Instance, host: &Host) -> Option<Host> {
+    let Host::Address(own) = host else { return None };
+    let tagged = details(instance).addresses.remove(if own.is_ipv4() { "lan_ipv6" } else { "lan_ipv4" })?;
+    Host::parse(&tagged.address)
+        .filter(|other| matches!(other, Host::Address(other) if other.is_ipv4() != own.is_ipv4()))
 }
 
 /// In random order.

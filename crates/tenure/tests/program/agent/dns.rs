@@ -572,3 +572,28 @@ fn a_reply_comes_from_the_address_that_was_asked() {
         }
     }
 }
+
+#[test]
+fn the_node_of_another_agent_has_an_address_without_instances() {
+    let server = Server::start();
+    let one = Agent::start(&server, &[]);
+    let _other = Agent::start(&server, &["--node=b", "--address=10.0.0.2"]);
+    // Only DNS queries cause the agents to join the list of nodes.
+    wait_for("it is resolved", || data(&ask(&one, "b.node.consul", A).answers) == ["10.0.0.2"]);
+    assert_eq!(ask(&one, "c.node.consul", A).metadata.response_code, NXDomain);
+}
+
+#[test]
+fn tagged_addresses_supply_the_other_family() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    for (id, address, v4, v6) in
+        [("1", "10.0.0.1", "10.0.0.9", "fd00::1"), ("2", "fd00::2", "10.0.0.2", "fd00::9")]
+    {
+        let tagged = json!({"lan_ipv4": {"Address": v4}, "lan_ipv6": {"Address": v6}});
+        register(&agent, json!({"Name": "web", "ID": id, "Address": address, "TaggedAddresses": tagged}));
+    }
+    assert_eq!(data(&ask(&agent, "web.service.consul", A).answers), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(data(&ask(&agent, "web.service.consul", AAAA).answers), ["fd00::1", "fd00::2"]);
+    assert_eq!(ask(&agent, "web.service.consul", SRV).answers.len(), 2);
+}

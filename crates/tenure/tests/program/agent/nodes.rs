@@ -27,9 +27,19 @@ fn agents_join_once_somebody_asks_for_nodes() {
     assert_eq!(one.get("/v1/catalog/node/c").json(), Value::Null);
     assert_eq!(one.get("/v1/status/peers").json(), json!([one.get("/v1/status/leader").json()]));
 
+    let lease_checks = |state: &str| {
+        let checks = one.get(&format!("/v1/health/state/{state}")).json();
+        let found =
+            checks.as_array().expect("a list").iter().filter(|check| check["CheckID"] == "serfHealth");
+        found.map(|check| json!([check["Node"], check["Definition"]])).collect::<Value>()
+    };
+    assert_eq!(lease_checks("any"), json!([["B", {}], ["a", {}]]));
+
     other.process.kill();
     let members = || fields(&one, "/v1/agent/members", ["Name", "Status"]);
     wait_for("it has failed", || members() == json!([["a", 1], ["B", 4]]));
+    assert_eq!(lease_checks("critical"), json!([["B", {}]]));
+    assert_eq!(lease_checks("passing"), json!([["a", {}]]));
     other.restart();
     wait_for("it is back", || members() == json!([["a", 1], ["B", 1]]));
 }

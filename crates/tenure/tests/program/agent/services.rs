@@ -38,7 +38,9 @@ fn an_instance_is_listed_as_it_was_registered_in_any_spelling() {
     assert_eq!((&entry["Service"], &entry["Node"]["Node"]), (&service, &json!("a")));
     assert_eq!(entry["Node"]["TaggedAddresses"]["wan"], "10.0.0.7");
     assert_eq!(agent.get("/v1/agent/services").json(), json!({"web": service}));
-    assert_eq!(agent.get("/v1/agent/service/web").json(), service);
+    let mut hashed = agent.get("/v1/agent/service/web").json();
+    hashed.as_object_mut().expect("an object").remove("ContentHash");
+    assert_eq!(hashed, service);
     assert_eq!(agent.get("/v1/catalog/services?consistent").json(), json!({"web": ["Blue"]}));
     assert_eq!(agent.get("/v1/catalog/service/web").json()[0]["ServicePort"], 80);
     assert_eq!(agent.get("/v1/agent/self").json()["Config"]["Datacenter"], "east");

@@ -1,0 +1,76 @@
+//! Registrations and service files are read as Consul reads them.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{register, wait_for_ids};
+use crate::harness::{Agent, Server, wait_for};
+
+#[test]
+fn the_files_of_consul_load() {
+    let server = Server::start();
+    let dir = server.file("services");
+    fs::create_dir(&dir).expect("a directory");
+    for (name, text) in [
+        ("empty.hcl", ""),
+        ("comment.hcl", "# none yet"),
+        ("object.json", "{}"),
+        ("db.json", r#"{"service": {"name": "db", "weights": {"warning": 0}}}"#),
+        (
+            "web.hcl",
+            r#"service { "name" = "web", weights { passing = 5 }
+                 check { args = ["sh", "-c", "test ${UNSET:-1} = 1"] shell = "/none" interval = "1h" } }"#,
+        ),
+    ] {
+        fs::write(dir.join(name), text).expect("a file");
+    }
+    let agent = Agent::start(&server, &[&format!("--services={}", dir.display())]);
+    wait_for_ids(&agent, "web?passing", &["web"]);
+    let services = agent.get("/v1/agent/services").json();
+    assert_eq!(services["web"]["Weights"], json!({"Passing": 5, "Warning": 1}));
+    assert_eq!(services["db"]["Weights"], json!({"Passing": 1, "Warning": 0}));
+}
+
+#[test]
+fn requests_can_have_nulls_and_the_typical_kind() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let web = json!({"Name": "web", "Kind": "typical", "Tags": ["a", null], "Meta": {"b": null}, "Weights": {"Passing": 5}});
+    register(&agent, web);
+    let listed = &agent.get("/v1/catalog/service/web").json()[0];
+    assert_eq!(
+        json!(["ServiceKind", "ServiceTags", "ServiceMeta", "ServiceWeights"].map(|name| &listed[name])),
+        json!(["", ["a", ""], {"b": ""}, {"Passing": 5, "Warning": 0}])
+    );
+    let proxy = json!({"Name": "web", "Kind": "connect-proxy"});
+    agent.put("/v1/agent/service/register", proxy).fails(400, "field Kind: Consul Connect");
+    let script = json!({"Name": "web", "Check": {"Script": "true", "Shell": "bash", "Interval": "1s"}});
+    agent.put("/v1/agent/service/register", script).fails(400, "field Check.Shell: is not supported");
+}
+
+#[test]
+fn a_query_with_the_hash_of_an_instance_waits_for_its_change() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let with_hash = || {
+        let reply = agent.get("/v1/agent/service/web");
+        let hash = reply.header("X-Consul-ContentHash").expect("a hash").to_owned();
+        assert_eq!(reply.json()["ContentHash"], hash);
+        format!("/v1/agent/service/web?hash={hash}")
+    };
+    let block = || {
+        let pending = agent.request("GET", &with_hash()).start();
+        wait_for("the query is blocked", || agent.metric("waiting_requests") > 0.0);
+        pending
+    };
+    register(&agent, json!({"Name": "web", "Port": 1}));
+    assert_eq!(agent.get(&format!("{}&wait=10ms", with_hash())).json()["Port"], 1);
+    let waiting = block();
+    register(&agent, json!({"Name": "db"}));
+    register(&agent, json!({"Name": "web", "Port": 2}));
+    assert_eq!(waiting.reply().json()["Port"], 2);
+    let waiting = block();
+    agent.put("/v1/agent/service/deregister/web", json!({})).ok();
+    waiting.reply().fails(404, "Unknown service ID");
+}
