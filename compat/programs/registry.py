@@ -46,14 +46,14 @@ class Registry(ABC):
         self.process_of: dict[Agent, Process] = {}
         self.agent = self.add_agent()
 
-    def add_agent(self, ttl: str = "2m") -> Agent:
+    def add_agent(self, ttl: str = "2m", services: Path | None = None) -> Agent:
         """Tenure notices after `ttl` that the agent is dead. With the agent's default, instances could become late on a busy machine."""
         agent = Agent(f"node-{next(self._numbers)}", free_port(), free_port())
-        self.process_of[agent] = self._start(agent, ttl)
+        self.process_of[agent] = self._start(agent, ttl, services)
         return agent
 
     @abstractmethod
-    def _start(self, agent: Agent, ttl: str) -> Process:
+    def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:
         """Returns when the agent is ready."""
 
     @abstractmethod
@@ -70,7 +70,7 @@ class Tenure(Registry):
         self.cluster = Cluster(processes, tenure_as_etcd, members(1)).start()
         super().__init__(processes)
 
-    def _start(self, agent: Agent, ttl: str) -> Process:
+    def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:
         process = self.processes.start(
             agent.node,
             "tenure",
@@ -81,6 +81,7 @@ class Tenure(Registry):
             f"--state-dir={agent.node}",
             f"--node={agent.node}",
             f"--ttl={ttl}",
+            *([f"--services={services}"] if services else []),
         )
         process.wait_for("the agent to be ready", lambda: agent.get("/health").ok)
         return process
@@ -97,7 +98,7 @@ class Consul(Registry):
 
     _gossip_port: int | None = None
 
-    def _start(self, agent: Agent, ttl: str) -> Process:
+    def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:
         gossip_port = free_port()
         if self._gossip_port is None:
             self._gossip_port = gossip_port
@@ -118,6 +119,7 @@ class Consul(Registry):
             f"-node={agent.node}",
             "-log-level=info",
             "-hcl=disable_update_check = true",
+            *([f"-config-file={services}"] if services else []),
         )
 
         def is_in_catalog() -> bool:

@@ -1,6 +1,7 @@
 """The differences from Consul. The docstring of each test is the topic of its row in docs/reference/consul.md."""
 
 import re
+import signal
 import socket
 import time
 
@@ -13,7 +14,7 @@ from websites import Website
 
 REGISTER = "/v1/agent/service/register"
 ADD_CHECK = "/v1/agent/check/register"
-A, NS, PTR = 1, 2, 12
+A, NS, PTR, AAAA, SRV = 1, 2, 12, 28, 33
 
 
 def test_the_page_lists_exactly_these_differences():
@@ -130,9 +131,22 @@ def test_other_routes(registry, agent, path):
     assert_refused(registry, agent.get(f"/v1/{path}"), 501, "not supported")
 
 
+def test_agent_routes(registry, agent):
+    """`agent/reload`, `metrics`, `host`, `join`, `leave` and `force-leave`"""
+    assert_refused(registry, agent.put("/v1/agent/reload"), 501, "SIGHUP")
+    assert_refused(registry, agent.get("/v1/agent/metrics"), 501, "/metrics")
+    assert_refused(registry, agent.get("/v1/agent/host"), 501, "host")
+    assert_refused(registry, agent.put("/v1/agent/force-leave/nothing"), 501, "leaving", consul=500)
+
+
 def test_catalog_writes(registry, agent):
     """writes to the catalog"""
     assert_refused(registry, agent.put("/v1/catalog/register", {"Node": "a", "Address": "127.0.0.1"}), 501, "catalog")
+
+
+def test_tag_override(registry, agent):
+    """`EnableTagOverride`"""
+    assert register(agent, EnableTagOverride=True)["Service"]["EnableTagOverride"] == registry.pick(consul=True, tenure=False)
 
 
 @pytest.mark.parametrize("name, value", [("filter", "Service.Port==1"), ("node-meta", "rack:1")])
@@ -151,9 +165,30 @@ def test_own_service(registry, agent):
     assert agent.get("/v1/catalog/services").json() == registry.pick(consul={"consul": []}, tenure={})
 
 
+def test_node_address(registry, agent):
+    """the addresses of the node in `health/service` and `catalog/service`"""
+    for node in [register(agent, Address="10.0.0.1")["Node"], *agent.get("/v1/catalog/service/web").json()]:
+        assert node["Address"] == node["TaggedAddresses"]["lan"] == registry.pick(consul="127.0.0.1", tenure="10.0.0.1")
+    assert agent.get("/v1/catalog/nodes").json()[0]["Address"] == "127.0.0.1"
+
+
+def test_absent_fields(registry, agent):
+    """IDs of nodes, and indexes of nodes, instances and checks"""
+    entry = register(agent)
+    parts = [entry["Node"], entry["Service"], *entry["Checks"]]
+    found = {bool(entry["Node"]["ID"])} | {name in part for part in parts for name in ["CreateIndex", "ModifyIndex"]}
+    assert found == {registry.pick(consul=True, tenure=False)}
+
+
 def test_default_address(registry, agent):
     """an instance without an address"""
     assert register(agent)["Service"]["Address"] == registry.pick(consul="", tenure="127.0.0.1")
+
+
+def test_other_addresses(registry, agent):
+    """an `Address` that is a path, a URL, or has a port"""
+    for address in ["/run/web.sock", "http://web/", "web:80"]:
+        assert_refused(registry, agent.put(REGISTER, {"Name": "web", "Address": address}), 400, "Address")
 
 
 def test_slash_in_name(registry, agent):
@@ -161,10 +196,45 @@ def test_slash_in_name(registry, agent):
     assert_refused(registry, agent.put(REGISTER, {"Name": "a/b"}), 400, "slash")
 
 
-def test_check_of_unknown_instance(registry, agent):
-    """a separate check for an unknown instance"""
+def test_declared_services(processes, registry):
+    """a registration with the ID of a file's service"""
+    file = processes.directory / "web.hcl"
+    file.write_text('service { name = "web", port = 80 }')
+    assert_refused(registry, registry.add_agent(services=file).put(REGISTER, {"Name": "web"}), 409, "declared in a file")
+
+
+@pytest.mark.parametrize("text, why", [('{"services": [{"name": "a"}, {"name": "a"}]}', "also declared"), ("", "is empty")])
+def test_refused_files(processes, registry, text, why):
+    """a service ID twice in files, or a JSON file without content"""
+    file = processes.directory / "web.json"
+    file.write_text('{"service": {"name": "web"}}')
+    agent = registry.add_agent(services=file)
+    process = registry.process_of[agent]
+    file.write_text(text)
+    process.child.send_signal(signal.SIGHUP)
+
+    def has_web():
+        return "web" in agent.get("/v1/agent/services").json()
+
+    process.wait_for("the reload", registry.pick(consul=lambda: not has_web(), tenure=lambda: why in process.stderr.read_text()))
+    assert has_web() == registry.pick(consul=False, tenure=True)
+
+
+def test_many_checks(registry, agent):
+    """more than 16 checks of an instance or of the node"""
+    assert_refused(registry, agent.put(REGISTER, {"Name": "web", "Checks": [{"TTL": "10m"}] * 17}), 400, "16 checks")
+    for number in range(16):
+        agent.put(ADD_CHECK, {"Name": f"disk-{number}", "TTL": "10m"}).raise_for_status()
+    assert_refused(registry, agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m"}), 400, "16 checks")
+
+
+def test_unknown_ids(registry, agent):
+    """an unknown ID"""
+    assert_refused(registry, agent.put("/v1/agent/check/pass/nothing"), 404, "nothing", consul=500)
     response = agent.put(ADD_CHECK, {"Name": "disk", "ServiceID": "web", "TTL": "10m"})
     assert_refused(registry, response, 404, "does not exist", consul=500)
+    assert_refused(registry, agent.put("/v1/agent/service/deregister/nothing"), 404, "nothing")
+    assert agent.put("/v1/agent/check/deregister/nothing").status_code == 200
 
 
 def test_check_of_other_instance(registry, agent):
@@ -175,10 +245,13 @@ def test_check_of_other_instance(registry, agent):
 
 
 def test_check_added_again(registry, agent):
-    """a passing check that is added again as `critical`"""
+    """a passing check that `check/register` adds again as `critical`"""
     for status in ["passing", "critical"]:
         agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m", "Status": status}).raise_for_status()
     assert agent.get("/v1/agent/checks").json()["disk"]["Status"] == registry.pick(consul="passing", tenure="critical")
+    for status in ["passing", "critical"]:
+        register(agent, Check={"TTL": "10m", "Status": status})
+    assert agent.get("/v1/agent/checks").json()["service:web"]["Status"] == "passing"
 
 
 def test_alias_checks(registry, agent):
@@ -206,11 +279,6 @@ def test_output_without_a_change(processes, registry, agent):
     register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/health", "Interval": "1s", "Status": "passing"})
     wait_for("the second request", lambda: site.process.stderr.read_text().count("GET /health") >= 2)
     assert bool(agent.get("/v1/agent/checks").json()["service:web"]["Output"]) == registry.pick(consul=True, tenure=False)
-
-
-def test_unknown_check(registry, agent):
-    """a report for an unknown check"""
-    assert_refused(registry, agent.put("/v1/agent/check/pass/nothing"), 404, "nothing", consul=500)
 
 
 def test_early_deregistration(registry, agent):
@@ -263,6 +331,20 @@ def test_long_dns_answers(registry, agent):
     response = ask(agent, "web.service.consul", A)
     is_truncated, answer_count = bool(response[2] & 2), response[7]
     assert (is_truncated, answer_count) == registry.pick(consul=(False, 3), tenure=(True, 29))
+
+
+def test_tagged_addresses(registry, agent):
+    """`lan_ipv4` and `lan_ipv6` in DNS"""
+    register(agent, Address="10.0.0.1", TaggedAddresses={"lan_ipv4": {"Address": "10.0.0.2"}, "lan_ipv6": {"Address": "fd00::1"}})
+    assert socket.inet_aton(registry.pick(consul="10.0.0.2", tenure="10.0.0.1")) in ask(agent, "web.service.consul", A)
+    assert socket.inet_pton(socket.AF_INET6, "fd00::1") in ask(agent, "web.service.consul", AAAA)
+    assert registry.pick(consul=b"fd000000", tenure=b"0a000001") in ask(agent, "web.service.consul", SRV)
+
+
+def test_srv_targets(registry, agent):
+    """the target of an SRV record"""
+    register(agent)
+    assert registry.pick(consul=b"\x06node-1\x04node\x03dc1", tenure=b"\x087f000001\x04addr") in ask(agent, "web.service.consul", SRV)
 
 
 def test_name_server(registry, agent):
