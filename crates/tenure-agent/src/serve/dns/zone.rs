@@ -231,7 +231,7 @@ fn is_parent(name: &str, of: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::Instance;
+    use crate::services::{Change, Instance};
 
     #[test]
     fn selections_are_reused_and_their_memory_is_limited() {
@@ -243,7 +243,8 @@ mod tests {
             maintenance: None,
             record,
         };
-        let (list, mut derived) = (List::of(vec![instance]), Derived::default());
+        let (list, mut derived) =
+            (List::of(vec![Change { instance, is_removed: false, checks: None }]), Derived::default());
         let mut select = |tag: Option<&str>| {
             derived
                 .select(&list, &Reading { service: "web", tag, is_for_srv: false })

@@ -224,6 +224,7 @@ fn all_conditions_of_a_list_are_kept() {
         state: pb::State::Revoked.into(),
         holder_prefix: "p".to_owned(),
         counts: false,
+        ages: false,
         waiting: false,
     };
     let query = list(request).expect("it is valid");
