@@ -32,8 +32,32 @@ pub(super) async fn read(body: &mut Incoming) -> Result<Map<String, Value>> {
         Ok(())
     };
     timeout(BODY_TIME_MAX, read).await.map_err(|_| too_late())??;
-    // The output of a failed program need not be UTF-8.
-    parse_object(&cutter.kept).or_else(|_| parse_object(String::from_utf8_lossy(&cutter.kept).as_bytes()))
+    parse(cutter.kept)
+}
+
+/// The output of a failed program need not be valid Unicode, and a cut can be inside a character.
+fn parse(mut json: Vec<u8>) -> Result<Map<String, Value>> {
+    replace_lone_surrogates(&mut json);
+    parse_object(&json).or_else(|_| parse_object(String::from_utf8_lossy(&json).as_bytes()))
+}
+
+fn replace_lone_surrogates(json: &mut [u8]) {
+    let unit = |json: &[u8], at: usize| {
+        let digits = json.get(at..at + 6)?.strip_prefix(br"\u")?;
+        u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+    };
+    let mut at = 0;
+    while at < json.len() {
+        at += match unit(json, at) {
+            Some(0xd800..=0xdbff) if matches!(unit(json, at + 6), Some(0xdc00..=0xdfff)) => 12,
+            Some(0xd800..=0xdfff) => {
+                json[at..at + 6].copy_from_slice(br"\ufffd");
+                6
+            }
+            _ if json[at] == b'\\' => 2,
+            _ => 1,
+        };
+    }
 }
 
 #[derive(Default)]
@@ -55,7 +79,7 @@ impl Cutter {
             Some(_) if is_plain && byte == b'"' => (self.start, self.is_cutting) = (None, false),
             Some(start) => {
                 let is_long = self.kept.len() - start > STRING_BYTES_MAX;
-                self.is_cutting |= is_long && is_plain && self.is_between_characters(byte);
+                self.is_cutting |= is_long && is_plain;
                 self.digit_count = if self.follows_backslash && byte == b'u' {
                     4
                 } else {
@@ -68,15 +92,6 @@ impl Cutter {
             self.kept.push(byte);
         }
     }
-
-    /// A character can have several bytes, or two escapes.
-    fn is_between_characters(&self, next: u8) -> bool {
-        let is_half = matches!(
-            self.kept[..],
-            [.., b'\\', b'u', b'd' | b'D', b'8' | b'9' | b'a' | b'b' | b'A' | b'B', _, _]
-        );
-        !is_half && next & 0xc0 != 0x80
-    }
 }
 
 #[cfg(test)]
@@ -84,8 +99,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_string_is_cut_between_characters_and_the_next_field_remains() {
-        for unit in ["a", "€", r#"\""#, r"\\", r"\u001b", r"\ud83d\ude00"] {
+    fn only_lone_surrogates_are_replaced() {
+        let json = br#"{"Output":"\ud83d\ud83d\ude00\ude00\\ud83d\uD83D"}"#;
+        assert_eq!(parse(json.to_vec()).unwrap()["Output"], "\u{fffd}😀\u{fffd}\\ud83d\u{fffd}");
+    }
+
+    #[test]
+    fn a_string_is_cut_outside_of_escapes_and_the_next_field_remains() {
+        for unit in ["a", "€", r#"\""#, r"\\", r"\u001b", r"\ud83d\ude00", r"\ud83d", r"\ude00"] {
             for padding in 0..12 {
                 let output = "-".repeat(padding) + &unit.repeat(40_000 / unit.len());
                 let mut cutter = Cutter::default();
@@ -93,7 +114,7 @@ mod tests {
                     .bytes()
                     .for_each(|byte| cutter.push(byte));
                 assert!(cutter.kept.len() < STRING_BYTES_MAX + 64, "{unit}");
-                assert_eq!(parse_object(&cutter.kept).expect(unit)["Status"], "critical");
+                assert_eq!(parse(cutter.kept).expect(unit)["Status"], "critical");
             }
         }
     }

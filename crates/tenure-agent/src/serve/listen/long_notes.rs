@@ -1,6 +1,7 @@
-//! A connection that cuts long parameters in the URL of a report, such as a stack trace in `/v1/agent/check/fail/ID?note=`.
+//! A connection that cuts and encodes the parameters in the URL of a report, such as a stack trace in `/v1/agent/check/fail/ID?note=`.
 //!
-//! hyper refuses a URL above 64 KiB before any handler sees it. The failure would be lost, and the instance would stay healthy.
+//! hyper refuses a URL above 64 KiB, or with characters such as `"`, before any handler sees it. The failure would be lost, and the
+//! instance would stay healthy.
 
 use std::{
     io::{self, IoSlice},
@@ -12,6 +13,8 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
+use percent_encoding::percent_encode_byte;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 const REPORT: &[u8] = b"PUT /v1/agent/check/";
@@ -19,11 +22,16 @@ const REPORT: &[u8] = b"PUT /v1/agent/check/";
 /// It has room for the longest output that is stored, even if all of it is percent-encoded.
 const PARAMETER_BYTES_MAX: usize = 16 * 1024;
 
+/// A note that is not encoded can contain `&`, and then looks like many parameters.
+const QUERY_BYTES_MAX: usize = 2 * PARAMETER_BYTES_MAX;
+
 pub(super) struct LongNotes<S> {
     pub(super) stream: S,
     /// Set it after each request. Only the line that follows is examined, so bodies never change.
     pub(super) expects_request: Arc<AtomicBool>,
     place: Place,
+    /// What remains of the last read. Encoding can make it three times as long as the buffer.
+    unread: Bytes,
 }
 
 /// Where the next byte is.
@@ -32,44 +40,47 @@ enum Place {
     /// After this many bytes of [`REPORT`].
     Start(usize),
     Path,
-    /// After this many bytes of a parameter.
-    Parameter(usize),
+    /// After this many bytes of the query, and of its last parameter.
+    Query(usize, usize),
     Elsewhere,
 }
 
 impl Place {
-    /// Returns whether the byte is kept.
-    fn pass(&mut self, byte: u8) -> bool {
+    /// Adds what stands for the byte to `kept`.
+    fn pass(&mut self, byte: u8, kept: &mut Vec<u8>) {
+        let is_plain = byte.is_ascii_alphanumeric() || b"%&=+-._~".contains(&byte);
         *self = match (*self, byte) {
             (Place::Start(count), _) if byte == REPORT[count] && count + 1 == REPORT.len() => Place::Path,
             (Place::Start(count), _) if byte == REPORT[count] => Place::Start(count + 1),
             (Place::Start(_) | Place::Elsewhere, _) | (_, b' ' | b'\r' | b'\n') => Place::Elsewhere,
-            (Place::Path, b'?') | (Place::Parameter(_), b'&') => Place::Parameter(0),
+            (Place::Path, b'?') => Place::Query(0, 0),
             (Place::Path, _) => Place::Path,
-            (Place::Parameter(PARAMETER_BYTES_MAX), _) => return false,
-            (Place::Parameter(count), _) => Place::Parameter(count + 1),
+            (Place::Query(QUERY_BYTES_MAX.., _), _) => return,
+            (Place::Query(all, _), b'&') => Place::Query(all + 1, 0),
+            (Place::Query(_, PARAMETER_BYTES_MAX..), _) => return,
+            (Place::Query(all, last), _) if is_plain => Place::Query(all + 1, last + 1),
+            (Place::Query(all, last), _) => {
+                *self = Place::Query(all + 3, last + 3);
+                return kept.extend_from_slice(percent_encode_byte(byte).as_bytes());
+            }
         };
-        true
+        kept.push(byte);
     }
 
-    /// Moves the bytes that are kept to the front, and returns their number.
-    fn cut(&mut self, bytes: &mut [u8]) -> usize {
-        let (mut read, mut kept) = (0, 0);
+    /// Returns what replaces the bytes, or `None` if they stay as they are.
+    fn rewrite(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let (mut read, mut kept) = (0, Vec::new());
         while read < bytes.len() && *self != Place::Elsewhere {
-            bytes[kept] = bytes[read];
-            kept += usize::from(self.pass(bytes[read]));
+            self.pass(bytes[read], &mut kept);
             read += 1;
         }
-        if kept < read {
-            bytes.copy_within(read.., kept);
-        }
-        kept + bytes.len() - read
+        (kept != bytes[..read]).then(|| [&kept, &bytes[read..]].concat())
     }
 }
 
 impl<S> LongNotes<S> {
     pub(super) fn new(stream: S) -> LongNotes<S> {
-        LongNotes { stream, expects_request: Arc::default(), place: Place::Start(0) }
+        LongNotes { stream, expects_request: Arc::default(), place: Place::Start(0), unread: Bytes::new() }
     }
 }
 
@@ -84,15 +95,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for LongNotes<S> {
         }
         let start = buffer.filled().len();
         // To return no bytes would mean the end of the stream.
-        loop {
+        while self.unread.is_empty() {
             ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-            let new = &mut buffer.filled_mut()[start..];
-            let (is_end, kept) = (new.is_empty(), self.place.cut(new));
-            buffer.set_filled(start + kept);
-            if is_end || kept > 0 {
+            let Some(rewritten) = self.place.rewrite(&buffer.filled()[start..]) else {
                 return Poll::Ready(Ok(()));
-            }
+            };
+            self.unread = rewritten.into();
+            buffer.set_filled(start);
         }
+        let len = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread.split_to(len));
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -135,9 +148,8 @@ mod tests {
         for (path, len) in [("agent/check/fail/a", PARAMETER_BYTES_MAX), ("kv/a", 30_000)] {
             for chunk_len in [1, 7, 8192, 100_000] {
                 let (mut place, mut kept) = (Place::Start(0), Vec::new());
-                for chunk in request(path, 30_000).into_bytes().chunks_mut(chunk_len) {
-                    let len = place.cut(chunk);
-                    kept.extend_from_slice(&chunk[..len]);
+                for chunk in request(path, 30_000).into_bytes().chunks(chunk_len) {
+                    kept.extend(place.rewrite(chunk).unwrap_or_else(|| chunk.to_vec()));
                 }
                 assert!(kept == request(path, len).as_bytes(), "{path} in chunks of {chunk_len}");
             }
