@@ -154,6 +154,14 @@ routes! {
     GET    "/api/v1/cluster/backup"                       Admin         api::cluster::backup;
 }
 
+/// A registration with a wrong method or path is refused, but the agent remembers its ID.
+static MISDIRECTED: Route = Route {
+    method: Method::PUT,
+    path: "",
+    need: Need::App,
+    handler: |call| Box::pin(consul::agent::note_misdirected(call)),
+};
+
 /// The routes by their paths.
 static ROUTER: LazyLock<Router<Vec<&Route>>> = LazyLock::new(|| {
     let mut by_path = BTreeMap::<_, Vec<_>>::new();
@@ -176,7 +184,13 @@ pub(super) async fn respond(
     let route = routes.iter().find(|route| route.method == method);
     let handled = match route {
         Some(route) => handle(Arc::clone(&agent), policy, route, parts, request).await,
-        None => Err(no_route(&request, routes)),
+        None => {
+            let problem = no_route(&request, routes);
+            if consul::agent::is_misdirected(method, request.uri().path()) {
+                let _ = handle(Arc::clone(&agent), policy, &MISDIRECTED, parts, request).await;
+            }
+            Err(problem)
+        }
     };
     let mut response = handled.unwrap_or_else(|problem| explain(&problem, is_consul));
     if response.status() == StatusCode::METHOD_NOT_ALLOWED {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 use super::{nodes::member, query::check_parameters, view::View};
 use crate::{
     serve::{
+        fields::Fields,
         http::{
             access::Need,
             call::{BODY_BYTES_MAX, Call, Response, empty, encode, json},
@@ -21,6 +22,12 @@ use crate::{
 
 /// Every agent keeps all instances in memory.
 pub(super) const REGISTRATION_BYTES_MAX: usize = 64 * 1024;
+
+const USE_FULL_NAME: &str =
+    "use ID@NODE for an instance of another agent, and SERVICE/ID for one without an agent";
+
+/// How many IDs of one request are remembered. Each is a write to the disk.
+const REFUSED_IDS_MAX: usize = 64;
 
 /// Some clients require fields that mean nothing here.
 pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
@@ -73,11 +80,39 @@ pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
         }
         Ok(None) => {}
         Err(problem) => {
-            call.agent.local.remember(&id).await;
+            remember(&call, object).await;
             return Err(problem);
         }
     }
     Ok(empty())
+}
+
+/// Whether a request without a route is meant to register an instance.
+pub(in crate::serve) fn is_misdirected(method: &Method, path: &str) -> bool {
+    [Method::PUT, Method::POST].contains(method)
+        && ["/v1/agent/service/register", "/v1/catalog/register"].contains(&path.trim_end_matches('/'))
+}
+
+/// Reads the IDs of such a request. The caller refuses it.
+pub(in crate::serve) async fn note_misdirected(mut call: Call) -> Result<Response> {
+    let object = call.object(BODY_BYTES_MAX).await?;
+    remember(&call, object).await;
+    Ok(empty())
+}
+
+/// Remembers the IDs of a refused registration, also if it has the format of a service file or of Consul's catalog.
+async fn remember(call: &Call, object: Map<String, Value>) {
+    let outer = intended_id(&object);
+    let mut fields = Fields::new(object);
+    let inner = ["Service", "Services"].into_iter().flat_map(|name| fields.items(name));
+    let id = |(_, service): (String, Value)| {
+        let service = service.as_object()?;
+        intended_id(service).or_else(|| Fields::new(service.clone()).text("Service").ok()?)
+    };
+    let ids: Vec<_> = outer.into_iter().chain(inner.filter_map(id)).take(REFUSED_IDS_MAX).collect();
+    for id in ids {
+        call.agent.local.remember(&id).await;
+    }
 }
 
 async fn accept(call: &Call, object: &Map<String, Value>) -> Result<Option<Instance>> {
@@ -100,9 +135,16 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     let (service, id) = match agent.local.deregister(id).await? {
         Some(Own { service, id }) => (service, id),
         // The caller means its own instance, and not the one with the same ID on another machine.
-        None if agent.local.remembers(id).await? => return Err(unknown_service(id)),
+        None if agent.local.remembers(id).await? => {
+            return Err(Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(id))));
+        }
         None => {
-            let (service, id) = find_elsewhere(&call, id).await?;
+            let found = find_elsewhere(&call, id).await?;
+            // A repeated request must not remove an instance that has this ID later, or that is the last one to have it.
+            if !found.iter().any(|one| is_full_name(one, id)) {
+                agent.local.remember(id).await;
+            }
+            let (service, id) = only(id, found)?;
             agent.services.deregister(&service, &id).await?;
             (service, id)
         }
@@ -111,8 +153,8 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     Ok(empty())
 }
 
-/// The only instance that `ID`, `ID@NODE`, `SERVICE/ID` or `SERVICE/ID@NODE` can mean. An ID can contain slashes too.
-async fn find_elsewhere(call: &Call, wanted: &str) -> Result<(String, String)> {
+/// Up to five instances that `ID`, `ID@NODE`, `SERVICE/ID` or `SERVICE/ID@NODE` can mean. An ID can contain slashes too.
+async fn find_elsewhere(call: &Call, wanted: &str) -> Result<Vec<Instance>> {
     let (service, id) = wanted.split_once('/').map_or((None, wanted), |(service, id)| (Some(service), id));
     // With only some services, the agent could not see that an ID is ambiguous.
     let has_all = call.agent.catalog.age(None).await.is_ok();
@@ -134,21 +176,34 @@ async fn find_elsewhere(call: &Call, wanted: &str) -> Result<(String, String)> {
             || (service == Some(&one.service) && is_called(one, id, is_strict && node.is_some()))
     };
     let is_strict = call.agent.settings.requires_node_names;
-    let found: Vec<_> = list.instances().filter(|one| matches(one, is_strict)).take(5).collect();
+    let found: Vec<_> = list.instances().filter(|one| matches(one, is_strict)).take(5).cloned().collect();
     match found[..] {
-        [] if list.instances().any(|one| matches(one, false)) => Err(Problem::not_found(format!(
-            "{}; use ID@NODE for an instance of another agent, and SERVICE/ID for one without an agent",
-            unknown_service(wanted)
-        ))),
+        [] if list.instances().any(|one| matches(one, false)) => {
+            Err(Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(wanted))))
+        }
         [] => Err(unknown_service(wanted)),
-        [only] => Ok((only.service.clone(), only.id.clone())),
-        _ => {
+        _ => Ok(found),
+    }
+}
+
+fn only(wanted: &str, found: Vec<Instance>) -> Result<(String, String)> {
+    match <[Instance; 1]>::try_from(found) {
+        Ok([only]) => Ok((only.service, only.id)),
+        Err(found) => {
             let names: Vec<_> = found.iter().map(|one| format!("{}/{}", one.service, one.id)).collect();
             Err(Problem::conflict(format!(
                 "the ID {wanted:?} is ambiguous; use a full name, such as {}",
                 names.join(" or ")
             )))
         }
+    }
+}
+
+/// Whether the name has the node of the instance, or its service if it has no node.
+fn is_full_name(instance: &Instance, name: &str) -> bool {
+    match split_id(&instance.id).1 {
+        Some(node) => split_id(name).1 == Some(node),
+        None => name.split_once('/') == Some((&instance.service, &instance.id)),
     }
 }
 
