@@ -19,6 +19,7 @@ mod consul;
 mod context;
 mod copies;
 mod dns;
+mod failures;
 mod fields;
 mod http;
 mod instance;
@@ -79,6 +80,8 @@ impl Agent {
         tasks.spawn(Arc::clone(&context.pulse).run());
         tasks.spawn(Arc::clone(&context.nodes).run());
         tasks.spawn(Arc::clone(&context.kv.watches).end_idle());
+        tasks.spawn(Arc::clone(&context.local).note_running());
+        tasks.spawn(failures::run(Arc::clone(&context)));
         tasks.spawn(warden::run(Arc::clone(&context)));
         if context.settings.strict_sessions {
             tasks.spawn(start_session_cache(Arc::clone(&context)));

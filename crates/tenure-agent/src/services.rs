@@ -42,6 +42,7 @@ mod audit;
 mod changes;
 mod check;
 mod check_state;
+mod gate;
 mod health;
 mod instance;
 mod late;
@@ -68,6 +69,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 use self::{
     audit::Audit,
+    gate::Gate,
     health::Checks,
     instance::InstanceName,
     lease::{DEREGISTERED, Protection, revoke},
@@ -100,6 +102,9 @@ pub use status::Status;
 
 /// How many instances read and repair their keys at once. The requests of thousands would time out together, and delay renewals.
 const ROUNDS_MAX: usize = 128;
+
+/// After the process was suspended, the checks that are due get this time to fail before late instances are renewed.
+const STALL_WAIT: Duration = Duration::from_millis(500);
 
 /// The services of a cluster. Use one value per process, so that all its instances share messages for renewals.
 #[derive(Clone)]
@@ -180,7 +185,7 @@ impl Service {
 
 impl Services {
     pub fn new(client: Client) -> Services {
-        let group = client.lease_group();
+        let group = client.lease_group().wait_after_stall(STALL_WAIT);
         let audit = Audit::new(client.clone());
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
         Services {
@@ -271,6 +276,8 @@ impl Services {
             prepared;
         let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
         let record = Record { address, port, tags, meta, health: Health::Critical, output: String::new() };
+        let checks =
+            Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping.subscribe());
         let registrar = Box::new(Registrar {
             client: self.client.clone(),
             group: self.group.clone(),
@@ -280,7 +287,8 @@ impl Services {
             ttl,
             grace,
             protection: self.protection,
-            checks: Checks::start(probes, &start.outcomes, &reports, start.is_stopping.subscribe()),
+            gate: Arc::new(Gate::new(&checks, start.node_checks.clone())),
+            checks,
             node_checks: start.node_checks,
             audience,
             lease: None,
@@ -294,6 +302,8 @@ impl Services {
             reports,
             #[cfg(feature = "serve")]
             outcomes: Outcomes(registrar.checks.verdicts.clone()),
+            #[cfg(feature = "serve")]
+            checks: registrar.checks.tasks.iter().map(Arc::downgrade).collect(),
             stop,
             task: tokio::spawn(registrar.run(Arc::clone(&self.rounds), stopped)),
         }
@@ -308,7 +318,8 @@ impl Services {
     ) -> Handle {
         let Prepared { name, probes, .. } = prepared;
         let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
-        let mut checks = Checks::start(probes, &start.outcomes, &reports, start.is_stopping.subscribe());
+        let mut checks =
+            Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping.subscribe());
         let labels = start.labels.unwrap_or_default();
         let publish = move |checks: &Checks| {
             let verdicts = checks.verdicts.borrow();
@@ -317,6 +328,7 @@ impl Services {
             states.send_if_modified(|old| std::mem::replace(old, new) != *old);
         };
         publish(&checks);
+        let tasks = checks.tasks.iter().map(Arc::downgrade).collect();
         let (outcomes, (stop, mut stopped)) = (Outcomes(checks.verdicts.clone()), oneshot::channel());
         let task = tokio::spawn(async move {
             loop {
@@ -326,21 +338,37 @@ impl Services {
                 }
             }
         });
-        Handle { name, reports, outcomes, stop, task }
+        Handle { name, reports, outcomes, checks: tasks, stop, task }
     }
 
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.
+    ///
+    /// If the instance continues in `new_service`, the maintenance moves there.
     #[cfg(feature = "serve")]
     pub(crate) async fn retire(
         &self,
         service: &str,
         id: &str,
         lease: Option<LeaseId>,
+        new_service: Option<&str>,
     ) -> Result<(), ServiceError> {
+        let name = InstanceName::new(service, id)?;
+        if let Some(new_service) = new_service
+            && let Some(reason) = self.client.get(Get::key(name.maintenance_key())).await?.kvs.pop()
+        {
+            let put = Put::new(InstanceName::new(new_service, id)?.maintenance_key(), reason.value);
+            // A full store must not keep the old instance in the list.
+            match self.client.put(put).await {
+                Err(error) if error.is_transient() => return Err(error.into()),
+                Err(error) => {
+                    tracing::warn!(instance = %name, %error, "its maintenance ends with its old name")
+                }
+                Ok(_) => {}
+            }
+        }
         if let Some(lease) = lease {
             revoke(&self.client, lease, DEREGISTERED).await?;
         }
-        let name = InstanceName::new(service, id)?;
         let is_gone = Compare::create_revision(name.instance_key()).equal(0);
         self.client.txn(Txn::new().when(is_gone).then(Delete::key(name.maintenance_key()))).await?;
         Ok(())

@@ -1,6 +1,7 @@
 //! The instances that this agent checks and keeps registered, and the checks of its node. It saves them, and resumes them after a restart.
 //!
 //! Each change replaces the task of an instance. The new one continues with the lease, and with the results and TTLs of the checks.
+//! It takes over the running probes of the checks that have not changed.
 
 mod check;
 mod definition;
@@ -9,6 +10,7 @@ mod files;
 mod former;
 mod node;
 mod reload;
+mod restart;
 mod saved;
 mod source;
 mod table;
@@ -33,7 +35,6 @@ use self::{
     check::Defined,
     definition::{Definition, NODE, Progress},
     former::FormerIds,
-    saved::{NODE_FILE, Saved},
     source::{Origin, Source},
     table::{Running, Table, Task},
 };
@@ -80,6 +81,7 @@ pub(super) struct Local {
 }
 
 /// An instance of this agent, under its names in the cluster.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Own {
     pub(super) service: String,
     pub(super) id: String,
@@ -109,64 +111,13 @@ impl Local {
         })
     }
 
-    /// Resumes the saved instances, and adds those of the files.
-    pub(super) async fn start(self: &Arc<Self>) -> Result<(), StartError> {
-        let declared = self.read_files()?;
-        let (mut leases, mut has_node_expired) = (Vec::new(), false);
-        // The node comes first, because its checks count for the instances.
-        let node =
-            self.dir.read(NODE_FILE).map_err(StartError::System)?.map(|content| (NODE_FILE.into(), content));
-        for (path, content) in
-            node.into_iter().chain(self.dir.read_all("instances").map_err(StartError::System)?)
-        {
-            match self.resume(&content) {
-                Ok((_, true)) if path.as_os_str() == NODE_FILE => has_node_expired = true,
-                // Such an instance is marked as critical before its lease is renewed.
-                Ok((lease, has_expired)) => {
-                    leases.extend(lease.filter(|_| !has_expired && !has_node_expired))
-                }
-                Err(error) => tracing::warn!(%error, file = %path.display(), "cannot resume a registration"),
-            }
-        }
-        // One message gives all leases a full TTL, in which the instances resume them one by one.
-        let client = self.client.clone();
-        tokio::spawn(async move { client.renew_any(&leases).await.map(drop) });
-        self.declare(declared).await
-    }
-
-    /// Returns the lease, and whether a TTL has ended while the agent was down.
-    fn resume(self: &Arc<Self>, content: &[u8]) -> Result<(Option<LeaseId>, bool)> {
-        let saved: Saved = serde_json::from_slice(content).map_err(Problem::invalid)?;
-        let definition = Definition::read(saved.source(), &self.node).inspect_err(|_| {
-            let id = saved.source().object().ok().flatten().as_ref().and_then(intended_id);
-            id.into_iter().for_each(|id| self.former.insert(&self.dir, &self.node.key(&id)));
-        })?;
-        let (key, lease, is_current) = (&*definition.key, saved.lease.map(LeaseId), saved.edits.is_some());
-        let progress = saved.progress(&self.dir, key);
-        let (prepared, start) = self.prepare(&definition, &progress)?;
-        let mut table = self.table();
-        table.insert(&definition, &progress);
-        let entry = table.entries.get_mut(key).expect("it was just added");
-        let outcomes = entry.outcomes();
-        entry.lease = lease;
-        if is_current {
-            (entry.saved_outcomes, entry.has_unsaved_reports) = (Some(outcomes.clone().into()), false);
-        }
-        drop(table);
-        self.run(
-            key,
-            prepared,
-            Start { lease, is_restart: definition.source.origin == Origin::Http, ..start },
-        );
-        Ok((lease, self.table().entries[key].outcomes() != outcomes))
-    }
-
     fn prepare(&self, definition: &Definition, progress: &Progress) -> Result<(Prepared, Start)> {
         let (prepared, outcomes) = definition.prepare(progress, &self.node, &self.services)?;
         let start = Start {
             lease: None,
             is_restart: false,
             outcomes,
+            kept: Vec::new(),
             is_stopping: self.is_stopping.clone(),
             labels: Some(definition.labels()),
             node_checks: Some(self.node_checks()),
@@ -228,18 +179,25 @@ impl Local {
         is_restart: bool,
     ) -> Result<(Stage, Option<LeaseId>)> {
         let (prepared, start) = self.prepare(definition, progress)?;
+        let before = self.current(&definition.key).map(|(old, _)| old.checks).unwrap_or_default();
         let old = {
             let mut table = self.table();
             table.admit(definition, self.count_max)?;
             table.insert(definition, progress)
         };
-        let mut lease = None;
+        warn_of_ignored(&before, &definition.checks);
+        let keep = |new: &Defined| {
+            let same =
+                before.iter().position(|old| old.has_same_probe(new) && progress.contains_key(&new.id))?;
+            old.as_ref()?.running()?.handle.keep(same)
+        };
+        let (kept, mut lease) = (definition.checks.iter().map(keep).collect(), None);
         match old.and_then(|old| Some((old.service.clone(), old.into_handle()?))) {
             Some((service, old)) if *service == definition.instance.service => lease = old.detach().await,
-            Some((service, old)) => self.leave(&service, old).await,
+            Some((service, old)) => self.leave(&service, old, Some(&definition.instance.service)).await,
             None => {}
         }
-        let mut stage = self.run(&definition.key, prepared, Start { lease, is_restart, ..start });
+        let mut stage = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
         let _ = timeout(CLUSTER_WAIT_MAX, stage.wait_for(|stage| *stage != Stage::Starting)).await;
         let stage = stage.borrow().clone();
         if let Stage::Registered { lease: granted } = stage {
@@ -334,7 +292,7 @@ impl Local {
         let removed = self.table().remove(key);
         self.check_changes.send_replace(());
         if let Some(handle) = removed.and_then(|entry| entry.into_handle()) {
-            self.leave(&own.service, handle).await;
+            self.leave(&own.service, handle, None).await;
         }
         Ok(Some(own))
     }
@@ -355,13 +313,15 @@ impl Local {
         self.on_disk(&self.node.key(id), move |dir, key| former.contains(dir, key)).await
     }
 
-    /// Removes an instance from the cluster, and ends its maintenance. If the cluster does not answer, this is repeated in the background.
-    async fn leave(&self, service: &str, handle: Handle) {
+    /// Removes an instance from the cluster, and ends its maintenance or moves it to `new_service`. Without an answer, this goes on in the background.
+    async fn leave(&self, service: &str, handle: Handle, new_service: Option<&str>) {
+        let new_service = new_service.map(str::to_owned);
         let (services, service, id) = (self.services.clone(), service.to_owned(), handle.id().to_owned());
         let lease = handle.detach().await;
         let leave = tokio::spawn(async move {
             // Without a lease, there is nothing to wait for. So an outage leaves at most one task for each listed instance.
-            while let Err(ServiceError::Client(error)) = services.retire(&service, &id, lease).await
+            while let Err(ServiceError::Client(error)) =
+                services.retire(&service, &id, lease, new_service.as_deref()).await
                 && error.is_passing()
                 && lease.is_some()
             {
@@ -420,6 +380,21 @@ impl Local {
         self.keys(None).iter().filter_map(|key| self.own_by_key(key)).collect()
     }
 
+    /// The instances that are critical because of their checks or those of the node.
+    pub(super) fn failing(&self) -> Vec<Own> {
+        let has_node_failed =
+            self.node_checks.borrow().iter().any(|check| check.status == CheckStatus::Critical);
+        // The list shows another process for an instance that was replaced.
+        let has_failed = |one: &Running| {
+            (has_node_failed || !one.handle.outcomes.are_healthy()) && *one.stage.borrow() != Stage::Replaced
+        };
+        let table = self.table();
+        let failing = table.instances().filter(|(_, entry)| entry.running().is_some_and(has_failed));
+        failing
+            .map(|(key, entry)| Own { service: entry.service.to_string(), id: self.node.stored_id(key) })
+            .collect()
+    }
+
     fn keys(&self, service: Option<&str>) -> Vec<String> {
         let table = self.table();
         let found = table.instances().filter(|(_, entry)| service.is_none_or(|name| *entry.service == *name));
@@ -457,6 +432,16 @@ impl Local {
     /// The checks of the node, with [`NODE_MAINTENANCE`] if it is in maintenance. Outputs change only together with the status.
     pub(super) fn node_checks(&self) -> watch::Receiver<Vec<CheckState>> {
         self.node_checks.subscribe()
+    }
+
+    /// The checks of the node now, with the outputs of their last reports.
+    pub(super) fn reported_node_checks(&self) -> Vec<CheckState> {
+        let mut progress = self.table().entries.get(NODE).map(|entry| entry.progress()).unwrap_or_default();
+        let reported = |check: &CheckState| match progress.remove(&*check.id).and_then(|one| one.outcome) {
+            Some(outcome) => check.clone().with(outcome),
+            None => check.clone(),
+        };
+        self.node_checks.borrow().iter().map(reported).collect()
     }
 
     /// The status of a check of an instance or of the node.
@@ -500,5 +485,17 @@ impl Local {
 
     fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().expect("nothing panics while it is locked")
+    }
+}
+
+/// Programs can register again every few seconds, so only new settings are logged.
+fn warn_of_ignored(before: &[Defined], checks: &[Defined]) {
+    for check in checks
+        .iter()
+        .filter(|new| before.iter().all(|old| (&old.id, &old.ignored) != (&new.id, &new.ignored)))
+    {
+        for problem in &check.ignored {
+            tracing::warn!(check = check.id, %problem, "a setting is ignored");
+        }
     }
 }

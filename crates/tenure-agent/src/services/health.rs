@@ -3,11 +3,16 @@
 #[cfg(test)]
 mod tests;
 
-use std::{future::pending, mem, sync::LazyLock, time::Duration};
+use std::{
+    future::pending,
+    mem,
+    sync::{Arc, LazyLock, Mutex, MutexGuard},
+    time::Duration,
+};
 
 use tokio::{
     sync::watch,
-    task::JoinSet,
+    task::AbortHandle,
     time::{self, Instant},
 };
 
@@ -70,16 +75,34 @@ const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::ne
 /// The running checks of an instance. They end when this is dropped.
 pub(super) struct Checks {
     pub(super) verdicts: watch::Receiver<Vec<Verdict>>,
-    is_stopping: watch::Receiver<bool>,
-    _tasks: Option<JoinSet<()>>,
+    pub(super) is_stopping: watch::Receiver<bool>,
+    pub(super) tasks: Box<[Arc<CheckTask>]>,
+}
+
+/// The task of one check. It ends when this is dropped, so the next registration of an instance can take it over.
+#[derive(Debug)]
+pub(crate) struct CheckTask {
+    outlet: Arc<Mutex<Outlet>>,
+    task: AbortHandle,
+}
+
+/// The registration that a check works for.
+#[derive(Debug)]
+struct Outlet {
+    verdicts: watch::Sender<Vec<Verdict>>,
+    /// The position of the check in `verdicts`.
+    index: usize,
+    /// When the registration began.
+    since: Instant,
 }
 
 impl Checks {
     /// A check without a probe waits for reports. Checks pause while the service is stopping, and then start anew. `earlier` has the
-    /// results that they continue with.
+    /// results that they continue with. `kept` has the checks that are running already, and keep their timing and their counts.
     pub(super) fn start(
         checks: Vec<(Schedule, Option<Probe>)>,
         earlier: &[Option<Outcome>],
+        kept: &[Option<Arc<CheckTask>>],
         reports: &[watch::Sender<Option<Outcome>>],
         is_stopping: watch::Receiver<bool>,
     ) -> Checks {
@@ -87,7 +110,7 @@ impl Checks {
             // A channel takes more memory than most instances.
             static NONE: LazyLock<watch::Receiver<Vec<Verdict>>> =
                 LazyLock::new(|| watch::channel(Vec::new()).1);
-            return Checks { verdicts: NONE.clone(), is_stopping, _tasks: None };
+            return Checks { verdicts: NONE.clone(), is_stopping, tasks: Box::default() };
         }
         let first = checks.iter().enumerate().map(|(index, (schedule, _))| {
             let has_expired = schedule.report_age >= schedule.timeout;
@@ -99,18 +122,26 @@ impl Checks {
             }
         });
         let (sender, verdicts) = watch::channel(first.collect());
-        let mut tasks = JoinSet::new();
-        for (index, (schedule, probe)) in checks.into_iter().enumerate() {
-            let checker = Checker {
-                schedule,
-                probe,
-                reports: reports[index].subscribe(),
-                verdicts: sender.clone(),
-                index,
-            };
-            tasks.spawn(checker.run(is_stopping.clone()));
-        }
-        Checks { verdicts, is_stopping, _tasks: Some(tasks) }
+        let tasks = checks.into_iter().enumerate().map(|(index, (schedule, probe))| {
+            let outlet = Outlet { verdicts: sender.clone(), index, since: Instant::now() };
+            // A registration gives an instance that was dropped a new start.
+            if let Some(Some(kept)) = kept.get(index)
+                && let mut old = lock(&kept.outlet)
+                && old.phase() != Phase::Dropped
+            {
+                let verdict = old.verdicts.borrow()[old.index].clone();
+                sender.send_modify(|verdicts| verdicts[index] = verdict);
+                *old = outlet;
+                return Arc::clone(kept);
+            }
+            let (outlet, reports) = (Arc::new(Mutex::new(outlet)), reports[index].subscribe());
+            let checker = Checker { schedule, probe, reports, outlet: Arc::clone(&outlet) };
+            Arc::new(CheckTask {
+                outlet,
+                task: tokio::spawn(checker.run(is_stopping.clone())).abort_handle(),
+            })
+        });
+        Checks { verdicts, tasks: tasks.collect(), is_stopping }
     }
 
     /// The verdict about the instance: the worst of all.
@@ -134,14 +165,35 @@ impl Checks {
     }
 }
 
-/// The task of one check.
+impl Drop for CheckTask {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Outlet {
+    fn phase(&self) -> Phase {
+        self.verdicts.borrow()[self.index].phase
+    }
+
+    /// Only a change of the phase is published, because each one is a write to the cluster.
+    fn publish(&self, verdict: Verdict) {
+        if self.phase() != verdict.phase {
+            self.verdicts.send_modify(|verdicts| verdicts[self.index] = verdict);
+        }
+    }
+}
+
+fn lock(outlet: &Mutex<Outlet>) -> MutexGuard<'_, Outlet> {
+    outlet.lock().expect("nothing panics while it is locked")
+}
+
+/// What a [`CheckTask`] runs.
 struct Checker {
     schedule: Schedule,
     probe: Option<Probe>,
     reports: watch::Receiver<Option<Outcome>>,
-    verdicts: watch::Sender<Vec<Verdict>>,
-    /// The position of this check in `verdicts`.
-    index: usize,
+    outlet: Arc<Mutex<Outlet>>,
 }
 
 impl Checker {
@@ -149,14 +201,14 @@ impl Checker {
         while is_stopping.wait_for(|is_stopping| !is_stopping).await.is_ok() {
             tokio::select! {
                 () = self.repeat() => {}
-                Ok(()) = is_stopping.changed() => self.publish(UNCHECKED),
+                Ok(()) = is_stopping.changed() => lock(&self.outlet).publish(UNCHECKED),
             }
         }
     }
 
     async fn repeat(&mut self) {
         let Schedule { every, timeout, .. } = self.schedule;
-        let phase = self.verdicts.borrow()[self.index].phase;
+        let phase = lock(&self.outlet).phase();
         let mut judge = Judge { phase, ..Judge::new(&self.schedule, Instant::now()) };
         let mut pause = every.mul_f64(rand::random());
         loop {
@@ -169,9 +221,7 @@ impl Checker {
                         .await
                 }
             };
-            let outcome = outcome.unwrap_or_else(|_| no_result(timeout));
-            let phase = judge.judge(outcome.level, Instant::now());
-            self.publish(Verdict { phase, output: outcome.output });
+            self.count(&mut judge, outcome.unwrap_or_else(|_| no_result(timeout)));
             if self.probe.is_some() {
                 time::sleep(pause).await;
                 pause = every;
@@ -179,11 +229,11 @@ impl Checker {
         }
     }
 
-    /// Only a change of the phase is published, because each one is a write to the cluster.
-    fn publish(&self, verdict: Verdict) {
-        if self.verdicts.borrow()[self.index].phase != verdict.phase {
-            self.verdicts.send_modify(|verdicts| verdicts[self.index] = verdict);
-        }
+    fn count(&self, judge: &mut Judge, Outcome { level, output }: Outcome) {
+        let outlet = lock(&self.outlet);
+        // A service that has restarted and registered again gets the full time before it is dropped.
+        judge.unhealthy_since = judge.unhealthy_since.max(outlet.since);
+        outlet.publish(Verdict { phase: judge.judge(level, Instant::now()), output });
     }
 }
 

@@ -1,13 +1,13 @@
 //! The lease of an instance, and why it has ended.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tenure_client::{
     AnyGrant, Client, ClientError, Deadline, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
     leases::{Cause, Lease as Row, ListRequest, NewLease},
 };
 
-use super::instance::InstanceName;
+use super::{gate::Gate, instance::InstanceName};
 
 /// The reasons for a revoke that the owner of the lease acts on.
 pub(super) const DEREGISTERED: &str = "deregistered";
@@ -109,6 +109,15 @@ impl Lease {
             Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false },
             None => Lease::Single { lease: client.hold_any(grant), until: grant.deadline(), end: None },
         }
+    }
+
+    /// Lets the gate hold back its renewals. etcd's leases need none, because they are never late.
+    pub(super) fn behind(self, gate: &Arc<Gate>) -> Lease {
+        if let Lease::Grouped { lease, .. } = &self {
+            let gate = Arc::clone(gate);
+            lease.renew_only_if(move || gate.allows_renewal());
+        }
+        self
     }
 
     pub(super) fn id(&self) -> LeaseId {

@@ -14,11 +14,12 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use super::{
     audit::Audit,
     check_state::{self, CheckState},
-    health::{Checks, Verdict},
+    gate::Gate,
+    health::{CheckTask, Checks, Verdict},
     instance::{Health, InstanceName, Record},
     late,
     lease::{self, DEREGISTERED, End, Lease},
-    outcome::Outcome,
+    outcome::{Level, Outcome},
     plan::{Entry, Found, Memory, Plan, Step, plan},
     rounds::{self, Next, Rounds},
     status::{Audience, Stage},
@@ -37,6 +38,7 @@ pub(super) struct Registrar {
     pub(super) grace: Duration,
     pub(super) protection: lease::Protection,
     pub(super) checks: Checks,
+    pub(super) gate: Arc<Gate>,
     /// See [`Start`].
     pub(super) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
     pub(super) audience: Audience,
@@ -57,6 +59,8 @@ pub(crate) struct Start {
     pub(crate) is_restart: bool,
     /// The last result of each check.
     pub(crate) outcomes: Vec<Option<Outcome>>,
+    /// The checks that have not changed, and are still running.
+    pub(crate) kept: Vec<Option<Arc<CheckTask>>>,
     /// Whether the service is stopping. Registrations that never stop can share this channel.
     pub(crate) is_stopping: watch::Sender<bool>,
     /// What the instance's value says about each check, apart from its result. `None` if it lists no checks.
@@ -124,7 +128,7 @@ impl Registrar {
         let mut response = self.client.get(Get::key(self.name.instance_key())).await?;
         // A missing key has revision 0 and no lease.
         let mut key = response.kvs.pop().unwrap_or_default();
-        self.fail_before_resuming(&mut key).await;
+        self.fail_before_resuming(&mut key).await?;
         let end = self.end_of_lease(&key).await?;
         if let Some(stage) = self.memory.after_read(response.header.unwrap_or_default().revision, end) {
             self.tell(stage);
@@ -133,6 +137,7 @@ impl Registrar {
             return Ok(Next::Never);
         }
         let found = self.examine(&key).await?;
+        self.gate.set_reads_healthy(found.reads_healthy && !self.memory.is_foreign(&found));
         let verdict = self.verdict();
         let Plan { step, withdraws_on_error } = plan(&found, &mut self.memory, verdict);
         let next = match step {
@@ -155,19 +160,20 @@ impl Registrar {
     }
 
     /// A renewal would make a late instance healthy again. So if it has failed in the meantime, its key says that first.
-    async fn fail_before_resuming(&mut self, key: &mut KeyValue) {
-        let Some(lease) = self.earlier.filter(|earlier| earlier.0 == key.lease) else { return };
+    async fn fail_before_resuming(&mut self, key: &mut KeyValue) -> Result<(), ClientError> {
+        let Some(lease) = self.earlier.filter(|earlier| earlier.0 == key.lease) else { return Ok(()) };
         let (verdict, listed) = (self.verdict(), Value::decode(&key.value, &self.name.id));
         if verdict.phase.is_healthy() || listed.record.health != Health::Healthy {
-            return;
+            return Ok(());
         }
         let value = self.encode(verdict.into_outcome(), listed.is_stand_in);
-        // After an error, the rest of the round repeats the write, or withdraws the key.
-        if let Ok(Some(revision)) =
-            self.swap(key, Put::new(key.key.clone(), value.clone()).lease(lease)).await
-        {
-            (key.mod_revision, key.value) = (revision, value.into());
+        match self.swap(key, Put::new(key.key.clone(), value.clone()).lease(lease)).await {
+            Ok(Some(revision)) => (key.mod_revision, key.value) = (revision, value.into()),
+            Err(error) if error.is_transient() => return Err(error),
+            // The rest of the round repeats the write, or withdraws the key.
+            Ok(None) | Err(_) => {}
         }
+        Ok(())
     }
 
     /// If the lease has ended, forgets it and returns why.
@@ -193,7 +199,7 @@ impl Registrar {
         };
         self.earlier = None;
         match resumed {
-            Ok(lease) => (self.lease, self.memory.attached) = (Some(lease), Some(id)),
+            Ok(lease) => (self.lease, self.memory.attached) = (Some(lease.behind(&self.gate)), Some(id)),
             Err(end) => return Ok((end == End::Deregistered && self.is_restart).then_some(end)),
         }
         Ok(None)
@@ -219,14 +225,20 @@ impl Registrar {
         if let Some(damage) = damage {
             self.tell(Stage::problem(damage));
         }
+        let is_healthy = outcome.level != Level::Critical;
         let value = self.encode(outcome, is_stand_in);
         let lease = self.lease().await?;
+        if is_healthy {
+            // A write can succeed without an answer.
+            self.gate.set_reads_healthy(true);
+        }
         if key.lease != lease.0 || key.value != value {
             self.memory.attached = Some(lease);
             let put = Put::new(self.name.instance_key(), value).lease(lease);
             let Some(revision) = self.swap(key, put).await? else { return Ok(Next::AfterPause) };
             self.memory.written = revision;
         }
+        self.gate.set_reads_healthy(is_healthy);
         if let Some(earlier) = replaces.filter(|earlier| *earlier != lease) {
             lease::replace(&self.client, earlier).await;
         }
@@ -292,7 +304,7 @@ impl Registrar {
         let lease =
             Lease::grant(&self.client, &self.group, &self.name, self.ttl, self.grace, self.protection)
                 .await?;
-        Ok(self.lease.insert(lease).id())
+        Ok(self.lease.insert(lease.behind(&self.gate)).id())
     }
 
     fn tell(&mut self, stage: Stage) {

@@ -1,5 +1,8 @@
 //! The handles of a registered instance: the public one, and the part that the agent uses too.
 
+#[cfg(feature = "serve")]
+use std::sync::{Arc, Weak};
+
 use tenure_client::LeaseId;
 use tokio::{
     sync::{oneshot, watch},
@@ -7,7 +10,7 @@ use tokio::{
 };
 
 #[cfg(feature = "serve")]
-use super::health::{Phase, Verdict};
+use super::health::{CheckTask, Phase, Verdict};
 use super::{
     instance::InstanceName,
     outcome::{Level, Outcome},
@@ -76,6 +79,9 @@ pub(crate) struct Handle {
     pub(super) reports: Vec<watch::Sender<Option<Outcome>>>,
     #[cfg(feature = "serve")]
     pub(crate) outcomes: Outcomes,
+    /// The checks end with the task, unless another registration has taken them over.
+    #[cfg(feature = "serve")]
+    pub(super) checks: Box<[Weak<CheckTask>]>,
     /// Dropping this sender deregisters the instance. A message ends the task without that.
     pub(super) stop: oneshot::Sender<()>,
     pub(super) task: JoinHandle<Option<LeaseId>>,
@@ -89,6 +95,17 @@ impl Handle {
     /// Passes a report to the check with this position.
     pub(crate) fn report(&self, check: usize, outcome: Outcome) {
         self.reports[check].send_replace(Some(outcome));
+    }
+
+    #[cfg(feature = "serve")]
+    pub(crate) fn last_report(&self, check: usize) -> Option<Outcome> {
+        self.reports[check].borrow().clone()
+    }
+
+    /// The check with this position keeps running while the result exists. `None` if the checks have ended.
+    #[cfg(feature = "serve")]
+    pub(crate) fn keep(&self, check: usize) -> Option<Arc<CheckTask>> {
+        self.checks.get(check)?.upgrade()
     }
 
     /// Stops the checks and renewals, and leaves the instance in the list. Another registration can resume the returned lease.
@@ -111,6 +128,10 @@ impl Outcomes {
     pub(crate) fn now(&self) -> Vec<Option<Outcome>> {
         let outcome = |one: &Verdict| (one.phase != Phase::Unchecked).then(|| one.clone().into_outcome());
         self.0.borrow().iter().map(outcome).collect()
+    }
+
+    pub(crate) fn are_healthy(&self) -> bool {
+        self.0.borrow().iter().all(|one| one.phase.is_healthy())
     }
 
     /// Returns false if the checks have ended.

@@ -37,7 +37,7 @@ pub struct CheckSpec {
     pub(super) tls: Option<Tls>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Action {
     Http(Destination, Box<HttpRequest>),
     Tcp(Destination),
@@ -47,7 +47,7 @@ pub(crate) enum Action {
 }
 
 /// What an HTTP check sends.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct HttpRequest {
     pub(crate) method: Method,
     pub(crate) headers: HeaderMap,
@@ -55,7 +55,7 @@ pub(crate) struct HttpRequest {
 }
 
 /// When a check runs, and how its results count. The setters of [`CheckSpec`] explain the fields.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Schedule {
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,

@@ -29,6 +29,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub struct LeaseGroup {
     client: Client,
     batches: Arc<Mutex<BTreeMap<Arc<Batch>, Members>>>,
+    stall_wait: Duration,
 }
 
 /// What the leases of one message have in common.
@@ -38,8 +39,13 @@ struct Batch {
     secret: String,
 }
 
-/// The semaphore has no permits, and is closed when the lease is lost. A channel would take six times the memory.
-type Members = BTreeMap<LeaseId, Arc<Semaphore>>;
+type Members = BTreeMap<LeaseId, Member>;
+
+struct Member {
+    /// It has no permits, and is closed when the lease is lost. A channel would take six times the memory.
+    kept: Arc<Semaphore>,
+    condition: Option<Box<dyn Fn() -> bool + Send>>,
+}
 
 /// A lease of a group. Dropping it stops the renewals but does not revoke the lease, which then expires.
 #[must_use = "dropping it stops the renewals"]
@@ -53,11 +59,17 @@ pub struct GroupLease {
 impl Client {
     /// Renews leases of `tenure.v1` together. One group is enough for a process.
     pub fn lease_group(&self) -> LeaseGroup {
-        LeaseGroup { client: self.clone(), batches: Arc::default() }
+        LeaseGroup { client: self.clone(), batches: Arc::default(), stall_wait: Duration::ZERO }
     }
 }
 
 impl LeaseGroup {
+    /// If the process was suspended for more than a TTL, the next renewal waits for this time. The process can then catch up, before
+    /// the group tests the conditions of [`GroupLease::renew_only_if`].
+    pub fn wait_after_stall(self, stall_wait: Duration) -> LeaseGroup {
+        LeaseGroup { stall_wait, ..self }
+    }
+
     /// Renews a lease that was just granted. Holder-only leases share messages if they have the same secret; see
     /// [`Client::with_lease_secret`]. Children without a TTL are checked together every 2 s.
     pub fn keep(&self, granted: &Granted) -> GroupLease {
@@ -70,7 +82,8 @@ impl LeaseGroup {
             tokio::spawn(self.clone().renew(Arc::clone(&batch)));
             Members::new()
         });
-        members.insert(id, Arc::clone(&kept)).inspect(|replaced| replaced.close());
+        let member = Member { kept: Arc::clone(&kept), condition: None };
+        members.insert(id, member).inspect(|replaced| replaced.kept.close());
         GroupLease { id, batch, group: self.clone(), kept }
     }
 
@@ -80,11 +93,14 @@ impl LeaseGroup {
         let client = self.client.with_lease_secret(&batch.secret);
         let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL);
         let mut renewals = new_stream();
-        let mut pause = renew_after(ttl);
+        let (mut pause, mut began) = (renew_after(ttl), Moment::now());
         loop {
             time::sleep(pause).await;
+            if !self.stall_wait.is_zero() && began.until(Moment::now()) > ttl {
+                time::sleep(self.stall_wait).await;
+            }
             let Some(ids) = self.members(&batch) else { return };
-            let began = Moment::now();
+            began = Moment::now();
             pause = match self.renew_once(&mut renewals, &batch, &ids).await {
                 Ok(()) => renew_after(ttl).saturating_sub(began.until(Moment::now())),
                 Err(ClientError::OtherCluster { .. }) if renewals.is_nowhere() => {
@@ -119,20 +135,22 @@ impl LeaseGroup {
         Ok(())
     }
 
-    /// The leases of this batch. `None` means that there are none, and that the next one needs a new task.
+    /// The leases of this batch that may be renewed. `None` means that it is empty, and that the next one needs a new task.
     fn members(&self, batch: &Batch) -> Option<Vec<LeaseId>> {
         let mut batches = self.lock();
-        let ids: Vec<_> = batches.get(batch)?.keys().copied().collect();
-        if ids.is_empty() {
+        let members = batches.get(batch)?;
+        if members.is_empty() {
             batches.remove(batch);
             return None;
         }
-        Some(ids)
+        let allowed =
+            members.iter().filter(|(_, member)| member.condition.as_ref().is_none_or(|is_met| is_met()));
+        Some(allowed.map(|(id, _)| *id).collect())
     }
 
     fn lose(&self, batch: &Batch, ids: &[LeaseId]) {
         if let Some(members) = self.lock().get_mut(batch) {
-            ids.iter().filter_map(|id| members.remove(id)).for_each(|kept| kept.close());
+            ids.iter().filter_map(|id| members.remove(id)).for_each(|member| member.kept.close());
         }
     }
 
@@ -144,6 +162,15 @@ impl LeaseGroup {
 impl GroupLease {
     pub fn id(&self) -> LeaseId {
         self.id
+    }
+
+    /// Skips each renewal at which `condition` returns false. It must not block, panic or use the group.
+    pub fn renew_only_if(&self, condition: impl Fn() -> bool + Send + 'static) {
+        if let Some(member) =
+            self.group.lock().get_mut(&self.batch).and_then(|members| members.get_mut(&self.id))
+        {
+            member.condition = Some(Box::new(condition));
+        }
     }
 
     /// Waits until the server no longer knows the lease, or until another cluster has taken the place of the one that granted it.

@@ -6,6 +6,7 @@ mod config;
 mod console;
 mod definitions;
 mod dns;
+mod failures;
 mod faults;
 mod kv;
 mod kv_locks;

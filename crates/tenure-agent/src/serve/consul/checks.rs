@@ -34,7 +34,7 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let (local, view) = (&call.agent.local, view(&call));
     let own = with_maintenance(&call, local.instances(None).collect()).await?;
-    let of_node = local.node_checks().borrow().clone();
+    let of_node = local.reported_node_checks();
     let checks = of_node.iter().map(|check| view.node_check(&local.node.name, Check::of(check)));
     let checks = checks.chain(own.iter().flat_map(|own| view.checks(own)));
     Ok(json(&checks.map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>()))

@@ -108,6 +108,8 @@ impl<'a> View<'a> {
     pub(super) fn entry(self, instance: &'a CheckedInstance) -> Entry<'a> {
         let checks = [self.lease_check(node(instance), instance.state != State::Late)]
             .into_iter()
+            // A check of the registration can have this ID. It is critical too while the instance is late.
+            .filter(|lease| instance.states.iter().all(|own| *own.id != *lease.id))
             .chain(self.all_checks(instance))
             .collect();
         Entry { node: self.node(instance), service: self.service(instance), checks }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     serve::{
-        fields::Fields,
+        fields::{Fields, is_empty},
         problem::{Problem, Result},
     },
     services::{Action, CheckError, CheckSpec, CheckState, HttpRequest, Level, Reach, Record},
@@ -23,7 +23,7 @@ use crate::{
 /// The shortest interval and TTL. More frequent checks would load the agent and the service.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// The default timeout of a check, as in Consul.
+/// The default timeout of a check. Consul has the same one, but 30 s for commands.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ID of the check that stands for the maintenance of the node.
@@ -65,9 +65,27 @@ pub(super) struct Defined {
     pub(super) first_level: Option<Level>,
     /// Set if it may not connect to its target now, or has a setting that is not supported. That stops only a new check.
     pub(super) refusal: Option<Problem>,
+    /// The settings that have no effect. Older agents have accepted them, so they cause only a warning.
+    pub(super) ignored: Vec<Problem>,
+    connection: Connection,
+}
+
+/// What decides how a check connects, and cannot be compared in its `spec`.
+#[derive(Default, PartialEq)]
+struct Connection {
+    endpoint: String,
+    server_name: Option<String>,
+    skips_verification: bool,
 }
 
 impl Defined {
+    /// Whether the agent runs both in the same way. Their names and notes can differ.
+    pub(super) fn has_same_probe(&self, other: &Defined) -> bool {
+        !self.spec.waits_for_reports()
+            && (&self.id, self.origin, &self.connection) == (&other.id, other.origin, &other.connection)
+            && (&self.spec.action, self.spec.schedule) == (&other.spec.action, other.spec.schedule)
+    }
+
     pub(super) fn into_added(self) -> Added {
         Added { id: self.id, origin: self.origin, check: self.json }
     }
@@ -113,7 +131,8 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
     let invalid = |why: String| outer.invalid(name, why);
     let (json, mut tls) = (raw(&value), owner.node.check_tls.clone());
     let (mut id, mut title, mut notes) = (None, String::new(), String::new());
-    let (mut first_level, mut server_name, mut refusal) = (None, None, None);
+    let (mut first_level, mut refusal, mut ignored) = (None, None, Vec::new());
+    let mut connection = Connection::default();
     let spec: CheckSpec = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
         value => {
@@ -127,15 +146,15 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
                 refusal = Some(fields.invalid("FailuresBeforeWarning", "is not supported; leave it out"));
             }
             fields.refuse_acls_and_namespaces()?;
-            server_name = fields.text("TLSServerName")?;
+            connection.server_name = fields.text("TLSServerName")?;
             let request = http_request(&mut fields)?;
-            if fields.or_default("TLSSkipVerify")? {
+            connection.skips_verification = fields.or_default("TLSSkipVerify")?;
+            if connection.skips_verification {
                 tls = tls.without_verification();
             }
-            // The caller knows the instance. The agent always cuts the output, and never follows redirects.
-            for name in ["ServiceID", "OutputMaxSize", "DisableRedirects"] {
-                fields.take(name);
-            }
+            ignored = ignored_settings(&mut fields, &spec);
+            // The caller knows the instance.
+            fields.take("ServiceID");
             fields.finish()?;
             spec.request(|default| *default = request)
         }
@@ -151,15 +170,28 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
         }
         Action::Http(to, _) | Action::Tcp(to) | Action::Grpc(to) => {
             let server = to.server(&owner.record.address, owner.record.port);
-            let host = server.map_err(|error| invalid(error.to_string()))?.host;
+            let server = server.map_err(|error| invalid(error.to_string()))?;
+            connection.endpoint = server.endpoint();
+            let host = server.host;
             let reach = owner.origin.reach(owner.node).zip(host.parse().ok());
             refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid).or(refusal);
-            tls = tls.server_name(server_name.unwrap_or(host));
+            tls = tls.server_name(connection.server_name.clone().unwrap_or(host));
         }
         Action::Command(_) | Action::Report => {}
     }
     let (id, origin, spec) = (id.unwrap_or_default(), owner.origin, spec.tls(tls));
-    Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal })
+    Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal, ignored, connection })
+}
+
+fn ignored_settings(fields: &mut Fields, spec: &CheckSpec) -> Vec<Problem> {
+    let mut ignored = Vec::new();
+    if fields.take("OutputMaxSize").is_some_and(|size| !is_empty(&size) && size != 4096) {
+        ignored.push(fields.invalid("OutputMaxSize", "is not supported; the output is cut to 4 KiB"));
+    }
+    if fields.take("DisableRedirects") == Some(false.into()) && matches!(spec.action, Action::Http(..)) {
+        ignored.push(fields.invalid("DisableRedirects", "false is not supported; a redirect is a failure"));
+    }
+    ignored
 }
 
 /// Any value is accepted, because it has no effect on the check.

@@ -2,6 +2,7 @@
 //!
 //! One file has the registration, the lease and the last results, and is fsynced. Another has the time of each TTL check's last report.
 //! It changes with every report, so it is not fsynced. If it is lost or out of date, a TTL ends too early, but never too late.
+//! A third file says when the agent last ran, and so how old the results of the other checks are. It is not fsynced either.
 
 use std::{
     collections::BTreeMap,
@@ -20,6 +21,8 @@ use super::{
 use crate::{serve::state_dir::StateDir, services::Outcome};
 
 pub(super) const NODE_FILE: &str = "node-checks.json";
+
+const LAST_RUN_FILE: &str = "last-run";
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Saved {
@@ -68,6 +71,16 @@ pub(super) fn write_reports(dir: &StateDir, key: &str, times: Vec<(String, Insta
         |(id, at): (String, Instant)| (id, since_1970().saturating_sub(at.elapsed()).as_millis() as u64);
     let times: ReportTimes = times.into_iter().map(in_ms).collect();
     dir.write_quickly(&reports_file(key), &serde_json::to_vec(&times).expect("all keys are texts"))
+}
+
+pub(super) fn write_last_run(dir: &StateDir) -> Result<(), String> {
+    dir.write_quickly(LAST_RUN_FILE, since_1970().as_millis().to_string().as_bytes())
+}
+
+/// How long the agent was down, if that is known.
+pub(super) fn downtime(dir: &StateDir) -> Option<Duration> {
+    let last_run_ms = serde_json::from_slice(&dir.read(LAST_RUN_FILE).ok()??).ok()?;
+    since_1970().checked_sub(Duration::from_millis(last_run_ms))
 }
 
 pub(super) fn remove(dir: &StateDir, key: &str) -> Result<(), String> {

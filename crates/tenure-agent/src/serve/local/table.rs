@@ -140,11 +140,14 @@ impl Entry {
         }
     }
 
+    /// The results have the output of the last report, even if that has not changed the status.
     pub(super) fn progress(&self) -> Progress {
-        let earlier = |(check, outcome): (&OwnCheck, _)| {
+        let earlier = |(index, (check, outcome)): (usize, (&OwnCheck, Option<Outcome>))| {
+            let report = self.running().and_then(|running| running.handle.last_report(index));
+            let outcome = outcome.map(|old| report.filter(|new| new.level == old.level).unwrap_or(old));
             (check.id.to_string(), Earlier { outcome, reported_at: check.reported_at })
         };
-        self.checks.iter().zip(self.outcomes()).map(earlier).collect()
+        self.checks.iter().zip(self.outcomes()).enumerate().map(earlier).collect()
     }
 
     /// The new content of its file, or `None` if the file is up to date.

@@ -69,7 +69,7 @@ impl Running {
             let probe = Probe::Scripted(Script { results, runs: runs.clone() });
             (spec.schedule, (!spec.waits_for_reports()).then_some(probe))
         });
-        let checks = Checks::start(checks.collect(), earlier, &reports, is_stopping.subscribe());
+        let checks = Checks::start(checks.collect(), earlier, &[], &reports, is_stopping.subscribe());
         Running { checks, reports, is_stopping, runs }
     }
 
@@ -113,6 +113,19 @@ async fn a_check_that_hangs_fails_at_its_timeout_and_the_pause_follows() {
     assert_eq!(running.becomes(Critical, "no result within 5s").await, 5000);
     let passed = running.becomes(Passing, "[warning] run 2").await;
     assert_eq!(passed, running.runs.marks_ms()[1] + 15_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_that_is_taken_over_keeps_its_running_probe_and_its_count() {
+    let mut running =
+        Running::start(&[(probed().every(SECOND), "?")], &[Some(Outcome::new(Level::Passing, ""))]);
+    for second in 1..=18 {
+        running.runs.advance_to(second * 1000 + 1).await;
+        let (same, kept) = (vec![(probed().schedule, None)], [Some(Arc::clone(&running.checks.tasks[0]))]);
+        running.checks = Checks::start(same, &[], &kept, &running.reports, running.is_stopping.subscribe());
+        assert!(second > 15 || running.checks.verdict().phase == Passing);
+    }
+    assert_eq!(running.checks.verdict().phase, Critical);
 }
 
 #[tokio::test(start_paused = true)]

@@ -129,7 +129,7 @@ impl Destination {
 
 impl Server {
     /// `host:port`
-    pub(in crate::services) fn endpoint(&self) -> String {
+    pub(crate) fn endpoint(&self) -> String {
         endpoint(&self.host, self.port)
     }
 }

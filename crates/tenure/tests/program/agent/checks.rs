@@ -105,3 +105,36 @@ fn an_instance_that_stays_critical_is_deregistered_for_good() {
     wait_for("the agent forgets it", || agent.get("/v1/agent/services").json() == json!({}));
     agent.put("/v1/agent/check/pass/service:web", json!({})).fails(404, "Unknown check ID");
 }
+
+#[test]
+fn the_agent_shows_the_last_output_of_its_own_ttl_checks() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    register(&agent, json!({"Name": "web", "Check": {"TTL": "1h"}}));
+    agent.put("/v1/agent/check/register", json!({"Name": "disk", "TTL": "1h"})).ok();
+    for (id, note) in [("service:web", "a"), ("service:web", "b"), ("disk", "a"), ("disk", "b")] {
+        agent.put(&format!("/v1/agent/check/pass/{id}?note={note}"), json!({})).ok();
+        assert_eq!(agent.get("/v1/agent/checks").json()[id]["Output"], note);
+    }
+}
+
+#[test]
+fn settings_without_an_effect_are_logged_by_name() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let (address, _heads) = serve("HTTP/1.1 204 No Content\r\n\r\n");
+    let check = json!({"HTTP": format!("http://{address}/"), "Interval": "1h", "OutputMaxSize": 9, "DisableRedirects": false});
+    register(&agent, json!({"Name": "web", "Check": check}));
+    agent.process.stderr.wait_for("field Check.OutputMaxSize");
+    agent.process.stderr.wait_for("field Check.DisableRedirects");
+}
+
+#[test]
+fn a_check_with_the_id_of_the_lease_is_listed_once() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    register(&agent, json!({"Name": "web", "Check": {"TTL": "1h", "CheckID": "serfHealth"}}));
+    wait_for_ids(&agent, "web", &["web"]);
+    let checks = &agent.get("/v1/health/service/web").json()[0]["Checks"];
+    assert_eq!(json!([checks[0]["Status"], checks[1]]), json!(["critical", null]));
+}

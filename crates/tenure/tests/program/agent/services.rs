@@ -168,7 +168,7 @@ fn a_second_registration_keeps_the_lease_and_the_health() {
 #[test]
 fn any_agent_deregisters_an_instance_unless_its_id_is_ambiguous() {
     let server = Server::start();
-    let [a, b, c] = ["a", "b", "c"].map(|node| Agent::start(&server.admin(), &["--node", node]));
+    let [a, b, c, d] = ["a", "b", "c", "d"].map(|node| Agent::start(&server.admin(), &["--node", node]));
     let deregister =
         |agent: &Agent, id: &str| agent.put(&format!("/v1/agent/service/deregister/{id}"), json!({}));
     [&a, &b].into_iter().for_each(|agent| register(agent, with_ttl("1")));
@@ -179,7 +179,9 @@ fn any_agent_deregisters_an_instance_unless_its_id_is_ambiguous() {
     wait_for_ids(&c, "web", &["1"]);
     assert_eq!(server.done(&["service", "get", "web", "-o", "name"]), "1@b\n");
 
-    deregister(&c, "1").ok();
+    deregister(&c, "1").fails(404, "use ID@NODE");
+    wait_for_ids(&d, "web", &["1"]);
+    deregister(&d, "1").ok();
     wait_for("its agent forgets the instance", || b.get("/v1/agent/services").json() == json!({}));
     assert_eq!(fs::read_dir(b.state_file("instances")).expect("a directory").count(), 0);
     wait_for_ids(&c, "web", &[]);
@@ -204,6 +206,55 @@ fn an_agent_never_looks_elsewhere_for_an_id_that_it_has_refused_or_removed() {
     }
     a.put("/v1/agent/service/deregister/removed@b", json!({})).ok();
     wait_for_ids(&a, "web", &all[..2]);
+}
+
+#[test]
+fn a_repeated_deregistration_removes_no_second_instance() {
+    let server = Server::start();
+    let [a, b, c] = ["a", "b", "c"].map(|node| Agent::start(&server.admin(), &["--node", node]));
+    let deregister = |id: &str| a.put(&format!("/v1/agent/service/deregister/{id}"), json!({}));
+    [(&b, "1"), (&b, "2"), (&c, "2")].into_iter().for_each(|(agent, id)| register(agent, with_ttl(id)));
+    wait_for_ids(&a, "web", &["1", "2", "2"]);
+    deregister("1").ok();
+    deregister("2").fails(409, "ambiguous");
+    deregister("2@b").ok();
+    register(&c, with_ttl("1"));
+    wait_for_ids(&a, "web", &["1", "2"]);
+    ["1", "2"].into_iter().for_each(|id| deregister(id).fails(404, "use ID@NODE"));
+    // A full name works again and again.
+    wait_for("its agent has removed it", || b.get("/v1/agent/services").json() == json!({}));
+    register(&b, with_ttl("2"));
+    wait_for_ids(&a, "web", &["1", "2", "2"]);
+    deregister("2@b").ok();
+}
+
+#[test]
+fn a_registration_in_a_wrong_form_or_to_a_wrong_route_counts_as_refused() {
+    let server = Server::start();
+    let [a, b] = ["a", "b"].map(|node| Agent::start(&server.admin(), &["--node", node]));
+    for (id, method, path, body) in [
+        ("1", "PUT", "agent/service/register", json!({"service": with_ttl("1")})),
+        ("2", "PUT", "agent/service/register", json!({"services": [with_ttl("2")]})),
+        ("3", "POST", "agent/service/register", with_ttl("3")),
+        ("4", "PUT", "agent/service/register/", with_ttl("4")),
+        ("5", "PUT", "catalog/register", json!({"Node": "a", "Service": {"Service": "5"}})),
+    ] {
+        register(&b, with_ttl(id));
+        assert!(a.request(method, &format!("/v1/{path}")).json(&body).send().status >= 400);
+        wait_for("it is listed", || ids(&a, "web").iter().any(|listed| listed == id));
+        a.put(&format!("/v1/agent/service/deregister/{id}"), json!({})).fails(404, "Unknown service ID");
+    }
+}
+
+#[test]
+fn an_instance_stays_in_maintenance_under_another_name() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    register(&agent, json!({"Name": "m1", "ID": "1"}));
+    agent.put("/v1/agent/service/maintenance/1?enable=true&reason=disk", json!({})).ok();
+    register(&agent, json!({"Name": "M1", "ID": "1"}));
+    wait_for("it has moved", || server.json(&["service", "get", "M1"])[0]["state"] == "maintenance");
+    wait_for("the old key is gone", || server.json(&["get", "--prefix", "/maintenance/m1/"])["count"] == 0);
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! The instances of all services, with their indexes and with the responses that were built from them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
 use crate::{
     serve::{copies::index, instance::CheckedInstance},
-    services::{Change, Instance},
+    services::{Change, CheckState, CheckStatus, Health, Instance, State},
 };
 
 /// A part of the list that has its own index.
@@ -25,10 +25,18 @@ pub(in crate::serve) struct List {
     services: BTreeMap<String, Listing>,
     /// The index of services without instances: when the last one was removed from `services`.
     missing_index: u64,
+    /// The instances that are shown as critical although the cluster lists them as healthy, by service and ID.
+    failures: BTreeMap<(String, String), Failure>,
     members: watch::Sender<u64>,
     everything: watch::Sender<u64>,
     /// The responses that depend only on [`Scope::Members`].
     pub(in crate::serve) responses: [Option<Bytes>; 2],
+}
+
+struct Failure {
+    checks: Vec<CheckState>,
+    /// The instance as the cluster lists it.
+    hidden: Change,
 }
 
 /// One service.
@@ -55,6 +63,7 @@ impl List {
         List {
             services: BTreeMap::new(),
             missing_index: first,
+            failures: BTreeMap::new(),
             members,
             everything,
             responses: Default::default(),
@@ -119,7 +128,56 @@ impl List {
         }
     }
 
-    pub(super) fn apply(&mut self, Change { instance, is_removed, checks }: Change) {
+    pub(in crate::serve) fn reads_healthy(&self, service: &str, id: &str) -> bool {
+        self.instance(service, id).is_some_and(|one| one.record.health == Health::Healthy)
+    }
+
+    pub(in crate::serve) fn has_failure(&self, service: &str, id: &str) -> bool {
+        self.failures.contains_key(&(service.to_owned(), id.to_owned()))
+    }
+
+    /// Shows an instance with these checks, if one is critical. That lasts until the cluster no longer lists it as healthy.
+    pub(in crate::serve) fn add_failure(&mut self, service: &str, id: &str, checks: Vec<CheckState>) {
+        if let Some(CheckedInstance { instance, states }) = self.instance(service, id) {
+            let listed =
+                Change { instance: instance.clone(), is_removed: false, checks: Some(states.to_vec()) };
+            self.show(listed, checks);
+        }
+    }
+
+    /// Shows the other instances as the cluster lists them again.
+    pub(in crate::serve) fn retain_failures(&mut self, still_fails: impl Fn(&str, &str) -> bool) {
+        let ended: BTreeMap<_, _>;
+        (self.failures, ended) = mem::take(&mut self.failures)
+            .into_iter()
+            .partition(|((service, id), _)| still_fails(service, id));
+        ended.into_values().for_each(|failure| self.store(failure.hidden));
+    }
+
+    pub(super) fn apply(&mut self, change: Change) {
+        match self.failures.remove(&(change.instance.service.clone(), change.instance.id.clone())) {
+            Some(failure) => self.show(change, failure.checks),
+            None => self.store(change),
+        }
+    }
+
+    fn show(&mut self, listed: Change, checks: Vec<CheckState>) {
+        let reads_healthy = !listed.is_removed && listed.instance.record.health == Health::Healthy;
+        let Some(failed) = checks.iter().find(|check| reads_healthy && check.status == CheckStatus::Critical)
+        else {
+            return self.store(listed);
+        };
+        let mut instance = listed.instance.clone();
+        (instance.record.health, instance.record.output) = (Health::Critical, failed.output.to_string());
+        if instance.state == State::Healthy {
+            instance.state = State::Critical;
+        }
+        let name = (instance.service.clone(), instance.id.clone());
+        self.store(Change { instance, is_removed: false, checks: Some(checks.clone()) });
+        self.failures.insert(name, Failure { checks, hidden: listed });
+    }
+
+    fn store(&mut self, Change { instance, is_removed, checks }: Change) {
         let (name, index) = (instance.service.to_ascii_lowercase(), index::next());
         let listing = self.entry(&name);
         let position = listing.position(&instance.service, &instance.id);
@@ -191,7 +249,6 @@ impl Listing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::State;
 
     fn change(service: &str, state: State, is_removed: bool) -> Change {
         let record = serde_json::from_str(r#"{"address": "a"}"#).expect("valid");
