@@ -76,6 +76,10 @@ const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::ne
 pub(super) struct Checks {
     pub(super) verdicts: watch::Receiver<Vec<Verdict>>,
     pub(super) is_stopping: watch::Receiver<bool>,
+    #[cfg_attr(
+        not(any(feature = "serve", test)),
+        expect(dead_code, reason = "only the agent takes checks over")
+    )]
     pub(super) tasks: Box<[Arc<CheckTask>]>,
 }
 
