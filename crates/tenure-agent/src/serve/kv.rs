@@ -1,4 +1,4 @@
-//! Consul's KV store and sessions, as keys and leases of the cluster. The agent keeps no copy of them.
+//! Consul's KV store and sessions, as keys and leases of the cluster. The agent answers from no copy of them.
 //!
 //! docs/internals/decisions/0028-consul-keys.md explains the design.
 
@@ -8,6 +8,7 @@ mod entry;
 pub(super) mod keys;
 mod plan;
 mod read;
+mod recent;
 mod session;
 mod watches;
 mod write;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use tenure_client::Client;
 
-use self::{batches::Batches, watches::Watches};
+use self::{batches::Batches, recent::Recent, watches::Watches};
 pub(super) use self::{
     entry::Entry,
     plan::{Operation, Refusal, Verb},
@@ -28,6 +29,7 @@ pub(super) struct Store {
     client: Client,
     reads: Arc<Batches>,
     writes: Arc<Batches>,
+    recent: Recent,
     pub(super) watches: Arc<Watches>,
 }
 
@@ -36,6 +38,7 @@ impl Store {
         Store {
             reads: Batches::new(client.clone()),
             writes: Batches::new(client.clone()),
+            recent: Recent::default(),
             watches: Watches::new(client.clone()),
             client,
         }

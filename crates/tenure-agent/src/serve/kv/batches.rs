@@ -1,5 +1,5 @@
-//! Sends the small transactions that arrive during a request together in the next one. A request costs agent and server much more CPU time
-//! than one more key in it.
+//! Sends the small reads or transactions that arrive during a request together in the next one. A request costs agent and server much more
+//! CPU time than one more key in it.
 
 use std::{
     collections::VecDeque,
@@ -15,8 +15,11 @@ use tokio::sync::oneshot;
 
 use crate::serve::problem::{Problem, Result};
 
-/// Servers allow 128 operations on each path through nested transactions. This leaves room for three levels.
-const OPERATIONS_MAX: usize = 40;
+/// Servers allow this many operations on each path through nested transactions.
+const OPERATIONS_MAX: usize = 128;
+
+/// This leaves room for three levels, or for three reads in each job.
+const GROUP_LEN_MAX: usize = 40;
 
 pub(super) struct Batches {
     client: Client,
@@ -25,7 +28,7 @@ pub(super) struct Batches {
 }
 
 struct Job {
-    txn: Txn,
+    operations: Vec<RequestOp>,
     key: Option<String>,
     reply: oneshot::Sender<Result<TxnResponse>>,
 }
@@ -35,10 +38,23 @@ impl Batches {
         Arc::new(Batches { client, waiting: Mutex::default() })
     }
 
+    /// Up to three reads at one revision. They are not nested, because a transaction with a nested one always goes through the log.
+    pub(super) async fn read(self: &Arc<Self>, reads: Vec<RequestOp>) -> Result<TxnResponse> {
+        self.send(reads, None).await
+    }
+
     /// The transaction may write only the records of this `key`, and must not depend on those of other keys.
-    pub(super) async fn send(self: &Arc<Self>, txn: Txn, key: Option<&str>) -> Result<TxnResponse> {
+    pub(super) async fn write(self: &Arc<Self>, txn: Txn, key: &str) -> Result<TxnResponse> {
+        let TxnResponse { header, mut responses, .. } = self.send(vec![txn.into()], Some(key)).await?;
+        match responses.pop().and_then(|part| part.response) {
+            Some(Response::ResponseTxn(response)) => Ok(TxnResponse { header, ..response }),
+            _ => Err(Problem::unavailable("the cluster has not answered a transaction")),
+        }
+    }
+
+    async fn send(self: &Arc<Self>, operations: Vec<RequestOp>, key: Option<&str>) -> Result<TxnResponse> {
         let (reply, replied) = oneshot::channel();
-        let job = Job { txn, key: key.map(str::to_owned), reply };
+        let job = Job { operations, key: key.map(str::to_owned), reply };
         let start = || {
             tokio::spawn(Arc::clone(self).run());
             VecDeque::new()
@@ -49,12 +65,12 @@ impl Batches {
 
     async fn run(self: Arc<Self>) {
         while let Some(jobs) = self.next() {
-            let all = jobs.iter().fold(Txn::new(), |all, job| all.then(job.txn.clone()));
-            match self.client.txn(all).await {
-                Ok(TxnResponse { header, responses, .. }) => {
-                    for (job, part) in jobs.into_iter().zip(responses) {
-                        let Some(Response::ResponseTxn(response)) = part.response else { continue };
-                        let _ = job.reply.send(Ok(TxnResponse { header, ..response }));
+            match self.client.txn(txn(jobs.iter().flat_map(|job| job.operations.clone()))).await {
+                Ok(TxnResponse { header, responses, succeeded }) => {
+                    let mut parts = responses.into_iter();
+                    for job in jobs {
+                        let responses = parts.by_ref().take(job.operations.len()).collect();
+                        let _ = job.reply.send(Ok(TxnResponse { header, responses, succeeded }));
                     }
                 }
                 // Nothing was applied, and the refusal may concern only one of them.
@@ -76,7 +92,7 @@ impl Batches {
 
     fn next(&self) -> Option<Vec<Job>> {
         let (mut waiting, mut jobs) = (self.waiting(), Vec::<Job>::new());
-        while jobs.len() < OPERATIONS_MAX
+        while jobs.len() < GROUP_LEN_MAX
             && let Some(job) = waiting.as_mut()?.pop_front()
         {
             // A transaction cannot write a key twice.
@@ -93,8 +109,8 @@ impl Batches {
         Some(jobs)
     }
 
-    fn send_alone(&self, Job { txn, reply, .. }: Job) {
-        let client = self.client.clone();
+    fn send_alone(&self, Job { operations, reply, .. }: Job) {
+        let (client, txn) = (self.client.clone(), txn(operations));
         tokio::spawn(async move { drop(reply.send(client.txn(txn).await.map_err(Problem::from))) });
     }
 
@@ -103,13 +119,16 @@ impl Batches {
     }
 }
 
-/// Groups operations, so that there can be more than servers allow in one transaction.
+pub(super) fn txn(operations: impl IntoIterator<Item = RequestOp>) -> Txn {
+    operations.into_iter().fold(Txn::new(), Txn::then)
+}
+
+/// Groups operations if there are more than servers allow in one transaction.
 pub(super) fn grouped(operations: Vec<RequestOp>) -> Vec<RequestOp> {
     if operations.len() <= OPERATIONS_MAX {
         return operations;
     }
-    let group = |group: &[RequestOp]| group.iter().cloned().fold(Txn::new(), Txn::then).into();
-    operations.chunks(OPERATIONS_MAX).map(group).collect()
+    operations.chunks(GROUP_LEN_MAX).map(|group| txn(group.to_vec()).into()).collect()
 }
 
 /// The records that all reads of a transaction have returned.

@@ -1,7 +1,7 @@
 //! Reads keys and lists of keys.
 
 use hyper::StatusCode;
-use tenure_client::{Get, KeyRange, Txn, etcdserverpb::RangeResponse, kv::records};
+use tenure_client::{Get, KeyRange, etcdserverpb::RangeResponse, kv::records};
 
 use super::{
     Store,
@@ -62,8 +62,9 @@ impl Store {
     pub(in crate::serve) async fn read(&self, selection: Selection<'_>, is_stale: bool) -> Result<Found> {
         let get = |range| if is_stale { Get::new(range).serializable() } else { Get::new(range) };
         let found = match selection {
-            Selection::Key(_) if !is_stale => {
-                let response = self.reads.send(Txn::new().then(get(selection.range())), None).await?;
+            Selection::Key(key) if !is_stale => {
+                let response = self.reads.read(vec![get(selection.range()).into()]).await?;
+                self.recent.note_lock(key, records(&response, 0));
                 Found {
                     entries: Entry::decode(records(&response, 0)).collect(),
                     revision: revision(&response),

@@ -106,7 +106,9 @@ impl Store {
         };
         let id = SessionId(u128::from(lease.0.cast_unsigned()) << 64 | u128::from(rand::random::<u64>()));
         let record = serde_json::to_vec(terms).expect("all keys are texts");
-        let mut txn = Txn::new().then(Put::new(id.key(), record).lease(lease));
+        let record =
+            KeyValue { key: id.key().into(), value: record.into(), lease: lease.0, ..KeyValue::default() };
+        let mut txn = Txn::new().then(Put::new(id.key(), record.value.clone()).lease(lease));
         if let Some(node_lease) = terms.node_lease {
             txn = txn.when(Compare::lease(keys::node(&terms.node)).equal(node_lease));
         }
@@ -116,7 +118,9 @@ impl Store {
                 .then(Put::new(format!("{}{id}", keys::checked_sessions(&terms.node)), checked).lease(lease));
         }
         let written = self.client.txn(txn).await.map(|response| response.succeeded);
-        if !matches!(written, Ok(true)) {
+        if matches!(written, Ok(true)) {
+            self.recent.note_session(&record);
+        } else {
             let client = self.client.clone();
             tokio::spawn(async move { client.release_all(&[lease], "the session was not created").await });
         }
@@ -125,10 +129,10 @@ impl Store {
 
     /// One session, or all.
     pub(in crate::serve) async fn sessions(&self, id: Option<SessionId>) -> Result<Listed> {
-        let read = Txn::new().then(Get::new(Session::range(id)));
+        let read = Get::new(Session::range(id));
         let response = match id {
-            Some(_) => self.reads.send(read, None).await?,
-            None => self.client.txn(read).await?,
+            Some(_) => self.reads.read(vec![read.into()]).await?,
+            None => self.client.txn(Txn::new().then(read)).await?,
         };
         let sessions = records(&response, 0).iter().filter_map(Session::decode).collect();
         Ok(Listed { sessions, revision: self.watches.note(revision(&response)) })

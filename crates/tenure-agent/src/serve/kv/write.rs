@@ -10,15 +10,16 @@ use bytes::Bytes;
 use tenure_client::{
     Compare, Delete, Get, KeyRange, LeaseId, Put, Reason, Txn,
     etcdserverpb::{RequestOp, TxnResponse},
+    mvccpb::KeyValue,
 };
 use tokio::time::Instant;
 
 use super::{
     Store,
-    batches::{all_records, grouped, revision},
+    batches::{all_records, grouped, revision, txn},
     delays::Delay,
     entry::{Entry, Meta},
-    keys::{self, HOLDER, META},
+    keys::{self, HOLDER, META, SESSIONS},
     plan::{Failure, Operation, Plan, Snapshot, Verb, decode},
     session::SessionId,
 };
@@ -36,38 +37,34 @@ impl Store {
         &self,
         operations: &[Operation],
     ) -> Result<Result<Vec<Entry>, Vec<Failure>>> {
+        if let Some(results) = self.apply_without_read(operations).await? {
+            return Ok(Ok(results));
+        }
         let is_read_only = !operations.iter().any(|operation| operation.verb.writes());
         let deadline = Instant::now() + CONTENTION_TIME_MAX;
         while Instant::now() < deadline {
             let trees = if is_read_only { tree_reads(operations) } else { Vec::new() };
-            let read =
-                grouped([key_reads(operations), trees].concat()).into_iter().fold(Txn::new(), Txn::then);
-            let response = self.send(read, operations, false).await?;
+            let reads = [key_reads(operations), trees].concat();
+            let response = match batched_key(operations) {
+                Some(_) => self.reads.read(reads).await?,
+                None => self.client.txn(txn(grouped(reads))).await?,
+            };
             let read_at = revision(&response);
-            let mut snapshot = snapshot(response);
+            let snapshot = snapshot(all_records(response));
+            let sessions = snapshot.values().filter(|record| record.key.starts_with(SESSIONS.as_bytes()));
+            sessions.for_each(|record| self.recent.note_session(record));
             if self.start_due_delays(operations, &snapshot).await? {
                 continue;
             }
             let plan = Plan::of(operations, &snapshot, i64::MAX);
-            let trees = if is_read_only { Vec::new() } else { tree_reads(operations) };
             if !plan.failures.is_empty() {
                 return Ok(Err(plan.failures));
             }
-            if !plan.has_writes() && trees.is_empty() {
+            if is_read_only || !plan.has_writes() && tree_reads(operations).is_empty() {
                 return Ok(Ok(plan.results));
             }
-            // No write depends on the content of a tree, so trees are read at the revision of the writes.
-            let txn = conditions(operations, &snapshot, read_at).into_iter().fold(Txn::new(), Txn::when);
-            let txn = grouped([trees, writes(&plan)].concat()).into_iter().fold(txn, Txn::then);
-            match self.send(txn, operations, true).await {
-                Ok(response) if response.succeeded => {
-                    let written_at = self.watches.note(revision(&response));
-                    snapshot.extend(self::snapshot(response));
-                    return Ok(Ok(Plan::of(operations, &snapshot, written_at).results));
-                }
-                // A session has just ended.
-                Err(problem) if problem.reason != Some(Reason::LeaseNotFound) => return Err(problem),
-                _ => {}
+            if let Some(results) = self.commit(operations, &plan, &snapshot, read_at).await? {
+                return Ok(Ok(results));
             }
         }
         Err(Problem::unavailable("other requests change these keys all the time; nothing was written"))
@@ -84,23 +81,56 @@ impl Store {
         let txn =
             Txn::new().when(has_same_meta).then(put.otherwise(Put::new(keys::value(key), value.clone())));
         let operations = [operation];
-        if !self.send(txn, &operations, true).await?.succeeded {
+        if !self.write(txn, &operations).await?.succeeded {
             self.apply(&operations).await?.expect("a plain write has no conditions");
         }
         Ok(())
     }
 
-    async fn send(&self, txn: Txn, operations: &[Operation], writes: bool) -> Result<TxnResponse> {
-        match operations {
-            [Operation { verb, key, value, .. }]
-                if !verb.is_for_tree() && key.len() + value.len() <= BATCHED_BYTES_MAX =>
-            {
-                match writes {
-                    true => self.writes.send(txn, Some(key)).await,
-                    false => self.reads.send(txn, None).await,
-                }
+    /// Acquires or releases a lock that is still as the agent has last seen it. Otherwise, it writes nothing and returns `None`.
+    async fn apply_without_read(&self, operations: &[Operation]) -> Result<Option<Vec<Entry>>> {
+        let [Operation { verb: Verb::Lock | Verb::Unlock, key, session, .. }] = operations else {
+            return Ok(None);
+        };
+        let Some((mut records, _turn)) = self.recent.take_lock(key).await else { return Ok(None) };
+        records.extend(session.parse().ok().and_then(|id: SessionId| self.recent.session(&id.key())));
+        let snapshot = snapshot(records);
+        let plan = Plan::of(operations, &snapshot, i64::MAX);
+        if !plan.failures.is_empty() || !plan.has_writes() {
+            return Ok(None);
+        }
+        // Nothing is known about a lock delay. At revision 0, there was none.
+        self.commit(operations, &plan, &snapshot, 0).await
+    }
+
+    /// Sends the writes of a plan. Returns `None` if its snapshot is outdated.
+    async fn commit(
+        &self,
+        operations: &[Operation],
+        plan: &Plan<'_>,
+        snapshot: &Snapshot,
+        read_at: i64,
+    ) -> Result<Option<Vec<Entry>>> {
+        // No write depends on the content of a tree, so trees are read at the revision of the writes.
+        let txn = txn(grouped([tree_reads(operations), writes(plan)].concat()));
+        let txn = conditions(operations, snapshot, read_at).into_iter().fold(txn, Txn::when);
+        match self.write(txn, operations).await {
+            Ok(response) if response.succeeded => {
+                let written_at = self.watches.note(revision(&response));
+                let mut with_trees = self::snapshot(all_records(response));
+                with_trees.extend(snapshot.clone());
+                Ok(Some(Plan::of(operations, &with_trees, written_at).results))
             }
-            _ => Ok(self.client.txn(txn).await?),
+            // A session has just ended.
+            Err(problem) if problem.reason != Some(Reason::LeaseNotFound) => Err(problem),
+            _ => Ok(None),
+        }
+    }
+
+    async fn write(&self, txn: Txn, operations: &[Operation]) -> Result<TxnResponse> {
+        match batched_key(operations) {
+            Some(key) => self.writes.write(txn, key).await,
+            None => Ok(self.client.txn(txn).await?),
         }
     }
 
@@ -119,8 +149,14 @@ impl Store {
     }
 }
 
-fn snapshot(response: TxnResponse) -> Snapshot {
-    all_records(response).into_iter().map(|record| (record.key.clone(), record)).collect()
+/// The key of a single small operation, which can share a request with others.
+fn batched_key(operations: &[Operation]) -> Option<&str> {
+    let [Operation { verb, key, value, .. }] = operations else { return None };
+    (!verb.is_for_tree() && key.len() + value.len() <= BATCHED_BYTES_MAX).then_some(key)
+}
+
+fn snapshot(records: Vec<KeyValue>) -> Snapshot {
+    records.into_iter().map(|record| (record.key.clone(), record)).collect()
 }
 
 fn keys_of(operations: &[Operation], is_meant: fn(Verb) -> bool) -> BTreeSet<&str> {
@@ -147,17 +183,16 @@ fn tree_reads(operations: &[Operation]) -> Vec<RequestOp> {
         .collect()
 }
 
-/// They hold if a new snapshot would give the same plan. Each write to an entry also writes its value.
+/// They hold if a new snapshot would give the same plan. Each write to an entry writes its value and its holder, so one of them suffices.
 fn conditions(operations: &[Operation], snapshot: &Snapshot, read_at: i64) -> Vec<Compare> {
-    let (mut conditions, mut holders) = (Vec::new(), BTreeMap::new());
-    for key in keys_of(operations, |verb| !verb.is_for_tree()) {
-        let (value, holder) = (keys::value(key), keys::beside(key, HOLDER));
-        let written_at = snapshot.get(&value).map_or(0, |record| record.mod_revision);
-        conditions.push(Compare::mod_revision(value).equal(written_at));
-        // All keys of a session end together.
-        holders.extend(snapshot.get(&holder).map(|record| (record.lease, holder)));
-    }
-    conditions.extend(holders.into_values().map(|holder| Compare::version(holder).greater(0)));
+    let is_unchanged = |key| {
+        let witness = Some(keys::beside(key, HOLDER)).filter(|holder| snapshot.contains_key(holder));
+        let witness = witness.unwrap_or_else(|| keys::value(key));
+        let written_at = snapshot.get(&witness).map_or(0, |record| record.mod_revision);
+        Compare::mod_revision(witness).equal(written_at)
+    };
+    let mut conditions: Vec<_> =
+        keys_of(operations, |verb| !verb.is_for_tree()).into_iter().map(is_unchanged).collect();
     // Another session may have come and gone with the key. One range needs only one of the conditions that servers allow.
     let locks = lock_keys(operations);
     if let Some((first, last)) = locks.first().zip(locks.last()) {

@@ -173,6 +173,67 @@ fn nobody_gets_a_key_during_its_lock_delay() {
 }
 
 #[test]
+fn an_agent_does_not_trust_what_it_has_last_seen_of_a_lock() {
+    let server = Server::start();
+    let (one, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
+    let [mine, theirs, ended] = [&one, &other, &one].map(|agent| create(agent, json!({"LockDelay": "1m"})));
+    let release = |agent, key: &str, session: &str| put(agent, &format!("{key}?release={session}"), "");
+    for key in ["taken", "delayed", "free"] {
+        assert!(acquire(&one, key, &mine) && release(&one, key, &mine));
+        assert_eq!(entry(&one, key).get("Session"), None);
+    }
+    destroy(&other, &ended);
+    one.request("PUT", &format!("/v1/kv/free?acquire={ended}")).send().fails(500, "invalid session");
+
+    assert!(acquire(&other, "taken", &theirs) && !acquire(&one, "taken", &mine));
+    assert_eq!(entry(&one, "taken")["Session"], theirs);
+    assert!(release(&other, "taken", &theirs) && acquire(&one, "taken", &mine));
+    assert_eq!(entry(&one, "taken")["LockIndex"], 3);
+
+    assert!(acquire(&other, "delayed", &theirs));
+    assert_eq!(entry(&one, "delayed")["Session"], theirs);
+    destroy(&other, &theirs);
+    assert!(!release(&one, "delayed", &theirs));
+    assert_eq!(entry(&one, "delayed").get("Session"), None);
+    assert!(!acquire(&one, "delayed", &mine));
+}
+
+#[test]
+fn a_transaction_can_use_the_keys_of_as_many_sessions_as_it_has_operations() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let sessions: Vec<_> = (0..64).map(|_| create(&agent, json!({}))).collect();
+    let all = |verb| {
+        sessions.iter().map(move |id| json!({"Verb": verb, "Key": id, "Session": id, "Value": "eA=="}))
+    };
+    txn(&agent, all("lock")).ok();
+    txn(
+        &agent,
+        all("lock")
+            .map(|lock| json!({"Flags": 1, "Verb": "lock", "Key": lock["Key"], "Session": lock["Key"]})),
+    )
+    .ok();
+    txn(&agent, all("unlock")).ok();
+}
+
+#[test]
+fn reads_write_nothing_to_the_log() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let (holder, other) = (create(&agent, json!({})), create(&agent, json!({})));
+    assert!(acquire(&agent, "k", &holder));
+    let entry_count = || server.metric("etcd_server_proposals_committed_total");
+    let before = entry_count();
+    for _ in 0..50 {
+        assert!(exists(&agent, &holder) && !acquire(&agent, "k", &other));
+        assert_eq!(entry(&agent, "k")["Session"], holder);
+        txn(&agent, (0..64).map(|n| json!({"Verb": "get-or-empty", "Key": n.to_string()}))).ok();
+    }
+    // Renewals and the leader's clock write a few entries too.
+    assert!(entry_count() - before < 50.0);
+}
+
+#[test]
 fn the_delays_that_nobody_needs_are_removed() {
     let server = Server::start();
     let mut agent = Agent::start(&server, &[]);
