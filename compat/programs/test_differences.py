@@ -273,6 +273,24 @@ def test_check_output(processes, registry, agent):
     assert (site.health.read_text() in output) == registry.pick(consul=True, tenure=False)
 
 
+def test_redirect(processes, registry, agent):
+    """a redirect in an HTTP check"""
+    site = Website(processes)
+    (site.health.parent / "folder").mkdir()
+    register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/folder", "Interval": "1s"})
+    status, code = registry.pick(consul=("passing", "200"), tenure=("critical", "301"))
+    wait_for("the result", lambda: f" {code} " in checks(agent, "Output")["service:web"])
+    assert checks(agent, "Status") == {"service:web": status}
+
+
+def test_output_max_size(registry, agent):
+    """`OutputMaxSize`"""
+    register(agent, Check={"TTL": "10m", "OutputMaxSize": 100})
+    agent.put("/v1/agent/check/update/service:web", {"Status": "passing", "Output": "x" * 1000}).raise_for_status()
+    output = agent.get("/v1/agent/checks").json()["service:web"]["Output"]
+    assert output.count("x") == registry.pick(consul=100, tenure=1000)
+
+
 def test_output_without_a_change(processes, registry, agent):
     """a new output of an HTTP, TCP or gRPC check"""
     site = Website(processes)
