@@ -98,16 +98,45 @@ def test_wrong_numbers(registry, agent, name):
     assert_refused(registry, agent.put(f"/v1/kv/a?{name}=x", 1), 400, name, consul=500)
 
 
+def test_false_switches(registry, agent):
+    """`recurse=false`, `keys=false` and `raw=false`"""
+    agent.put("/v1/kv/folder/key", 1).raise_for_status()
+    for name in ("recurse", "keys"):
+        assert agent.get(f"/v1/kv/folder?{name}=false").status_code == registry.pick(consul=200, tenure=404)
+    assert (agent.get("/v1/kv/folder/key?raw=false").text == "1") == registry.pick(consul=True, tenure=False)
+
+
 def test_catalog_in_transactions(registry, agent):
     """nodes, services and checks in a transaction"""
     operation = {"Node": {"Verb": "set", "Node": {"Node": "a", "Address": "127.0.0.1"}}}
     assert_refused(registry, agent.put("/v1/txn", [operation]), 400, "Node")
 
 
+def test_list_of_bytes(registry, agent):
+    """a `Value` in a transaction that is a list of bytes"""
+    assert_refused(registry, agent.put("/v1/txn", [{"KV": {"Verb": "set", "Key": "k", "Value": [1, 2]}}]), 400, "Value")
+
+
+def test_create_index(registry, agent):
+    """`CreateIndex` after `delete` and `set` in one transaction"""
+    agent.put("/v1/kv/k", 1).raise_for_status()
+    agent.put("/v1/txn", [{"KV": {"Verb": verb, "Key": "k"}} for verb in ("delete", "set")]).raise_for_status()
+    (entry,) = agent.get("/v1/kv/k").json()
+    assert (entry["CreateIndex"] == entry["ModifyIndex"]) == registry.pick(consul=True, tenure=False)
+
+
 def test_unknown_session_fields(registry, agent):
     """an unknown field of a session"""
     wait_for("the node", lambda: agent.put("/v1/session/create").ok)
     assert_refused(registry, agent.put("/v1/session/create", {"LockDealy": "1s"}), 400, "LockDelay")
+
+
+def test_odd_sessions(registry, agent):
+    """a session with the body `null`, or a negative `LockDelay`"""
+    wait_for("a session", lambda: agent.put("/v1/session/create", {}).ok)
+    assert_refused(registry, agent.put("/v1/session/create", {"LockDelay": -1}), 400, "LockDelay")
+    null = requests.put(f"http://127.0.0.1:{agent.port}/v1/session/create", data="null", timeout=DEADLINE_SECONDS)
+    assert_refused(registry, null, 400, "JSON object")
 
 
 def test_wan_members(registry, agent):

@@ -19,6 +19,10 @@ use super::problem::Problem;
 /// Why a request below `/v1/` has no route.
 pub(super) fn unsupported(path: &str) -> Problem {
     let has = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+    let ends_in_name = has(&["/v1/session/", "/v1/catalog/node/", "/v1/health/node/"]);
+    if ends_in_name && ["/renew/", "/destroy/", "/info/", "/node/"].iter().any(|end| path.ends_with(end)) {
+        return Problem::invalid("Missing session or node name");
+    }
     let text = match () {
         () if has(&["/v1/acl", "/v1/agent/token"]) => {
             "Consul's ACLs are not supported; the agent has tokens of its own"

@@ -43,6 +43,8 @@ pub(super) struct Nodes {
     is_needed: watch::Sender<bool>,
     /// The lease of this node, or why it has none. `None` until that is known.
     own: watch::Sender<Option<Result<LeaseId>>>,
+    /// From the loss of this node's lease until the agent reaches the cluster again.
+    loss: watch::Sender<Option<Problem>>,
     /// The last copy, in the order of the names.
     pub(super) list: watch::Sender<Vec<Node>>,
 }
@@ -74,6 +76,7 @@ impl Nodes {
             follows_others: settings.instance_count_max > 0,
             is_needed: watch::Sender::new(false),
             own: watch::Sender::new(None),
+            loss: watch::Sender::new(None),
             list: watch::Sender::default(),
         }
     }
@@ -95,17 +98,17 @@ impl Nodes {
         }
     }
 
-    /// Like [`Nodes::join`], but it does not cause the agent to join, and does not fail.
+    /// Waits until this node is in the list, or only a full store keeps it out. It does not cause the agent to join.
     pub(super) async fn until_joined(&self) {
-        let _ = self.own.subscribe().wait_for(|own| matches!(own, Some(Ok(_)))).await;
+        let has_joined = |own: &Result<_>| own.as_ref().err().is_none_or(Problem::is_store_full);
+        let _ = self.own.subscribe().wait_for(|own| own.as_ref().is_some_and(has_joined)).await;
     }
 
-    /// Returns when this node loses its lease. Then the sessions that depend on it may end.
+    /// Returns once this node has lost its lease. Then the sessions that depend on it may end.
     pub(super) async fn until_lost(&self) -> Problem {
-        self.until_joined().await;
-        let mut own = self.own.subscribe();
-        let lost = own.wait_for(|own| matches!(own, Some(Err(_)))).await;
-        lost.ok().and_then(|own| own.clone()?.err()).expect("it was waited for")
+        let mut loss = self.loss.subscribe();
+        let lost = loss.wait_for(Option::is_some).await;
+        lost.ok().and_then(|loss| loss.clone()).expect("it was waited for")
     }
 
     pub(super) fn find(&self, name: &str) -> Option<Node> {
@@ -114,10 +117,13 @@ impl Nodes {
         list.binary_search_by(|node| node.name.to_lowercase().cmp(&name)).ok().map(|at| list[at].clone())
     }
 
-    /// Whether this node is the first in the list. That one works for all.
+    /// Whether this node is the first in the list. That one works for all. If a full store keeps all nodes out, each of them does.
     pub(super) fn is_first(&self) -> bool {
-        let own = self.own.borrow();
-        self.list.borrow().first().is_some_and(|first| *own == Some(Ok(LeaseId(first.lease))))
+        match (&*self.own.borrow(), self.list.borrow().first()) {
+            (Some(Ok(lease)), Some(first)) => lease.0 == first.lease,
+            (Some(Err(problem)), None) => problem.is_store_full(),
+            _ => false,
+        }
     }
 
     pub(super) async fn run(self: Arc<Self>) {
@@ -129,7 +135,10 @@ impl Nodes {
             let Err(problem) = self.take_part().await;
             let is_forbidden = problem.is_forbidden();
             is_needed.mark_unchanged();
-            self.own.send_replace(Some(Err(problem)));
+            let was_listed = matches!(self.own.send_replace(Some(Err(problem.clone()))), Some(Ok(_)));
+            if was_listed || !problem.is_unavailable() {
+                self.loss.send_replace(Some(problem).filter(Problem::is_unavailable));
+            }
             sleep(RETRY_PAUSE).await;
             if is_forbidden {
                 let _ = timeout(RETRY_PAUSE_FORBIDDEN, is_needed.changed()).await;
@@ -140,6 +149,7 @@ impl Nodes {
     async fn take_part(&self) -> Result<Infallible> {
         let copy = self.client.cache(NODES).open().await?;
         let revision = self.update(&copy).await?;
+        self.loss.send_replace(None);
         let is_alone = self.list.borrow().is_empty();
         let (mut is_needed, mut checks) = (self.is_needed.subscribe(), self.local.node_checks());
         if is_alone {
@@ -191,6 +201,9 @@ impl Nodes {
         let old: Vec<_> =
             listed.iter().filter(|record| record.lease != 0).map(|record| LeaseId(record.lease)).collect();
         if let Some(granted) = self.client.renew_leases(&old).await?.pop() {
+            if let Some(other) = self.find(name).filter(|listed| listed.address != self.local.node.address) {
+                tracing::warn!(address = ?other.address, "this node was at another address; if that agent still runs, change --node");
+            }
             return Ok(granted);
         }
         let lease =

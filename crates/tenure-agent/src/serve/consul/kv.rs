@@ -9,11 +9,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use hyper::{StatusCode, header::CONTENT_LENGTH};
 use serde::Serialize;
+use tokio::task::spawn_blocking;
 
 pub(in crate::serve) use self::read::read;
 use super::query::{check_parameters, retryable, with_index};
 use crate::serve::{
-    http::call::{Call, Response, invalid_parameter, json},
+    http::call::{Call, Response, encoded, invalid_parameter, json},
     kv::{Entry, Operation, Refusal, SessionId, Verb},
     problem::{Problem, Result},
 };
@@ -23,6 +24,9 @@ pub(super) const BODY_BYTES_MAX: usize = 512 << 10;
 
 /// A transaction sends each key several times, and must fit into a request to the cluster.
 const KEY_BYTES_MAX: usize = 2048;
+
+/// Larger results are encoded on another thread, so that they delay no renewal.
+const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// An entry as Consul's JSON.
 #[derive(Serialize)]
@@ -59,7 +63,12 @@ pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
         Some(Verb::DeleteTree) if !call.query.switch("recurse")? => None,
         verb => verb,
     };
-    apply(&call, operation(&call, verb.unwrap_or(Verb::Delete))?).await.map_err(retryable)
+    let operation = operation(&call, verb.unwrap_or(Verb::Delete))?;
+    // A script sends this for `kv/$EMPTY/?recurse`.
+    if operation.key.is_empty() && call.path.first().is_some_and(|path| !path.is_empty()) {
+        return Err(Problem::invalid("the prefix has only slashes; to delete all keys, use /v1/kv/?recurse"));
+    }
+    apply(&call, operation).await.map_err(retryable)
 }
 
 /// The verb that a parameter selects.
@@ -126,6 +135,15 @@ pub(super) fn too_large(call: &Call, problem: Problem) -> Problem {
     let size = call.headers.get(CONTENT_LENGTH).and_then(|size| size.to_str().ok()).unwrap_or("more");
     let text = format!("Request body({size} bytes) too large, max size: {BODY_BYTES_MAX} bytes");
     Problem::new(problem.status, text + ". The value is too large for the KV store")
+}
+
+pub(super) async fn encoded_aside(entries: Vec<Entry>, encode: fn(&[Entry]) -> Bytes) -> Result<Response> {
+    let size: usize =
+        entries.iter().map(|entry| size_of::<Entry>() + entry.key.len() + entry.value.len()).sum();
+    if size <= INLINE_BYTES_MAX {
+        return Ok(encoded(encode(&entries)));
+    }
+    spawn_blocking(move || encode(&entries)).await.map(encoded).map_err(Problem::unavailable)
 }
 
 /// Adds the headers of an answer that comes from the cluster.

@@ -125,7 +125,11 @@ async fn read(call: &Call, scope: Scope, render: impl FnOnce(&[Place], View) -> 
     // During an outage, the last copy still serves.
     let is_known = || !agent.nodes.list.borrow().is_empty();
     if !(is_known() && agent.pulse.failure().is_some()) {
-        agent.nodes.join().await?;
+        agent
+            .nodes
+            .join()
+            .await
+            .or_else(|problem| if problem.is_store_full() { Ok(()) } else { Err(problem) })?;
     }
     catalog.age(None).await?;
     let mut subscription = catalog.subscribe(scope);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyper::{StatusCode, header::HeaderValue};
 use tokio::{
     sync::watch,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use crate::serve::{
@@ -19,6 +19,10 @@ use crate::serve::{
 /// Consul's default and limit. A longer wait is shortened, as there.
 const WAIT: Duration = Duration::from_secs(5 * 60);
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// During an outage, a query has this long to find that the cluster is back. The holder of a lock repeats its query up to five times, 2 s
+/// apart, and must give up within the lock delay of 15 s.
+const OUTAGE_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct Read {
     /// The index of the client's last response.
@@ -68,25 +72,33 @@ impl Read {
         Ok(timeout_at(self.deadline, event).await.ok())
     }
 
-    /// Waits for a change in the cluster, and returns whether there was one. It fails if the agent loses the cluster, because the holder of
-    /// a lock relies on this query to learn of its loss.
+    /// Waits for a change in the cluster, and returns whether there was one.
     pub(super) async fn until_change(
         &self,
         agent: &Context,
         change: impl Future<Output = Result<bool>>,
     ) -> Result<bool> {
-        if !self.is_stale && agent.pulse.failure().is_some() {
-            // The read that follows shows whether the cluster is back.
-            return Ok(true);
-        }
-        let change = async {
+        self.until(agent, change).await?.unwrap_or(Ok(false))
+    }
+
+    /// Ends a query to the cluster with an error if the agent has lost the cluster. The holder of a lock learns of its loss this way.
+    pub(super) async fn unless_cut_off<T>(
+        &self,
+        agent: &Context,
+        query: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let cut_off = async {
+            sleep(OUTAGE_WAIT).await;
             tokio::select! {
-                changed = change => changed,
-                problem = agent.pulse.until_failure(), if !self.is_stale => Err(problem),
-                problem = agent.nodes.until_lost(), if !self.is_stale => Err(problem),
+                problem = agent.pulse.until_failure() => problem,
+                problem = agent.nodes.until_lost() => problem,
             }
         };
-        self.until(agent, change).await?.unwrap_or(Ok(false))
+        tokio::select! {
+            biased;
+            answer = query => answer,
+            problem = cut_off, if !self.is_stale => Err(problem),
+        }
     }
 }
 

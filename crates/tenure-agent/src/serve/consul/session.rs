@@ -81,10 +81,10 @@ fn terms(mut fields: Fields) -> Result<Terms> {
         Some("delete") => Behavior::Delete,
         Some(other) => return Err(Problem::refused(format!("Invalid Behavior setting '{other}'"))),
     };
-    let lists: [Option<Vec<String>>; 2] = [fields.optional("Checks")?, fields.optional("NodeChecks")?];
-    let node_checks = match lists {
+    // As in Consul, `null` is an empty list.
+    let node_checks = match ["Checks", "NodeChecks"].map(|name| fields.peek(name)) {
         [None, None] => vec![AGENT_CHECK.to_owned()],
-        lists => lists.into_iter().flatten().flatten().collect(),
+        _ => [fields.or_default::<Vec<String>>("Checks")?, fields.or_default("NodeChecks")?].concat(),
     };
     let service_checks: Option<Vec<Value>> = fields.optional("ServiceChecks")?;
     let service_check = |value| {
@@ -169,14 +169,17 @@ pub(in crate::serve) async fn of_node(call: Call) -> Result<Response> {
 /// The index is a revision at which the answer was valid, as for a list of keys.
 async fn read(call: &Call, id: Option<SessionId>, node: Option<&str>) -> Result<Response> {
     let (read, agent, range) = (Read::of(call)?, &call.agent, Session::range(id));
-    let mut index = read.revision();
-    if let Some(seen) = index {
-        let change = async { agent.kv.watches.changed(&range, seen).await.map(|()| true) };
-        if read.until_change(agent, change).await? {
-            index = None;
+    let query = async {
+        let mut index = read.revision();
+        if let Some(seen) = index {
+            let change = async { agent.kv.watches.changed(&range, seen).await.map(|()| true) };
+            if read.until_change(agent, change).await? {
+                index = None;
+            }
         }
-    }
-    let Listed { mut sessions, revision } = agent.kv.sessions(id).await?;
+        Ok((agent.kv.sessions(id, read.is_stale).await?, index))
+    };
+    let (Listed { mut sessions, revision }, index) = read.unless_cut_off(agent, query).await?;
     sessions.retain(|session| node.is_none_or(|node| session.terms.node.to_lowercase() == node));
     Ok(with_revision(show(sessions), index.unwrap_or(revision)))
 }

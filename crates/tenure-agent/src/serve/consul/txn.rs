@@ -1,17 +1,20 @@
 //! `/v1/txn`: several operations on keys, which take effect together or not at all.
 
+use std::collections::BTreeMap;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::StatusCode;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    kv::{BODY_BYTES_MAX, Pair, check_key, sets, too_large},
+    kv::{BODY_BYTES_MAX, Pair, check_key, encoded_aside, sets, too_large},
     query::{check_parameters, check_tenancy, retryable},
 };
 use crate::serve::{
     fields::Fields,
-    http::call::{Builder, Call, Response, json},
-    kv::{Operation, Refusal, Verb},
+    http::call::{Builder, Call, Response, encode, json},
+    kv::{Entry, Operation, Refusal, Verb},
     problem::{Problem, Result},
 };
 
@@ -33,6 +36,13 @@ const VERBS: [(&str, Verb); 13] = [
     ("check-session", Verb::CheckSession),
     ("check-not-exists", Verb::CheckNotExists),
 ];
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Results<'a> {
+    results: Vec<BTreeMap<&'static str, Pair<'a>>>,
+    errors: (),
+}
 
 pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
     check_parameters(&call)?;
@@ -59,8 +69,11 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
     sets::protect(&call.agent, &operations).await.map_err(retryable)?;
     Ok(match call.agent.kv.apply(&operations).await.map_err(retryable)? {
         Ok(entries) => {
-            let results: Vec<_> = entries.iter().map(|entry| json!({"KV": Pair::from(entry)})).collect();
-            json(&json!({"Results": results, "Errors": null}))
+            let results = |entries: &[Entry]| {
+                let results = entries.iter().map(|entry| BTreeMap::from([("KV", Pair::from(entry))]));
+                encode(&Results { results: results.collect(), errors: () })
+            };
+            encoded_aside(entries, results).await?
         }
         Err(failures) => failed(
             failures.into_iter().map(|(place, Refusal::Unmet(why) | Refusal::Session(why))| (place, why)),

@@ -134,7 +134,10 @@ impl<'a> Plan<'a> {
             (Verb::Delete | Verb::DeleteCas | Verb::CheckNotExists, None) => {}
             (Verb::DeleteTree, _) => {
                 self.entries.retain(|other, _| !other.starts_with(key));
-                self.delays.retain(|other, _| !other.starts_with(key));
+                self.delays
+                    .iter_mut()
+                    .filter(|(other, _)| other.starts_with(key))
+                    .for_each(|(_, delay)| *delay = None);
                 self.deleted_trees.push(key);
             }
 

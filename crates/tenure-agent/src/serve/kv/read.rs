@@ -1,7 +1,7 @@
 //! Reads keys and lists of keys.
 
 use hyper::StatusCode;
-use tenure_client::{Get, KeyRange, etcdserverpb::RangeResponse, kv::records};
+use tenure_client::{Get, KeyRange, etcdserverpb::RangeResponse, kv::records, mvccpb::KeyValue};
 
 use super::{
     Store,
@@ -13,6 +13,9 @@ use crate::serve::problem::{Problem, Result};
 
 /// The agent has a list in memory several times: as records, as entries and as JSON.
 const LIST_BYTES_MAX: usize = 128 << 20;
+
+/// The trees of a transaction are planned on the thread that renews leases. Its 64 other operations could return as much.
+const TREES_BYTES_MAX: usize = 32 << 20;
 
 /// A list with a separator skips the rest of a folder after this many records.
 const PAGE_LEN: i64 = 1000;
@@ -61,6 +64,7 @@ impl Store {
     /// With `is_stale`, it also works without a leader.
     pub(in crate::serve) async fn read(&self, selection: Selection<'_>, is_stale: bool) -> Result<Found> {
         let get = |range| if is_stale { Get::new(range).serializable() } else { Get::new(range) };
+        let latest = self.watches.latest();
         let found = match selection {
             Selection::Key(key) if !is_stale => {
                 let response = self.reads.read(vec![get(selection.range()).into()]).await?;
@@ -76,6 +80,9 @@ impl Store {
             }
             Selection::Names { .. } => self.folders(selection, get).await?,
         };
+        if found.revision < latest && !is_stale {
+            self.watches.start_again();
+        }
         self.watches.note(found.revision);
         Ok(found)
     }
@@ -100,6 +107,24 @@ impl Store {
             let after_folder = folder.map(|folder| keys::tree(folder).range_end).unwrap_or_default();
             range.key = after_folder.max([&last.key[..], b"\0"].concat().into());
         }
+    }
+
+    /// Refuses a transaction whose trees are too large. A tree counts as often as it is asked for.
+    pub(super) async fn check_trees(&self, prefixes: Vec<&str>) -> Result<()> {
+        let mut rest = TREES_BYTES_MAX;
+        for prefix in prefixes {
+            let tree = self.client.get_at_most(Get::new(keys::tree(prefix)), TREES_BYTES_MAX).await?;
+            let size = |record: &KeyValue| size_of::<Entry>() + record.key.len() + record.value.len();
+            rest =
+                tree.and_then(|tree| rest.checked_sub(tree.kvs.iter().map(size).sum())).ok_or_else(|| {
+                    let text = format!(
+                        "the trees of the transaction are larger than {} MiB; use ?recurse",
+                        TREES_BYTES_MAX >> 20
+                    );
+                    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+                })?;
+        }
+        Ok(())
     }
 
     async fn list(&self, get: Get) -> Result<RangeResponse> {

@@ -89,18 +89,25 @@ impl Store {
     ) -> Result<Option<SessionId>> {
         // A child with a TTL would expire at the deadline that its parent had at its last renewal.
         let parent = terms.node_lease.filter(|_| lifespan.is_none());
-        let ttl = if parent.is_some() { Duration::ZERO } else { lifespan.unwrap_or(FOREVER) };
         let mut holder = format!("consul session on {}: {}", terms.node, terms.name);
         while holder.len() > HOLDER_BYTES_MAX {
             holder.pop();
         }
-        let lease = NewLease {
-            ttl_ms: ttl.as_millis() as u64,
-            parent: parent.unwrap_or(0),
-            holder: holder.trim_end_matches([':', ' ']).to_owned(),
-            ..NewLease::default()
+        let grant = |parent: Option<i64>| {
+            let ttl = if parent.is_some() { Duration::ZERO } else { lifespan.unwrap_or(FOREVER) };
+            self.client.grant_lease(NewLease {
+                ttl_ms: ttl.as_millis() as u64,
+                parent: parent.unwrap_or(0),
+                holder: holder.trim_end_matches([':', ' ']).to_owned(),
+                ..NewLease::default()
+            })
         };
-        let lease = match self.client.grant_lease(lease).await {
+        let granted = match grant(parent).await {
+            // Another user owns the lease of the node. The first node then ends the session.
+            Err(error) if parent.is_some() && error.is_permission_denied() => grant(None).await,
+            granted => granted,
+        };
+        let lease = match granted {
             Err(error) if error.code() == Some(Code::NotFound) => return Ok(None),
             granted => granted?.id(),
         };
@@ -128,9 +135,10 @@ impl Store {
     }
 
     /// One session, or all.
-    pub(in crate::serve) async fn sessions(&self, id: Option<SessionId>) -> Result<Listed> {
+    pub(in crate::serve) async fn sessions(&self, id: Option<SessionId>, is_stale: bool) -> Result<Listed> {
         let read = Get::new(Session::range(id));
         let response = match id {
+            _ if is_stale => self.client.txn(Txn::new().then(read.serializable())).await?,
             Some(_) => self.reads.read(vec![read.into()]).await?,
             None => self.client.txn(Txn::new().then(read)).await?,
         };
@@ -150,7 +158,7 @@ impl Store {
     }
 
     pub(in crate::serve) async fn renew_session(&self, id: SessionId) -> Result<Option<Session>> {
-        let Some(session) = self.sessions(Some(id)).await?.sessions.pop() else { return Ok(None) };
+        let Some(session) = self.sessions(Some(id), false).await?.sessions.pop() else { return Ok(None) };
         match self.client.keep_alive_once(id.lease()).await {
             Err(ClientError::LeaseNotFound { .. }) => Ok(None),
             renewed => Ok(renewed.map(|_| Some(session))?),
@@ -159,7 +167,7 @@ impl Store {
 
     pub(in crate::serve) async fn destroy_session(&self, id: SessionId) -> Result<()> {
         // Otherwise, a caller could end any lease.
-        if !self.sessions(Some(id)).await?.sessions.is_empty() {
+        if !self.sessions(Some(id), false).await?.sessions.is_empty() {
             self.client.release_all(&[id.lease()], "the session was destroyed").await?;
         }
         Ok(())

@@ -67,6 +67,18 @@ impl Watches {
         revision
     }
 
+    pub(super) fn latest(&self) -> i64 {
+        self.latest.load(Ordering::Relaxed)
+    }
+
+    /// For a new cluster at the same address: the watches would wait for revisions of the old one.
+    pub(super) fn start_again(&self) {
+        self.latest.store(0, Ordering::Relaxed);
+        for (_, watched) in self.table().watched.drain() {
+            watched.state.send_replace(State::Failed(Problem::unavailable("the cluster was replaced")));
+        }
+    }
+
     /// Returns once the range may have changed after the revision `seen`.
     pub(in crate::serve) async fn changed(&self, range: &KeyRange, seen: i64) -> Result<()> {
         let sender = self.start(range);
@@ -78,16 +90,9 @@ impl Watches {
             State::Running { since, .. } => since,
             State::Starting => unreachable!("it was waited for"),
         };
-        if !(since..=self.latest.load(Ordering::Relaxed).max(since)).contains(&seen) {
-            if self.differs(range, seen).await? {
-                return Ok(());
-            }
-            // The next queries need not ask, so they also work after a compaction.
-            sender.send_modify(|state| {
-                if let State::Running { since, .. } = state {
-                    *since = seen.min(*since);
-                }
-            });
+        let is_covered = (since..=self.latest().max(since)).contains(&seen);
+        if !is_covered && self.differs(range, seen).await? {
+            return Ok(());
         }
         let _ = state
             .wait_for(|state| !matches!(state, State::Running { changed, .. } if *changed <= seen))

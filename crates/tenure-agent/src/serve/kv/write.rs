@@ -40,6 +40,8 @@ impl Store {
         if let Some(results) = self.apply_without_read(operations).await? {
             return Ok(Ok(results));
         }
+        let trees = operations.iter().filter(|operation| operation.verb == Verb::GetTree);
+        self.check_trees(trees.map(|operation| &*operation.key).collect()).await?;
         let is_read_only = !operations.iter().any(|operation| operation.verb.writes());
         let deadline = Instant::now() + CONTENTION_TIME_MAX;
         while Instant::now() < deadline {
@@ -218,10 +220,8 @@ fn writes(plan: &Plan) -> Vec<RequestOp> {
     for (key, delay) in &plan.delays {
         records.insert(keys::delay(key), delay.as_ref().map(|delay| (delay.encode().into(), no_lease)));
     }
-    let trees = plan
-        .deleted_trees
-        .iter()
-        .flat_map(|prefix| [keys::tree(prefix), KeyRange::prefix(keys::delay(prefix))]);
+    // The records of delays stay, because the sessions of some may have ended.
+    let trees = plan.deleted_trees.iter().map(|prefix| keys::tree(prefix));
     let mut writes: Vec<RequestOp> =
         trees.flat_map(|tree| gaps(tree, &records)).map(|gap| Delete::new(gap).into()).collect();
     writes.extend(records.into_iter().map(|(key, record)| match record {

@@ -146,6 +146,36 @@ fn a_query_blocks_until_its_own_keys_change() {
 }
 
 #[test]
+fn a_query_with_an_older_index_hides_no_change_from_another() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let before = agent.get("/v1/kv/a").index();
+    assert!(put(&agent, "a", "x"));
+    let during = agent.get("/v1/kv/a").index();
+    agent.delete("/v1/kv/a").ok();
+    assert_eq!(agent.get(&format!("/v1/kv/a?index={before}&wait=200ms")).status, 404);
+    assert!(agent.get(&format!("/v1/kv/a?index={during}")).index() > during);
+}
+
+#[test]
+fn queries_see_the_changes_of_a_cluster_that_has_replaced_the_first() {
+    let mut server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    (0..50).for_each(|n| assert!(put(&agent, "a", &n.to_string())));
+    let waiting = agent.block("/v1/kv/a?raw");
+    assert!(put(&agent, "a", "old"));
+    waiting.reply().ok();
+    server.replace(&[]);
+    wait_for("the agent to block again", || {
+        let reply = agent.get("/v1/kv/a");
+        reply.status == 404 && agent.get(&format!("/v1/kv/a?index={}&wait=1s", reply.index())).status == 404
+    });
+    let waiting = agent.block("/v1/kv/a?raw");
+    assert!(put(&agent, "a", "new"));
+    assert_eq!(waiting.reply().text(), "new");
+}
+
+#[test]
 fn a_compaction_does_not_end_the_wait_for_a_key() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
@@ -202,6 +232,12 @@ fn the_limits_are_consuls() {
         .body(largest + "x")
         .send()
         .fails(413, "is too large");
+
+    let tree = json!({"Verb": "get-tree", "Key": "big"});
+    assert_eq!(txn(&agent, vec![tree.clone(); 3]).json()["Results"][2]["KV"]["Flags"], 1);
+    txn(&agent, vec![tree; 64]).fails(413, "larger than 32 MiB");
+    agent.delete("/v1/kv//?recurse").fails(400, "only slashes");
+    agent.get("/v1/session/info/").fails(400, "Missing session");
 
     let session = agent.put("/v1/session/create", json!({})).json()["ID"].clone();
     let lock = |n| json!({"Verb": "lock", "Key": format!("{n:02048}"), "Value": "x".repeat(6000), "Session": session});

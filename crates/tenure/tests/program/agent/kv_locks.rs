@@ -173,6 +173,45 @@ fn nobody_gets_a_key_during_its_lock_delay() {
 }
 
 #[test]
+fn the_deletion_of_a_prefix_neither_ends_nor_starts_a_lock_delay() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let [ended, live, next] = [(); 3].map(|()| create(&agent, json!({"LockDelay": "1m"})));
+    assert!(acquire(&agent, "a/due", &ended) && acquire(&agent, "a/running", &ended));
+    assert!(acquire(&agent, "a/held", &live));
+    destroy(&agent, &ended);
+    assert!(!acquire(&agent, "a/running", &next));
+    agent.delete("/v1/kv/a/?recurse").ok();
+    assert_eq!(["a/due", "a/running", "a/held"].map(|key| acquire(&agent, key, &next)), [false, false, true]);
+}
+
+#[test]
+fn a_query_with_the_index_of_a_list_sees_the_end_of_a_session() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let id = create(&agent, json!({"Checks": null}));
+    assert_eq!(agent.get("/v1/session/list?stale").json()[0]["NodeChecks"], json!([]));
+    assert!(acquire(&agent, "k", &id) && put(&agent, "other", "1") && put(&agent, "other", "2"));
+    let index = agent.get("/v1/kv/?keys").index();
+    destroy(&agent, &id);
+    assert_eq!(agent.get(&format!("/v1/kv/k?index={index}")).json()[0].get("Session"), None);
+}
+
+#[test]
+fn a_session_can_depend_on_the_node_of_another_user() {
+    let server = Server::start();
+    server.add_users(&["/consul/"]);
+    server.user("root").done(&["user", "add", "bob:bob", "--role=staff"]);
+    let one = Agent::start(&server.user("ann"), &[]);
+    let mut other = Agent::start(&server.user("bob"), &["--node=b", "--ttl=3s"]);
+    create(&other, json!({}));
+    wait_for("the node", || one.put("/v1/session/create", json!({"Node": "b", "TTL": "1h"})).status == 200);
+    let id = create(&one, json!({"Node": "b"}));
+    other.process.kill();
+    wait_for("the end of the session", || !exists(&one, &id));
+}
+
+#[test]
 fn an_agent_does_not_trust_what_it_has_last_seen_of_a_lock() {
     let server = Server::start();
     let (one, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
@@ -309,6 +348,8 @@ fn a_holder_learns_that_its_agent_is_cut_off_before_another_gets_the_key() {
     let monitor = cut_off.block("/v1/kv/k?consistent");
     proxy.set_paused(true);
     monitor.reply().fails(500, "the agent has lost the lease of its node");
+    // A retry does not wait for the cluster.
+    cut_off.get("/v1/kv/k?consistent").fails(500, "the agent has lost the lease of its node");
     assert!(!acquire(&other, "k", &next));
     wait_for("the other gets the key", || acquire(&other, "k", &next));
     proxy.set_paused(false);
@@ -342,4 +383,18 @@ fn a_full_store_keeps_reads_renewals_and_deletions() {
     assert_eq!(agent.delete("/v1/kv/old").json(), true);
     destroy(&agent, &id);
     assert_eq!(entry(&agent, "k").get("Session"), None);
+}
+
+#[test]
+fn an_agent_that_a_full_store_keeps_out_ends_the_sessions_of_dead_nodes() {
+    let server = Server::start_with(&[SMALL_QUOTA]);
+    let mut dead = Agent::start(&server, &["--node=b", "--ttl=3s"]);
+    let id = create(&dead, json!({"TTL": "1h"}));
+    fill_store(&server);
+    dead.process.kill();
+    let agent = Agent::start(&server, &[]);
+    wait_for("the end of the session", || {
+        agent.get("/v1/catalog/nodes").ok();
+        !exists(&agent, &id)
+    });
 }

@@ -12,10 +12,9 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use hyper::StatusCode;
 use tenure_client::{Get, KeyRange};
-use tokio::task::spawn_blocking;
 
 use super::{
-    Pair, key,
+    Pair, encoded_aside, key,
     sets::{self, PREFIX, Shown},
     with_revision,
 };
@@ -28,15 +27,12 @@ use crate::{
         copies::sets::{Followed, exists},
         http::{
             access::Need,
-            call::{Builder, Call, Response, content, encode, encoded, json},
+            call::{Builder, Call, Response, content, encode, json},
         },
         kv::{Entry, Found, Selection, keys},
         problem::{Problem, Result},
     },
 };
-
-/// A larger list is encoded on another thread, so that it delays no renewal.
-const INLINE_BYTES_MAX: usize = 1 << 20;
 
 /// How many sets a list reads at a time.
 const SET_READS_MAX: usize = 16;
@@ -122,10 +118,13 @@ impl Query<'_> {
     }
 
     async fn in_cluster(&self) -> Result<Response> {
-        let (found, index) = match self.read.revision() {
-            Some(seen) => Box::pin(self.after(seen)).await?,
-            None => (self.gather().await?, None),
+        let query = async {
+            match self.read.revision() {
+                Some(seen) => Box::pin(self.after(seen)).await,
+                None => Ok((self.gather().await?, None)),
+            }
         };
+        let (found, index) = self.read.unless_cut_off(self.agent, query).await?;
         let own = found.entries.first().filter(|_| !self.selection.is_list()).map(|entry| entry.modify_index);
         Ok(with_revision(self.respond(found.entries).await?, own.or(index).unwrap_or(found.revision)))
     }
@@ -136,7 +135,7 @@ impl Query<'_> {
         loop {
             let has_changed = self.read.until_change(self.agent, self.change(known)).await?;
             let found = self.gather().await?;
-            let is_known = |entry: &Entry| entry.modify_index <= seen && seen <= found.revision;
+            let is_known = |entry: &Entry| entry.modify_index == seen;
             if !has_changed || self.selection.is_list() || !found.entries.first().is_some_and(is_known) {
                 return Ok((found, Some(seen).filter(|_| !has_changed)));
             }
@@ -233,9 +232,7 @@ impl Query<'_> {
             };
             return Ok(content("text/plain; charset=utf-8", hint).with_status(StatusCode::NOT_FOUND));
         }
-        let size: usize =
-            entries.iter().map(|entry| size_of::<Entry>() + entry.key.len() + entry.value.len()).sum();
-        let pairs = |entries: Vec<Entry>| encode(&entries.iter().map(Pair::from).collect::<Vec<_>>());
+        let pairs = |entries: &[Entry]| encode(&entries.iter().map(Pair::from).collect::<Vec<_>>());
         Ok(match self.selection {
             Selection::Key(_) if self.is_raw => content("text/plain; charset=utf-8", entries.remove(0).value),
             Selection::Names { .. } => {
@@ -246,8 +243,7 @@ impl Query<'_> {
                 names.dedup();
                 json(&names)
             }
-            _ if size <= INLINE_BYTES_MAX => encoded(pairs(entries)),
-            _ => encoded(spawn_blocking(move || pairs(entries)).await.map_err(Problem::unavailable)?),
+            _ => encoded_aside(entries, pairs).await?,
         })
     }
 }
