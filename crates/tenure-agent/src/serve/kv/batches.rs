@@ -11,7 +11,7 @@ use tenure_client::{
     etcdserverpb::{RequestOp, TxnResponse, response_op::Response},
     mvccpb::KeyValue,
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, task::yield_now};
 
 use crate::serve::problem::{Problem, Result};
 
@@ -64,7 +64,7 @@ impl Batches {
     }
 
     async fn run(self: Arc<Self>) {
-        while let Some(jobs) = self.next() {
+        while let Some(jobs) = self.gather().await {
             match self.client.txn(txn(jobs.iter().flat_map(|job| job.operations.clone()))).await {
                 Ok(TxnResponse { header, responses, succeeded }) => {
                     let mut parts = responses.into_iter();
@@ -87,6 +87,19 @@ impl Batches {
                     jobs.into_iter().for_each(|job| drop(job.reply.send(Err(problem.clone()))));
                 }
             }
+        }
+    }
+
+    /// First lets the agent send its answers and read the requests that have arrived. It never waits for more.
+    async fn gather(&self) -> Option<Vec<Job>> {
+        let mut count = None;
+        loop {
+            yield_now().await;
+            let now = self.waiting().as_ref().map(VecDeque::len);
+            if now == count || now >= Some(GROUP_LEN_MAX) {
+                return self.next();
+            }
+            count = now;
         }
     }
 
