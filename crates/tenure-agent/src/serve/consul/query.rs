@@ -42,8 +42,8 @@ impl Read {
         Ok(Read {
             seen: call.query.parsed("index")?,
             deadline: Instant::now() + wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT).min(WAIT_MAX),
-            is_consistent: call.query.switch("consistent")?,
-            is_stale: call.query.switch("stale")? && !call.query.switch("consistent")?,
+            is_consistent: call.query.mark("consistent"),
+            is_stale: call.query.mark("stale") && !call.query.mark("consistent"),
         })
     }
 

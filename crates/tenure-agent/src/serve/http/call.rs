@@ -165,6 +165,11 @@ impl Query {
         }
     }
 
+    /// Like [`Query::switch`], but any other value is on. Consul ignores the value, so its clients send `recurse=None`.
+    pub(in crate::serve) fn mark(&self, name: &str) -> bool {
+        self.switch(name).unwrap_or(true)
+    }
+
     /// Whether the parameter is there, even if it is empty.
     pub(in crate::serve) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(key, ..)| key == name)

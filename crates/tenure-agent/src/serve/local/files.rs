@@ -77,6 +77,9 @@ fn read_file(file: &Path) -> Result<Declared, String> {
     declared(document, is_hcl(file)).map_err(|problem| problem.message)
 }
 
+/// Consul's own configuration, which is often next to the service files, has at least one of these.
+const CONSUL_SETTINGS: [&str; 5] = ["data_dir", "datacenter", "retry_join", "bind_addr", "server"];
+
 fn declared(document: Object, is_hcl: bool) -> Result<Declared> {
     let mut fields = Fields::new(document.clone());
     if fields.take("name").is_some() {
@@ -84,6 +87,10 @@ fn declared(document: Object, is_hcl: bool) -> Result<Declared> {
     }
     let services = objects(&mut fields, ["services", "service"], |_| true)?;
     let checks = objects(&mut fields, ["checks", "check"], |value| !is_empty(value))?;
+    if let Some(name) = CONSUL_SETTINGS.into_iter().find(|name| fields.is_set(name)) {
+        return Err(fields
+            .invalid(name, "is a setting of Consul's agent; move this file away from the service files"));
+    }
     fields.finish()?;
     Ok(Declared { is_strict: is_hcl || !checks.is_empty(), services, checks })
 }

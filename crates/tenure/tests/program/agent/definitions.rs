@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Server, wait_for};
+use crate::harness::{Agent, Server, Signal, wait_for};
 
 #[test]
 fn the_files_of_consul_load() {
@@ -30,6 +30,12 @@ fn the_files_of_consul_load() {
     let services = agent.get("/v1/agent/services").json();
     assert_eq!(services["web"]["Weights"], json!({"Passing": 5, "Warning": 1}));
     assert_eq!(services["db"]["Weights"], json!({"Passing": 1, "Warning": 0}));
+
+    fs::write(dir.join("consul.hcl"), r#"data_dir = "/var/lib/consul""#).expect("a file");
+    agent.process.signal(Signal::HUP);
+    assert!(
+        agent.process.stderr.wait_for("cannot reload").contains("data_dir: is a setting of Consul's agent")
+    );
 }
 
 #[test]

@@ -108,6 +108,16 @@ fn a_prefix_is_plain_text() {
 }
 
 #[test]
+fn a_switch_of_a_query_can_have_any_value() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    assert!(put(&agent, "a/b", "x"));
+    assert_eq!(agent.get("/v1/kv/a?keys=a&stale=None").json(), json!(["a/b"]));
+    assert_eq!(agent.get("/v1/kv/a?recurse=None").json()[0]["Key"], "a/b");
+    agent.delete("/v1/kv/a?recurse=None").fails(400, "use true or false");
+}
+
+#[test]
 fn folders_are_listed_across_pages() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);

@@ -57,7 +57,7 @@ struct ListedSets {
 }
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
-    let selection = match (call.query.switch("keys")?, call.query.switch("recurse")?) {
+    let selection = match (call.query.mark("keys"), call.query.mark("recurse")) {
         (true, _) => {
             let separator = call.query.text("separator").or(call.query.text("seperator"));
             Selection::Names { prefix: key(&call, true)?, separator }
@@ -65,7 +65,7 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
         (false, true) => Selection::Tree(key(&call, true)?),
         (false, false) => Selection::Key(key(&call, false)?),
     };
-    let (read, is_raw, sees_keys) = (Read::of(&call)?, call.query.switch("raw")?, call.caller.may(Need::Kv));
+    let (read, is_raw, sees_keys) = (Read::of(&call)?, call.query.mark("raw"), call.caller.may(Need::Kv));
     if !sees_keys && !selection.path().starts_with(PREFIX) {
         return Err(Problem::forbidden(
             "permission denied: keys outside of configuration sets need the agent's kv or admin token",
