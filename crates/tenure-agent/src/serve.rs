@@ -77,10 +77,12 @@ impl Agent {
 
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
+        tasks.spawn(Arc::clone(&context.catalog).keep_dropping_responses());
         tasks.spawn(Arc::clone(&context.pulse).run());
         tasks.spawn(Arc::clone(&context.nodes).run());
         tasks.spawn(Arc::clone(&context.kv.watches).end_idle());
         tasks.spawn(Arc::clone(&context.local).note_running());
+        tasks.spawn(Arc::clone(&context.local).follow_gauges());
         tasks.spawn(failures::run(Arc::clone(&context)));
         tasks.spawn(warden::run(Arc::clone(&context)));
         if context.settings.strict_sessions {

@@ -43,6 +43,8 @@ mod changes;
 mod check;
 mod check_state;
 mod gate;
+#[cfg(feature = "serve")]
+mod gauge;
 mod health;
 mod instance;
 mod late;
@@ -82,13 +84,18 @@ use self::{
 #[cfg(feature = "serve")]
 pub(crate) use self::{
     check_state::{CheckState, CheckStatus, unpack_checks},
+    gauge::{Gauge, GaugeQueue},
     instance::NAME_BYTES_MAX,
     outcome::Outcome,
     registration::Outcomes,
     spec::{Action, HttpRequest},
     status::Stage,
 };
-pub(crate) use self::{probe::Reach, reconcile::Start, registration::Handle, status::Audience};
+pub(crate) use self::{
+    probe::Reach,
+    reconcile::{Audience, Start},
+    registration::Handle,
+};
 
 pub use address::local_address;
 pub use changes::Change;

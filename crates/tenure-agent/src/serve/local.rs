@@ -26,7 +26,7 @@ use futures_util::future::join_all;
 use serde_json::{Map, Value};
 use tenure_client::{Client, LeaseId};
 use tokio::{
-    sync::{self, watch},
+    sync::{self, mpsc, watch},
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
@@ -50,8 +50,8 @@ use super::{
     state_dir::StateDir,
 };
 use crate::services::{
-    Audience, CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, ServiceError,
-    Services, Stage, Start,
+    Audience, CheckState, CheckStatus, Gauge, GaugeQueue, Handle, Instance, Level, Outcome, Outcomes,
+    Prepared, ServiceError, Services, Stage, Start,
 };
 
 /// A registration is accepted after this time even if the cluster has not answered. It is then repeated in the background.
@@ -78,6 +78,8 @@ pub(super) struct Local {
     /// Says when [`Local::status`] may have changed for any check.
     pub(super) check_changes: watch::Sender<()>,
     former: Arc<FormerIds>,
+    gauge_queue: GaugeQueue,
+    queued_gauges: sync::Mutex<mpsc::UnboundedReceiver<Arc<Gauge>>>,
 }
 
 /// An instance of this agent, under its names in the cluster.
@@ -94,6 +96,7 @@ impl Local {
         settings: &Settings,
         dir: StateDir,
     ) -> Result<Local, StartError> {
+        let (gauge_queue, queued_gauges) = mpsc::unbounded_channel();
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
             client: client.clone(),
@@ -108,6 +111,8 @@ impl Local {
             node_checks: watch::Sender::default(),
             check_changes: watch::Sender::default(),
             former: Arc::default(),
+            gauge_queue,
+            queued_gauges: queued_gauges.into(),
         })
     }
 
@@ -197,54 +202,63 @@ impl Local {
             Some((service, old)) => self.leave(&service, old, Some(&definition.instance.service)).await,
             None => {}
         }
-        let mut stage = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
-        let _ = timeout(CLUSTER_WAIT_MAX, stage.wait_for(|stage| *stage != Stage::Starting)).await;
-        let stage = stage.borrow().clone();
+        let gauge = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
+        if definition.key != NODE {
+            let _ = timeout(CLUSTER_WAIT_MAX, gauge.until_started()).await;
+        }
+        let stage = gauge.stage();
         if let Stage::Registered { lease: granted } = stage {
             lease = Some(granted);
         }
         Ok((stage, lease))
     }
 
-    fn run(self: &Arc<Self>, key: &str, prepared: Prepared, start: Start) -> watch::Receiver<Stage> {
-        let (sender, stage) = watch::channel(Stage::Starting);
+    fn run(&self, key: &str, prepared: Prepared, start: Start) -> Arc<Gauge> {
+        let gauge = Gauge::new(key, self.gauge_queue.clone());
         let handle = match key {
             NODE => Services::monitor(prepared, start, self.node_checks.clone()),
-            _ => self.services.start(prepared, start, Audience::Agent(sender)),
+            _ => self.services.start(prepared, start, Audience::Agent(Arc::clone(&gauge))),
         };
-        let outcomes = handle.outcomes.clone();
-        let running = Running { handle, stage: stage.clone() };
+        self.follow_outcomes(handle.outcomes.clone(), Arc::clone(&gauge));
+        let running = Running { handle, gauge: Arc::clone(&gauge) };
         self.table().entries.get_mut(key).expect("it was just added").task = Task::Running(running);
         self.check_changes.send_replace(());
-        self.follow_stage(key.to_owned(), stage.clone(), outcomes);
-        stage
+        gauge
     }
 
-    /// Starts a task that ends with the registration. An `async fn` would store its arguments twice, for each instance.
-    fn follow_stage(self: &Arc<Self>, id: String, mut stage: watch::Receiver<Stage>, mut outcomes: Outcomes) {
-        let local = Arc::clone(self);
+    /// Starts a task that ends with the checks, and at once if there are none.
+    fn follow_outcomes(&self, mut outcomes: Outcomes, gauge: Arc<Gauge>) {
+        let check_changes = self.check_changes.clone();
         tokio::spawn(async move {
-            loop {
-                tokio::select! {
-                    Ok(()) = stage.changed() => {}
-                    true = outcomes.changed() => local.check_changes.send_replace(()),
-                    else => return,
-                }
-                if let Err(error) = Box::pin(local.react(&id, &stage)).await {
-                    tracing::warn!(%error, id, "a registration was not saved");
-                }
+            while outcomes.changed().await {
+                check_changes.send_replace(());
+                gauge.enqueue();
             }
         });
     }
 
-    async fn react(&self, id: &str, stage: &watch::Receiver<Stage>) -> Result<()> {
+    /// Saves or removes the instances whose stage or results have changed.
+    pub(super) async fn follow_gauges(self: Arc<Self>) {
+        let mut queued = self.queued_gauges.lock().await;
+        while let Some(gauge) = queued.recv().await {
+            let local = Arc::clone(&self);
+            tokio::spawn(async move {
+                if let Err(error) = local.react(&gauge).await {
+                    tracing::warn!(%error, id = &*gauge.key, "a registration was not saved");
+                }
+            });
+        }
+    }
+
+    async fn react(&self, gauge: &Arc<Gauge>) -> Result<()> {
+        let id = &*gauge.key;
         let _turn = self.turn(id).await;
-        let is_same = |own: &Running| own.stage.same_channel(stage);
+        let stage = gauge.take();
+        let is_same = |own: &Running| Arc::ptr_eq(&own.gauge, gauge);
         let origin = (self.table().entries.get(id))
             .filter(|entry| entry.running().is_some_and(is_same))
             .map(|entry| entry.source.origin);
         let Some(origin) = origin else { return Ok(()) };
-        let stage = stage.borrow().clone();
         match stage {
             Stage::Registered { lease } => {
                 self.table().logged.clear();
@@ -386,7 +400,7 @@ impl Local {
             self.node_checks.borrow().iter().any(|check| check.status == CheckStatus::Critical);
         // The list shows another process for an instance that was replaced.
         let has_failed = |one: &Running| {
-            (has_node_failed || !one.handle.outcomes.are_healthy()) && *one.stage.borrow() != Stage::Replaced
+            (has_node_failed || !one.handle.outcomes.are_healthy()) && one.gauge.stage() != Stage::Replaced
         };
         let table = self.table();
         let failing = table.instances().filter(|(_, entry)| entry.running().is_some_and(has_failed));
@@ -464,7 +478,7 @@ impl Local {
     pub(super) fn counts(&self) -> (usize, usize) {
         let table = self.table();
         let running = table.instances().filter_map(|(_, entry)| entry.running());
-        (table.instances().count(), running.filter(|one| !one.stage.borrow().is_registered()).count())
+        (table.instances().count(), running.filter(|one| !one.gauge.stage().is_registered()).count())
     }
 
     /// Stops all checks and renewals, and leaves the instances in the list.

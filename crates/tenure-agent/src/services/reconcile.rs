@@ -11,6 +11,8 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
+#[cfg(feature = "serve")]
+use super::gauge::Gauge;
 use super::{
     audit::Audit,
     check_state::{self, CheckState},
@@ -22,7 +24,7 @@ use super::{
     outcome::{Level, Outcome},
     plan::{Entry, Found, Memory, Plan, Step, plan},
     rounds::{self, Next, Rounds},
-    status::{Audience, Stage},
+    status::{Stage, Status},
     value::Value,
 };
 
@@ -67,6 +69,23 @@ pub(crate) struct Start {
     pub(crate) labels: Option<Vec<CheckState>>,
     /// The checks of the node, which count for the instance too.
     pub(crate) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
+}
+
+/// Who learns the stage of a registration.
+pub(crate) enum Audience {
+    Library(watch::Sender<Status>),
+    #[cfg(feature = "serve")]
+    Agent(Arc<Gauge>),
+}
+
+impl Audience {
+    fn tell(&self, stage: Stage) {
+        match self {
+            Audience::Library(sender) => _ = sender.send_replace(stage.into()),
+            #[cfg(feature = "serve")]
+            Audience::Agent(gauge) => gauge.set(stage),
+        }
+    }
 }
 
 impl Rounds for Registrar {

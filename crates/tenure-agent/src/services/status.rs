@@ -1,7 +1,6 @@
 //! How far a registration has got: the private [`Stage`], which can grow, and the public [`Status`], which cannot.
 
 use tenure_client::{ClientError, LeaseId, Reason};
-use tokio::sync::watch;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Status {
@@ -62,23 +61,6 @@ impl From<Stage> for Status {
             Stage::Dropped => Status::Dropped,
             Stage::Deregistered => Status::Deregistered,
             Stage::Replaced => Status::Replaced,
-        }
-    }
-}
-
-/// Who learns the stage of a registration. It is only one of them, because a channel takes more memory than most instances.
-pub(crate) enum Audience {
-    Library(watch::Sender<Status>),
-    #[cfg(feature = "serve")]
-    Agent(watch::Sender<Stage>),
-}
-
-impl Audience {
-    pub(super) fn tell(&self, stage: Stage) {
-        match self {
-            Audience::Library(sender) => _ = sender.send_replace(stage.into()),
-            #[cfg(feature = "serve")]
-            Audience::Agent(sender) => _ = sender.send_replace(stage),
         }
     }
 }

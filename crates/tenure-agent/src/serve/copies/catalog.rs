@@ -33,6 +33,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The server logs each refusal.
 const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(10);
 
+/// Stored responses are a second copy of the list, so only those that callers still ask for should exist.
+const RESPONSES_KEPT_FOR: Duration = Duration::from_secs(30);
+
 /// Each service that is followed by itself has three watches.
 const SINGLES_MAX: usize = 1000;
 
@@ -117,6 +120,13 @@ impl Catalog {
             }
         };
         let _ = timeout(VISIBLE_WAIT_MAX, visible).await;
+    }
+
+    pub(in crate::serve) async fn keep_dropping_responses(self: Arc<Self>) {
+        loop {
+            sleep(RESPONSES_KEPT_FOR).await;
+            self.list().drop_responses();
+        }
     }
 
     pub(in crate::serve) async fn follow_all(self: Arc<Self>) {

@@ -120,7 +120,7 @@ impl Local {
     /// `None` for an instance that is gone or about to go. A change of its checks must not bring it back.
     fn editable(&self, key: &str) -> Option<(Definition, Progress)> {
         let is_gone =
-            |entry: &Entry| entry.running().is_some_and(|one| *one.stage.borrow() == Stage::Deregistered);
+            |entry: &Entry| entry.running().is_some_and(|one| one.gauge.stage() == Stage::Deregistered);
         match self.current(key) {
             None if key == NODE => {
                 Some((Definition::read(Source::of_node(), &self.node).ok()?, Progress::new()))

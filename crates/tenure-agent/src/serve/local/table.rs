@@ -1,9 +1,9 @@
 //! The instances of an agent and their checks. An instance's key is its ID in the cluster without `@NODE`; the node's is [`NODE`].
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use tenure_client::LeaseId;
-use tokio::{sync::watch, time::Instant};
+use tokio::time::Instant;
 
 use super::{
     definition::{Definition, Earlier, NODE, Progress},
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     serve::problem::{Problem, Result},
-    services::{Handle, Level, Outcome, Stage},
+    services::{Gauge, Handle, Level, Outcome},
 };
 
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(super) enum Task {
 /// The task that runs the checks, and keeps an instance registered. The stage of the node never changes.
 pub(super) struct Running {
     pub(super) handle: Handle,
-    pub(super) stage: watch::Receiver<Stage>,
+    pub(super) gauge: Arc<Gauge>,
 }
 
 impl Table {

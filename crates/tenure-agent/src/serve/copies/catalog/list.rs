@@ -208,6 +208,10 @@ impl List {
         self.everything.send_replace(index);
     }
 
+    pub(super) fn drop_responses(&mut self) {
+        self.services.values_mut().for_each(|listing| listing.responses = Default::default());
+    }
+
     /// Removes the instances of a service, or of all.
     pub(super) fn clear(&mut self, service: Option<&str>) {
         let removed = self.instances().filter(|instance| service.is_none_or(|name| instance.service == name));

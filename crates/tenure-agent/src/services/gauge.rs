@@ -1,0 +1,69 @@
+//! Shows the agent the stage of one of its instances. A channel and a task for each instance would take six times the memory.
+
+use std::{
+    mem,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use tokio::sync::{Notify, mpsc};
+
+use super::status::Stage;
+
+/// The gauges that need the agent's attention. Each is in the queue at most once.
+pub(crate) type GaugeQueue = mpsc::UnboundedSender<Arc<Gauge>>;
+
+pub(crate) struct Gauge {
+    /// The agent's name for the instance.
+    pub(crate) key: Box<str>,
+    state: Mutex<State>,
+    changed: Notify,
+    queue: GaugeQueue,
+}
+
+#[derive(Default)]
+struct State {
+    stage: Stage,
+    is_queued: bool,
+}
+
+impl Gauge {
+    pub(crate) fn new(key: &str, queue: GaugeQueue) -> Arc<Gauge> {
+        Arc::new(Gauge { key: key.into(), state: Mutex::default(), changed: Notify::new(), queue })
+    }
+
+    pub(crate) fn stage(&self) -> Stage {
+        self.state().stage.clone()
+    }
+
+    /// Like [`Gauge::stage`], for the reader of the queue. The next change queues the gauge again.
+    pub(crate) fn take(&self) -> Stage {
+        let mut state = self.state();
+        state.is_queued = false;
+        state.stage.clone()
+    }
+
+    /// Waits for the end of the first attempt to register.
+    pub(crate) async fn until_started(&self) {
+        let changed = self.changed.notified();
+        if self.stage() == Stage::Starting {
+            changed.await;
+        }
+    }
+
+    pub(super) fn set(self: &Arc<Self>, stage: Stage) {
+        self.state().stage = stage;
+        self.changed.notify_waiters();
+        self.enqueue();
+    }
+
+    pub(crate) fn enqueue(self: &Arc<Self>) {
+        if !mem::replace(&mut self.state().is_queued, true) {
+            // An error means that the agent has stopped.
+            let _ = self.queue.send(Arc::clone(self));
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics while it is locked")
+    }
+}
