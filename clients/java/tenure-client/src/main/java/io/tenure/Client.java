@@ -1,0 +1,236 @@
+package io.tenure;
+
+import com.google.protobuf.ByteString;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyFeed;
+import io.tenure.internal.keys.KeyView;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.TxnBuilder;
+import io.tenure.internal.keys.Watches;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.HeldLease;
+import io.tenure.internal.leases.LeaseCalls;
+import io.tenure.internal.leases.LeaseFeed;
+import io.tenure.internal.leases.LeaseOrder;
+import io.tenure.internal.leases.LeaseView;
+import io.tenure.internal.locks.LeaseHandle;
+import io.tenure.internal.locks.NamedElection;
+import io.tenure.internal.locks.NamedLock;
+import io.tenure.internal.locks.Sessions;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import io.tenure.v1.KeepAliveRequest;
+import io.tenure.v1.ListRequest;
+import io.tenure.v1.NewLease;
+import io.tenure.v1.RevokeRequest;
+import io.tenure.v1.State;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** Checks the arguments of {@link Tenure}, and passes its calls to the loop. */
+final class Client implements Tenure {
+    private final Core core;
+    private final Loop loop;
+    private final Sessions sessions;
+    /** A watch of the program can lag behind, and would then stop the progress of those for locks. */
+    private final Watches watches;
+
+    Client(Core core, LeaseOrder session) {
+        this.core = core;
+        loop = core.loop;
+        sessions = new Sessions(core, session);
+        watches = new Watches(core.cluster);
+    }
+
+    @Override
+    public DistributedLock lock(String name) {
+        return new NamedLock(sessions, name);
+    }
+
+    @Override
+    public Election election(String name) {
+        return new NamedElection(sessions, name);
+    }
+
+    @Override
+    public CompletableFuture<Lease> grantAsync(LeaseSpec spec) {
+        LeaseOrder order = heldOrder(spec);
+        return loop.submit(cancelled -> core.grants.grant(order).thenApply(this::handle), Client::discard);
+    }
+
+    @Override
+    public CompletableFuture<Lease> grantWhenFreeAsync(LeaseSpec spec, Duration timeout) {
+        Arguments.require(!order(spec).request.getResource().isEmpty(), "the lease has no resource to wait for; use grant");
+        long nanos = Arguments.nanos("timeout", timeout);
+        LeaseOrder order = order(nanos == 0 ? spec : spec.queued());
+        return loop.submit(cancelled -> LeaseHandle.grantWhenFree(core, order, nanos, cancelled), Client::discard);
+    }
+
+    @Override
+    public CompletableFuture<List<Lease>> grantAllAsync(List<LeaseSpec> specs) {
+        checkBatch(Arguments.present("list", specs).size());
+        List<LeaseOrder> orders = specs.stream().map(Client::heldOrder).collect(Collectors.toList());
+        return loop.submit(cancelled -> core.grants.grant(orders).thenApply(all -> all.stream().map(this::handle).collect(Collectors.toList())),
+                leases -> leases.forEach(Client::discard));
+    }
+
+    @Override
+    public CompletableFuture<LeaseInfo> grantDetachedAsync(LeaseSpec spec) {
+        LeaseOrder order = order(spec);
+        Arguments.require(!order.adapts(), "a detached lease cannot adapt its TTL");
+        boolean lacksSecret = order.request.getHolderOnly() && order.request.getSecret().isEmpty();
+        Arguments.require(!lacksSecret, "nobody could renew this lease; pass a secret to holderOnly");
+        return loop.submit(() -> {
+            NewLease.Builder request = core.grants.withDefaults(order.request);
+            return core.calls.grantDetached(request).whenComplete((answer, error) -> {
+                // The caller does not learn the ID, so nobody would free the resource.
+                if (error != null && Futures.unwrap(error) instanceof UnknownOutcomeException && request.getOnlyIfFree()) {
+                    core.releases.release(request.getId(), request.getSecret(), "the grant got no answer");
+                }
+            }).thenApply(answer -> new LeaseView(answer.response.getResults(0).getLease()));
+        });
+    }
+
+    private static LeaseOrder order(LeaseSpec spec) {
+        return Arguments.present("description of the lease", spec).order;
+    }
+
+    private static LeaseOrder heldOrder(LeaseSpec spec) {
+        NewLease request = order(spec).request;
+        Arguments.require(request.getResource().isEmpty() || request.getOnlyIfFree(), "to wait for a resource, use grantWhenFree");
+        return order(spec);
+    }
+
+    private static void checkBatch(int size) {
+        Arguments.require(size <= LeaseCalls.BATCH_MAX, "a batch has at most " + LeaseCalls.BATCH_MAX + " leases, not " + size);
+    }
+
+    private Lease handle(HeldLease lease) {
+        return new LeaseHandle(core, lease);
+    }
+
+    private static void discard(Lease lease) {
+        lease.revokeAsync("the grant was cancelled");
+    }
+
+    @Override
+    public CompletableFuture<Boolean> renewAsync(long leaseId, Duration ttl) {
+        KeepAliveRequest request = KeepAliveRequest.newBuilder().addIds(leaseId).setTtlMs(Arguments.ttlMillis(ttl)).build();
+        return loop.submit(() -> core.calls.renew(request, ttl.toNanos()).thenApply(answer -> {
+            if (answer.response.getRefusedCount() > 0) {
+                throw LeaseCalls.renewalRefused();
+            }
+            return answer.response.getExceptionsList().stream().noneMatch(lease -> lease.getState() == State.STATE_UNSPECIFIED);
+        }));
+    }
+
+    @Override
+    public CompletableFuture<Void> releaseAsync(long leaseId) {
+        return loop.submit(() -> core.grants.release(leaseId, "", ""));
+    }
+
+    @Override
+    public CompletableFuture<Void> revokeAsync(String reason, long... leaseIds) {
+        checkBatch(Arguments.present("IDs", leaseIds).length);
+        long[] ids = leaseIds.clone();
+        RevokeRequest.Builder others = RevokeRequest.newBuilder().setReason(Arguments.shortText("reason", reason));
+        return loop.submit(() -> {
+            List<CompletableFuture<?>> revocations = new ArrayList<>();
+            for (long id : ids) {
+                HeldLease own = core.grants.find(id);
+                if (own == null) {
+                    others.addIds(id);
+                } else {
+                    revocations.add(core.grants.release(own, reason));
+                }
+            }
+            if (others.getIdsCount() > 0) {
+                revocations.add(core.calls.revoke(others.build()));
+            }
+            return Futures.all(revocations);
+        });
+    }
+
+    @Override
+    public CompletableFuture<List<LeaseInfo>> leasesAsync(LeaseFilter filter) {
+        ListRequest request = Arguments.present("filter", filter).request;
+        return loop.submit(() -> core.calls.list(request)
+                .thenApply(found -> found.getLeasesList().stream().map(LeaseView::new).collect(Collectors.toList())));
+    }
+
+    @Override
+    public CompletableFuture<Watch> watchLeasesAsync(String keyPrefix, LeaseListener listener) {
+        ByteString prefix = Arguments.text("prefix", keyPrefix);
+        Arguments.present("listener", listener);
+        return loop.submit(cancelled -> LeaseFeed.start(core.cluster, prefix, listener), Watch::close);
+    }
+
+    @Override
+    public CompletableFuture<@Nullable KeyValue> getAsync(String key) {
+        ByteString bytes = Arguments.key(key);
+        return loop.submit(() -> core.store.get(bytes).thenApply(kv -> kv == null ? null : new KeyView(kv)));
+    }
+
+    @Override
+    public CompletableFuture<List<KeyValue>> listAsync(String prefix) {
+        Span span = Span.prefix(Arguments.text("prefix", prefix));
+        return loop.submit(() -> core.store.load(span.range()).thenApply(found -> KeyView.listOf(found.getKvsList())));
+    }
+
+    @Override
+    public CompletableFuture<Long> putAsync(String key, byte[] value) {
+        TxnRequest put = Ops.all(Ops.put(Arguments.key(key), Arguments.value(value), 0));
+        return loop.submit(() -> core.store.commit(put).thenApply(response -> response.getHeader().getRevision()));
+    }
+
+    @Override
+    public CompletableFuture<Long> putAsync(String key, byte[] value, Duration ttl) {
+        NewLease request = LeaseSpec.ttl(ttl).key(key, value).order.request;
+        return loop.submit(() -> core.calls.grantDetached(core.grants.withDefaults(request))
+                .thenApply(answer -> answer.response.getHeader().getRevision()));
+    }
+
+    @Override
+    public CompletableFuture<Boolean> deleteAsync(String key) {
+        TxnRequest delete = Ops.all(Ops.delete(Span.of(Arguments.key(key))));
+        return loop.submit(() -> core.store.commit(delete).thenApply(done -> done.getResponses(0).getResponseDeleteRange().getDeleted() > 0));
+    }
+
+    @Override
+    public Txn txn() {
+        return new TxnBuilder(loop, core.store::commit);
+    }
+
+    @Override
+    public CompletableFuture<Watch> watchAsync(String prefix, long afterRevision, Consumer<? super KeyEvent> listener) {
+        Span span = Span.prefix(Arguments.text("prefix", prefix));
+        Arguments.require(afterRevision >= 0, "the revision must not be negative, but is " + afterRevision);
+        Arguments.present("listener", listener);
+        return loop.submit(cancelled -> core.store.revision(span).thenApply(now -> {
+            Arguments.require(afterRevision <= now.getRevision(), "the cluster has not reached revision " + afterRevision + " yet");
+            return KeyFeed.start(loop, watches, span, now.getClusterId(), afterRevision == 0 ? now.getRevision() : afterRevision, listener);
+        }), Watch::close);
+    }
+
+    @Override
+    public CompletableFuture<String> pingAsync() {
+        return loop.submit(core.cluster::ping);
+    }
+
+    @Override
+    public long metric(Metric metric) {
+        return loop.count(Arguments.present("metric", metric), 0);
+    }
+
+    @Override
+    public void close() {
+        core.cluster.close();
+    }
+}

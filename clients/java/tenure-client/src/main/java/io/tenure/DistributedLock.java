@@ -1,0 +1,72 @@
+package io.tenure;
+
+import io.tenure.internal.runtime.Blocking;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Describes a fair lock. It is immutable, cheap to create, and holds nothing itself.
+ *
+ * <p>Each acquisition has its own place in the queue, so a holder that acquires again waits for itself. Use {@link HeldLock#reenter} or
+ * {@link #asJavaLock} for re-entry. A call that times out, is interrupted or is cancelled gives its place up.
+ */
+public interface DistributedLock {
+    /** Returns the read side of this lock. Shared holders hold it together, and wait for earlier exclusive requests. */
+    DistributedLock shared();
+
+    /** Returns a semaphore of this name. The first caller stores the number of permits, and all others must pass the same. */
+    DistributedLock permits(int permits);
+
+    /** Returns a lock on further names too, up to 64 in all. It has one token. The order of the names cannot cause a deadlock. */
+    DistributedLock and(String... names);
+
+    /** Returns a lock that is lost and released this long after each acquisition, even if its holder still works. */
+    DistributedLock expireAfter(Duration limit);
+
+    /** Waits for the lock without a time limit, also through outages. */
+    default HeldLock acquire() throws InterruptedException {
+        return Blocking.await(this::acquireAsync);
+    }
+
+    /**
+     * Waits for the lock. The timeout limits the wait for other holders: the first attempt may take the request timeout, so a free lock is
+     * acquired even with a timeout of zero.
+     *
+     * @throws LockTimeoutException if someone else still holds it
+     * @throws UnavailableException if the cluster has not answered
+     */
+    default HeldLock acquire(Duration timeout) throws InterruptedException {
+        return Blocking.await(() -> acquireAsync(timeout));
+    }
+
+    /** Returns null at once if someone else holds the lock. A try-with-resources statement accepts that null. */
+    default @Nullable HeldLock tryAcquire() {
+        return Blocking.join(tryAcquireAsync(Duration.ZERO));
+    }
+
+    /** Like {@link #acquire(Duration)}, but returns null if someone else still holds the lock. */
+    default @Nullable HeldLock tryAcquire(Duration timeout) throws InterruptedException {
+        return Blocking.await(() -> tryAcquireAsync(timeout));
+    }
+
+    /** Like {@link #acquire()}, without blocking. Cancel this future, not one derived from it, to stop waiting. */
+    CompletableFuture<HeldLock> acquireAsync();
+
+    /** Like {@link #acquire(Duration)}, without blocking. */
+    CompletableFuture<HeldLock> acquireAsync(Duration timeout);
+
+    /** Like {@link #tryAcquire(Duration)}, without blocking. */
+    CompletableFuture<@Nullable HeldLock> tryAcquireAsync(Duration timeout);
+
+    /** Returns a view that belongs to the locking thread, and is re-entrant. All views of a name on one client share their state. */
+    ThreadLock asJavaLock();
+
+    /** Changes the stored number of permits of the semaphore. If it decreases, holders keep their permits until they release them. */
+    default void resize(int permits) {
+        Blocking.join(resizeAsync(permits));
+    }
+
+    /** Like {@link #resize}, without blocking. */
+    CompletableFuture<Void> resizeAsync(int permits);
+}

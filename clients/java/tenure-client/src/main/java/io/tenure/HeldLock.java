@@ -1,0 +1,45 @@
+package io.tenure;
+
+import io.tenure.internal.runtime.Blocking;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/** One acquisition of a lock. It belongs to no thread, so any thread may close it. Close it after a loss too. */
+public interface HeldLock extends Held, AutoCloseable {
+    /** Returns the name of the lock. Of several names, it is the first in sorted order. */
+    String name();
+
+    /** Returns the fencing token. It is higher than that of every earlier holder. */
+    long token();
+
+    /** Returns another handle for this acquisition. The lock is released when all its handles are closed. */
+    HeldLock reenter();
+
+    /**
+     * Interrupts the calling thread if the lock is lost before this handle is closed. When that thread closes the handle, this interrupt
+     * is cleared. Returns this handle.
+     */
+    HeldLock interruptOnLoss();
+
+    /** Returns the reason that was given to {@code tenure lock break} within the last minute, or null. */
+    default @Nullable String breakReason() {
+        return Blocking.join(breakReasonAsync());
+    }
+
+    /** Like {@link #breakReason}, without blocking. */
+    CompletableFuture<@Nullable String> breakReasonAsync();
+
+    /**
+     * Releases the lock, also on an interrupted thread. If the cluster does not answer within the request timeout, the release continues in
+     * the background. Further calls do nothing.
+     *
+     * @throws LockLostException if the lock was lost before
+     */
+    @Override
+    default void close() {
+        Blocking.join(closeAsync());
+    }
+
+    /** Like {@link #close}, without blocking. */
+    CompletableFuture<Void> closeAsync();
+}

@@ -1,0 +1,56 @@
+package io.tenure;
+
+import io.tenure.internal.runtime.Blocking;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A client of a Tenure cluster. It is thread-safe, and a program needs only one.
+ *
+ * <pre>{@code
+ * try (Tenure tenure = Tenure.builder().endpoints("db-1:2379", "db-2:2379").build();
+ *         HeldLock held = tenure.lock("locks/orders/17").acquire(Duration.ofSeconds(5))) {
+ *     held.txn().put("orders/17", "paid").commit();
+ * }
+ * }</pre>
+ *
+ * <p>Errors are {@link TenureException}s. Calls that wait for other holders throw {@link InterruptedException}. All others are limited by
+ * the request timeout, work on an interrupted thread, and keep its flag.
+ *
+ * <p>Callbacks and futures run on daemon threads of the client. They may block, and never delay renewals. The client logs through
+ * {@code java.util.logging}, as {@code io.tenure}.
+ *
+ * <p>Later versions may add methods to the interfaces of this library. Implement only its listeners and codecs.
+ */
+public interface Tenure extends Keys, Leases, AutoCloseable {
+    /** Starts to configure a client. */
+    static TenureBuilder builder() {
+        return new TenureBuilder();
+    }
+
+    /**
+     * Returns a lock. Its claims are the keys below {@code name/}, so store nothing else there. All such locks share one session. If that is
+     * lost, so are the held locks, and waiters and later calls use a new one.
+     */
+    DistributedLock lock(String name);
+
+    /** Returns an election. It has the same queue and session as the lock of this name. */
+    Election election(String name);
+
+    /** Checks the login, and that the cluster has a quorum. Returns the endpoint that answered. */
+    default String ping() {
+        return Blocking.join(pingAsync());
+    }
+
+    /** Like {@link #ping}, without blocking. */
+    CompletableFuture<String> pingAsync();
+
+    /** Returns a figure of this client, without asking the cluster. */
+    long metric(Metric metric);
+
+    /**
+     * Reports all locks and leases of this client as lost, revokes them, and ends the threads. It waits for at most the request timeout.
+     * Without this call, others must wait for the TTL.
+     */
+    @Override
+    void close();
+}

@@ -1,0 +1,72 @@
+package io.tenure.internal.keys;
+
+import com.google.protobuf.ByteString;
+import io.tenure.CompactedException;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RangeRequest;
+import io.tenure.etcd.RangeResponse;
+import io.tenure.etcd.ResponseHeader;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.net.Cluster;
+import io.tenure.internal.net.Rpc;
+import io.tenure.internal.runtime.Futures;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/** Reads and writes keys. */
+public final class Store {
+    /** The loop parses a page in a few milliseconds. */
+    private static final long PAGE_BYTES = 2 << 20;
+    private static final long FIRST_PAGE_KEYS = 100;
+    private static final long PAGE_KEYS_MAX = 5000;
+
+    private final Cluster cluster;
+
+    public Store(Cluster cluster) {
+        this.cluster = cluster;
+    }
+
+    public CompletableFuture<RangeResponse> read(RangeRequest.Builder range) {
+        return cluster.call(Rpc.RANGE, range.build());
+    }
+
+    public CompletableFuture<@Nullable KeyValue> get(ByteString key) {
+        return read(Span.of(key).range()).thenApply(response -> response.getKvsCount() == 0 ? null : response.getKvs(0));
+    }
+
+    /** Makes the cheapest linearizable read that a reader of the span may make. */
+    public CompletableFuture<ResponseHeader> revision(Span span) {
+        return read(Span.of(span.key).range().setCountOnly(true)).thenApply(RangeResponse::getHeader);
+    }
+
+    /** Reads all keys in pages, as of the revision in the header. The request must not sort them. */
+    public CompletableFuture<RangeResponse> load(RangeRequest.Builder range) {
+        return cluster.loop.retry(() -> {
+            CompletableFuture<RangeResponse> result = new CompletableFuture<>();
+            loadPage(range.clone().setLimit(FIRST_PAGE_KEYS), RangeResponse.newBuilder(), result);
+            return result;
+        }, error -> error instanceof CompactedException);
+    }
+
+    private void loadPage(RangeRequest.Builder range, RangeResponse.Builder all, CompletableFuture<RangeResponse> result) {
+        Futures.when(read(range), page -> {
+            if (!all.hasHeader()) {
+                all.setHeader(page.getHeader()).setCount(page.getCount());
+            }
+            all.addAllKvs(page.getKvsList());
+            if (page.getMore()) {
+                int count = page.getKvsCount();
+                range.setKey(Span.after(page.getKvs(count - 1).getKey())).setRevision(all.getHeader().getRevision());
+                loadPage(range.setLimit(Math.min(1 + PAGE_BYTES * count / page.getSerializedSize(), PAGE_KEYS_MAX)), all, result);
+            } else {
+                result.complete(all.build());
+            }
+        }, result::completeExceptionally);
+    }
+
+    /** Sends a transaction once, unless it only reads. */
+    public CompletableFuture<TxnResponse> commit(TxnRequest txn) {
+        return Ops.writes(txn) ? cluster.once(Rpc.TXN, txn) : cluster.call(Rpc.TXN, txn);
+    }
+}

@@ -1,0 +1,230 @@
+package io.tenure.internal.keys;
+
+import static io.tenure.internal.runtime.Clock.SECOND;
+import static java.util.Objects.requireNonNull;
+
+import io.tenure.CompactedException;
+import io.tenure.Subscription;
+import io.tenure.TenureException;
+import io.tenure.UnavailableException;
+import io.tenure.etcd.Event;
+import io.tenure.etcd.WatchCancelRequest;
+import io.tenure.etcd.WatchCreateRequest;
+import io.tenure.etcd.WatchProgressRequest;
+import io.tenure.etcd.WatchRequest;
+import io.tenure.etcd.WatchResponse;
+import io.tenure.internal.net.Cluster;
+import io.tenure.internal.net.LastingStream;
+import io.tenure.internal.net.Rpc;
+import io.tenure.internal.net.Stream;
+import io.tenure.internal.runtime.Futures;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Predicate;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Watches of keys that share a stream. Each resumes after the last revision that it has reported. The stream stays open for a while
+ * without watches, because servers close connections that cancel many streams.
+ */
+public final class Watches implements Subscription {
+    /** Gets nothing after its watch is closed, or has failed. */
+    public interface Listener {
+        /** Gets whole revisions, and the last one of them. Without events, only the revision has advanced. */
+        void changed(List<Event> events, long revision);
+
+        /** Gets an error that retries cannot fix. A {@link CompactedException} says that the keys must be read again. */
+        void failed(TenureException error);
+
+        /** Says that the server has created the watch. This repeats on each new stream. */
+        default void created() {}
+    }
+
+    private static final Rpc<WatchRequest, WatchResponse> WATCH =
+            Rpc.stream("etcdserverpb.Watch/Watch", WatchRequest.getDefaultInstance(), WatchResponse.getDefaultInstance());
+    /** Without its progress, a quiet watch could not resume after a compaction. */
+    private static final long PROGRESS_INTERVAL = 4 * SECOND;
+    /** Further watches wait, so that the loop does not write thousands of requests at once. */
+    private static final int CREATING_MAX = 256;
+
+    private final Cluster cluster;
+    private final Map<Long, Entry> entries = new LinkedHashMap<>();
+    private final Set<Entry> unsent = new LinkedHashSet<>();
+    /** The requests without a response, in their order. A refusal does not name its watch. */
+    private final Deque<Entry> creating = new ArrayDeque<>();
+    private @Nullable LastingStream<WatchRequest, WatchResponse> lasting;
+    private @Nullable Stream<WatchRequest, WatchResponse> stream;
+    private Subscription timer = () -> {};
+    private long lastId;
+
+    public Watches(Cluster cluster) {
+        this.cluster = cluster;
+    }
+
+    /** Reports the changes after a revision of this cluster. */
+    public Subscription add(Span span, long clusterId, long revision, Listener listener) {
+        Entry entry = new Entry(++lastId, span, clusterId, revision, listener);
+        entries.put(entry.id, entry);
+        unsent.add(entry);
+        if (lasting == null) {
+            lasting = new LastingStream<>(cluster, WATCH, new Reader());
+            tickLater();
+        }
+        sendUnsent();
+        return () -> {
+            if (entries.remove(entry.id) != null && !unsent.remove(entry) && stream != null) {
+                stream.send(WatchRequest.newBuilder().setCancelRequest(WatchCancelRequest.newBuilder().setWatchId(entry.id)).build());
+            }
+        };
+    }
+
+    /** Completes a future at the first change that matters, or if the history is compacted. The watch ends with the future. */
+    public void signal(Span span, long clusterId, long revision, Predicate<Event> matters, CompletableFuture<Void> changed) {
+        Futures.always(changed, add(span, clusterId, revision, new Listener() {
+            @Override
+            public void changed(List<Event> events, long reached) {
+                if (events.stream().anyMatch(matters)) {
+                    changed.complete(null);
+                }
+            }
+
+            @Override
+            public void failed(TenureException error) {
+                if (error instanceof CompactedException) {
+                    changed.complete(null);
+                } else {
+                    changed.completeExceptionally(error);
+                }
+            }
+        })::close);
+    }
+
+    /** Asks for the revision that the watches have reached. There is no answer while one of them lags behind. */
+    public void requestProgress() {
+        if (stream != null) {
+            stream.send(WatchRequest.newBuilder().setProgressRequest(WatchProgressRequest.getDefaultInstance()).build());
+        }
+    }
+
+    /** Ends all watches. A later one opens a new stream. */
+    @Override
+    public void close() {
+        if (lasting != null) {
+            lasting.close();
+        }
+        timer.close();
+        lasting = null;
+        stream = null;
+        entries.clear();
+        unsent.clear();
+        creating.clear();
+    }
+
+    private void tickLater() {
+        long idBefore = lastId;
+        timer = cluster.loop.after(PROGRESS_INTERVAL, () -> {
+            if (entries.isEmpty() && lastId == idBefore) {
+                close();
+            } else {
+                requestProgress();
+                tickLater();
+            }
+        });
+    }
+
+    private void sendUnsent() {
+        Iterator<Entry> waiting = unsent.iterator();
+        while (stream != null && waiting.hasNext() && creating.size() < CREATING_MAX) {
+            Entry entry = waiting.next();
+            waiting.remove();
+            creating.add(entry);
+            stream.send(WatchRequest.newBuilder().setCreateRequest(WatchCreateRequest.newBuilder()
+                    .setWatchId(entry.id).setKey(entry.span.key).setRangeEnd(entry.span.end).setStartRevision(entry.reached + 1)).build());
+        }
+    }
+
+    private final class Reader implements LastingStream.Listener<WatchRequest, WatchResponse> {
+        @Override
+        public void opened(Stream<WatchRequest, WatchResponse> opened) {
+            stream = opened;
+            creating.clear();
+            entries.values().forEach(entry -> entry.isCreated = false);
+            unsent.addAll(entries.values());
+            sendUnsent();
+        }
+
+        @Override
+        public void received(WatchResponse response) {
+            if (response.getCreated()) {
+                deliver(creating.poll(), response);
+                sendUnsent();
+            } else if (response.getWatchId() > 0) {
+                deliver(entries.get(response.getWatchId()), response);
+            } else {
+                new ArrayList<>(entries.values()).stream().filter(entry -> entry.isCreated).forEach(entry -> deliver(entry, response));
+            }
+        }
+
+        private void deliver(@Nullable Entry entry, WatchResponse response) {
+            if (entry == null || !entries.containsKey(entry.id)) {
+                return;
+            }
+            long answering = response.getHeader().getClusterId();
+            if (response.getCompactRevision() != 0 || (answering != 0 && answering != entry.clusterId)) {
+                fail(entry, new CompactedException("the changes after revision " + entry.reached + " are gone; read the keys again"));
+            } else if (response.getCanceled()) {
+                TenureException error = requireNonNull(stream).errorOfWatch(response.getCancelReason());
+                if (error instanceof UnavailableException) {
+                    requireNonNull(lasting).reopen();
+                } else {
+                    fail(entry, error);
+                }
+            } else if (response.getCreated()) {
+                entry.isCreated = true;
+                entry.listener.created();
+            } else {
+                List<Event> events = response.getEventsList();
+                long revision = events.isEmpty() ? response.getHeader().getRevision() : events.get(events.size() - 1).getKv().getModRevision();
+                entry.reached = Math.max(entry.reached, revision);
+                entry.listener.changed(events, entry.reached);
+            }
+        }
+
+        private void fail(Entry entry, TenureException error) {
+            entries.remove(entry.id);
+            entry.listener.failed(error);
+        }
+
+        @Override
+        public void ended(TenureException error) {
+            List<Entry> failed = new ArrayList<>(entries.values());
+            close();
+            failed.forEach(entry -> entry.listener.failed(error));
+        }
+    }
+
+    private static final class Entry {
+        final long id;
+        final Span span;
+        final long clusterId;
+        final Listener listener;
+        long reached;
+        boolean isCreated;
+
+        Entry(long id, Span span, long clusterId, long reached, Listener listener) {
+            this.id = id;
+            this.span = span;
+            this.clusterId = clusterId;
+            this.reached = reached;
+            this.listener = listener;
+        }
+    }
+}

@@ -1,0 +1,214 @@
+package io.tenure.internal.leases;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import io.tenure.LeaseLostException;
+import io.tenure.Loss;
+import io.tenure.Metric;
+import io.tenure.internal.net.Doubt;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import io.tenure.v1.Claim;
+import io.tenure.v1.Lease;
+import io.tenure.v1.NewLease;
+import io.tenure.v1.State;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** Grants the leases that this client holds, and ends them. */
+public final class Grants {
+    static final String UNANSWERED = "the grant got no answer";
+
+    private final Loop loop;
+    private final LeaseCalls calls;
+    private final Renewer renewer;
+    private final Releases releases;
+    private final RollCall rollCall;
+    private final String holder;
+    private final Map<Long, HeldLease> held = new HashMap<>();
+    private final Set<CompletableFuture<?>> inProgress = new HashSet<>();
+
+    public Grants(Loop loop, LeaseCalls calls, Renewer renewer, Releases releases, String holder) {
+        this.loop = loop;
+        this.calls = calls;
+        this.renewer = renewer;
+        this.releases = releases;
+        this.holder = holder;
+        rollCall = new RollCall(loop, calls, releases);
+        loop.execute(() -> loop.onClose(this::close));
+    }
+
+    public @Nullable HeldLease find(long id) {
+        return held.get(id);
+    }
+
+    public CompletableFuture<HeldLease> grant(LeaseOrder order) {
+        return grant(Collections.singletonList(order)).thenApply(leases -> leases.get(0));
+    }
+
+    /** Grants all leases or none. */
+    public CompletableFuture<List<HeldLease>> grant(List<LeaseOrder> drafts) {
+        if (drafts.isEmpty()) {
+            return completedFuture(Collections.emptyList());
+        }
+        return calls.prepareRenewals().thenCompose(prepared -> {
+            // Leases with the same secret are renewed in one message.
+            String secret = LeaseCalls.newSecret();
+            CompletableFuture<List<HeldLease>> grant = send(drafts.stream().map(draft -> complete(draft, secret)).collect(Collectors.toList()));
+            inProgress.add(grant);
+            return grant.whenComplete((leases, error) -> inProgress.remove(grant));
+        });
+    }
+
+    private LeaseOrder complete(LeaseOrder draft, String secret) {
+        if (loop.isClosed()) {
+            throw Loop.closedError();
+        } else if (draft.adapts() && calls.isEtcd()) {
+            throw EtcdLeases.unsupported();
+        }
+        parentOf(draft.request);
+        NewLease.Builder request = withDefaults(draft.request);
+        return draft.with(request.getHolderOnly() && request.getSecret().isEmpty() ? request.setSecret(secret) : request);
+    }
+
+    /** Chooses an ID, and sets the holder if it is missing. */
+    public NewLease.Builder withDefaults(NewLease request) {
+        return request.toBuilder().setId(LeaseCalls.newId()).setHolder(request.getHolder().isEmpty() ? holder : request.getHolder());
+    }
+
+    private @Nullable HeldLease parentOf(NewLease request) {
+        HeldLease parent = held.get(request.getParent());
+        if (parent == null && request.getTtlMs() == 0) {
+            // The server does not say when others renew the parent, so the child would have no deadline.
+            String detail = "if another client holds the parent " + Long.toHexString(request.getParent()) + ", give the child a TTL";
+            throw new LeaseLostException(new Loss("the new lease", Loss.Kind.PARENT_LOST, detail));
+        }
+        return parent;
+    }
+
+    private CompletableFuture<List<HeldLease>> send(List<LeaseOrder> orders) {
+        List<NewLease> requests = orders.stream().map(order -> order.request).collect(Collectors.toList());
+        Doubt doubt = new Doubt();
+        Set<Long> refused = new HashSet<>();
+        return calls.grant(requests, doubt).thenApply(answer -> {
+            List<HeldLease> leases = new ArrayList<>();
+            for (int i = 0; i < orders.size(); i++) {
+                if (answer.response.getResults(i).hasRefusal() && doubt.sentCount() == 1) {
+                    refused.add(requests.get(i).getId());
+                }
+                Lease granted = LeaseCalls.granted(requests.get(i), answer.response.getResults(i));
+                leases.add(hold(orders.get(i), granted, answer.response.getHeader().getClusterId(), answer.sent));
+            }
+            return leases;
+        }).whenComplete((leases, error) -> {
+            if (error != null && doubt.sentCount() > 0) {
+                requests.stream().filter(request -> !refused.contains(request.getId()))
+                        .forEach(request -> release(request.getId(), request.getSecret(), "the grant has failed"));
+            }
+            if (!doubt.isSettled()) {
+                doubt.quiet().thenRun(() -> requests.forEach(request -> removeLateCopy(request, doubt)));
+            }
+        });
+    }
+
+    /** A member that hung can apply a grant after the client has repeated it elsewhere, used the lease and revoked it. */
+    private void removeLateCopy(NewLease request, Doubt doubt) {
+        // A lease with a grace period may be on its way back.
+        if (!held.containsKey(request.getId()) && request.getGraceMs() == 0) {
+            releases.release(request.getId(), request.getSecret(), UNANSWERED);
+        }
+        if (!doubt.isSettled() && request.getTtlMs() == 0) {
+            rollCall.addStray(request);
+        }
+    }
+
+    private HeldLease hold(LeaseOrder order, Lease granted, long clusterId, long sent) {
+        if (loop.isClosed()) {
+            throw Loop.closedError();
+        }
+        ByteString resource = order.request.getResource();
+        long token = granted.getClaimsList().stream().filter(claim -> claim.getResource().equals(resource)).mapToLong(Claim::getToken).sum();
+        HeldLease lease = new HeldLease(loop, order, parentOf(order.request), clusterId, Clock.fromMillis(granted.getTtlMs()), token);
+        held.put(lease.id, lease);
+        loop.count(Metric.LEASES_HELD, 1);
+        lease.hold.ended.thenAccept(loss -> forget(lease, loss));
+        if (granted.getState() == State.STATE_UNSPECIFIED) {
+            lease.hold.lose(Loss.Kind.LEASE_ENDED);
+        } else if (!resource.isEmpty() && token == 0) {
+            lease.hold.lose(Loss.Kind.CLAIM_DELETED);
+        } else if (lease.follows()) {
+            rollCall.add(lease);
+        } else {
+            renewer.add(lease, sent, Clock.fromMillis(granted.getRemainingMs()));
+        }
+        lease.hold.check();
+        return lease;
+    }
+
+    private void forget(HeldLease lease, Loss loss) {
+        held.remove(lease.id, lease);
+        loop.count(Metric.LEASES_HELD, -1);
+        if (loss.kind() != Loss.Kind.RELEASED && loss.kind() != Loss.Kind.PARENT_LOST && loss.kind() != Loss.Kind.CLIENT_CLOSED) {
+            loop.count(Metric.LEASES_LOST, 1);
+            loop.log.warn(loss.toString());
+        }
+        if (loss.kind() == Loss.Kind.CLAIM_DELETED && lease.follows()) {
+            // It would not expire.
+            release(lease, "its claim was deleted");
+        }
+    }
+
+    /** Renews a lost lease once, and holds it again without its resource. The answer may take a whole TTL. */
+    public CompletableFuture<HeldLease> revive(HeldLease lost) {
+        long ttl = lost.wantedTtl;
+        return calls.renew(lost.terms().toBuilder().addIds(lost.id).build(), lost.clusterId, Renewer.pace(ttl, ttl, ttl)).thenApply(answer -> {
+            if (answer.response.getRefusedCount() > 0) {
+                throw LeaseCalls.renewalRefused();
+            }
+            Lease.Builder renewed = Lease.newBuilder().setState(State.ACTIVE).setTtlMs(ttl / MILLISECOND).setRemainingMs(ttl / MILLISECOND);
+            for (Lease exception : answer.response.getExceptionsList()) {
+                if (exception.getState() == State.STATE_UNSPECIFIED) {
+                    throw lost.hold.errorOf(Loss.Kind.LEASE_ENDED);
+                }
+                renewed.setRemainingMs(exception.getRemainingMs());
+            }
+            HeldLease lease = hold(lost.order.with(lost.order.request.toBuilder().clearResource()), renewed.build(), lost.clusterId, answer.sent);
+            lease.setsTtl = lost.setsTtl;
+            return lease;
+        });
+    }
+
+    public CompletableFuture<Void> release(HeldLease lease, String reason) {
+        return release(lease.id, lease.order.request.getSecret(), reason);
+    }
+
+    public CompletableFuture<Void> release(long id, String secret, String reason) {
+        HeldLease current = held.get(id);
+        if (current != null) {
+            current.hold.lose(Loss.Kind.RELEASED);
+        }
+        return releases.release(id, secret, reason);
+    }
+
+    private CompletableFuture<?> close() {
+        for (HeldLease lease : held.values()) {
+            lease.hold.lose(Loss.Kind.CLIENT_CLOSED);
+            if (lease.parent == null) {
+                release(lease, "");
+            }
+        }
+        return Futures.all(inProgress).handle((done, error) -> releases.drained()).thenCompose(Function.identity());
+    }
+}

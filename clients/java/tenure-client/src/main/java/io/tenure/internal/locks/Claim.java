@@ -1,0 +1,268 @@
+package io.tenure.internal.locks;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import io.tenure.LeaseLostException;
+import io.tenure.Loss;
+import io.tenure.NotFoundException;
+import io.tenure.etcd.Event;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RequestOp;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.HeldLease;
+import io.tenure.internal.leases.Hold;
+import io.tenure.internal.net.Attempt;
+import io.tenure.internal.net.Doubt;
+import io.tenure.internal.net.Errors;
+import io.tenure.internal.net.Rpc;
+import io.tenure.internal.runtime.Futures;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** The requests for one place in a queue. With several names, it has one key in each queue, all with the same token. */
+final class Claim {
+    /** Most claims are released before they are watched. The watch misses nothing, because it starts in the past. */
+    private static final long GUARD_DELAY = 50 * MILLISECOND;
+    private static final long GUARD_PAUSE = 500 * MILLISECOND;
+
+    final Core core;
+    /** The lease of the keys: the session, or a child of it. */
+    final HeldLease owner;
+    final LockSpec spec;
+    final Hold hold;
+    final List<ByteString> keys;
+    /** Counts the requests to enter. */
+    final Doubt entries = new Doubt();
+    /** The create revision of the keys, or 0 while that is unknown. */
+    long token;
+
+    private boolean wasTurnedAway;
+
+    Claim(Core core, HeldLease owner, LockSpec spec, Hold hold) {
+        this.core = core;
+        this.owner = owner;
+        this.spec = spec;
+        this.hold = hold;
+        keys = spec.names.stream().map(name -> Queues.claimKey(name, owner.id)).collect(Collectors.toList());
+    }
+
+    /**
+     * Creates the keys unless they exist.
+     *
+     * @param onlyIfEmpty fails instead of queuing. Callers that try again and again would otherwise keep the queue from ever being empty.
+     */
+    CompletableFuture<Standing> enter(boolean onlyIfEmpty) {
+        TxnRequest.Builder txn = TxnRequest.newBuilder();
+        for (int i = 0; i < keys.size(); i++) {
+            RequestOp latest = Queues.readLatest(spec.names.get(i), 0, 1);
+            txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.span(spec.names.get(i)) : Span.of(keys.get(i)), 0));
+            txn.addSuccess(latest).addFailure(latest);
+        }
+        keys.forEach(key -> txn.addSuccess(Ops.put(key, spec.value, owner.id)).addFailure(Ops.read(key)));
+        return Futures.recover(core.cluster.call(entries.track(attempt(txn.build()))), NotFoundException.class, error -> {
+            owner.hold.lose(Loss.Kind.LEASE_ENDED);
+            throw gone();
+        }).thenCompose(response -> {
+            if (!response.getSucceeded()) {
+                return enterAfterRefusal(response);
+            }
+            token = response.getHeader().getRevision();
+            return standingFromLatest(response);
+        });
+    }
+
+    private CompletableFuture<Standing> enterAfterRefusal(TxnResponse response) {
+        List<KeyValue> own = new ArrayList<>();
+        for (int i = 0; i < keys.size(); i++) {
+            own.addAll(Ops.found(response, keys.size() + i));
+        }
+        if (own.size() == keys.size() && own.stream().allMatch(kv -> isAsEntered(kv, own.get(0).getCreateRevision()))) {
+            // An earlier attempt has created the keys.
+            token = own.get(0).getCreateRevision();
+            return look();
+        } else if (!own.isEmpty()) {
+            // They are left from another call. Later claims may hold the lock because of their kind, so they must not change in place.
+            return deleteAll(own).thenCompose(deleted -> enter(false));
+        }
+        Standing blocked = firstObstacle(response);
+        if (blocked == null) {
+            return enter(false);
+        }
+        wasTurnedAway = entries.sentCount() == 1;
+        throw Queues.blockedBy(blocked.name, blocked.obstacles.get(0));
+    }
+
+    private boolean isAsEntered(KeyValue kv, long revision) {
+        return kv.getValue().equals(spec.value) && kv.getLease() == owner.id && kv.getCreateRevision() == revision;
+    }
+
+    /** Reads what is ahead now. */
+    CompletableFuture<Standing> look() {
+        return spec.isExclusive() ? ifThere(readAhead(1)).thenCompose(this::standingFromLatest) : lookAtAll();
+    }
+
+    /** The nearest key of each queue is enough, unless it belongs to another lock, or can hold the lock together with this claim. */
+    private CompletableFuture<Standing> standingFromLatest(TxnResponse response) {
+        Standing blocked = firstObstacle(response);
+        if (blocked != null) {
+            return completedFuture(blocked);
+        }
+        boolean isFirst = response.getResponsesList().stream().allMatch(op -> op.getResponseRange().getKvsCount() == 0);
+        return isFirst ? completedFuture(holding(response)) : lookAtAll();
+    }
+
+    private CompletableFuture<Standing> lookAtAll() {
+        List<RequestOp> reads = readAhead(0);
+        if (spec.permits > 0) {
+            spec.names.forEach(name -> reads.add(Ops.read(name)));
+        }
+        return ifThere(reads).thenApply(response -> {
+            Standing blocked = firstObstacle(response);
+            return blocked != null ? blocked : spec.permits > 0 ? standingAmongPermits(response) : holding(response);
+        });
+    }
+
+    private List<RequestOp> readAhead(long limit) {
+        return spec.names.stream().map(name -> Queues.readLatest(name, token - 1, limit)).collect(Collectors.toCollection(ArrayList::new));
+    }
+
+    private @Nullable Standing firstObstacle(TxnResponse response) {
+        for (int i = 0; i < keys.size(); i++) {
+            for (KeyValue kv : Ops.found(response, i)) {
+                if (Queues.isClaim(spec.names.get(i), kv) && (spec.isExclusive() || !kv.getValue().equals(spec.value))) {
+                    return new Standing(response.getHeader().getRevision(), spec.names.get(i), Collections.singletonList(kv));
+                }
+            }
+        }
+        return null;
+    }
+
+    /** The nearest claims may take all permits, until one of them leaves or the number changes. */
+    private Standing standingAmongPermits(TxnResponse response) {
+        for (int i = 0; i < keys.size(); i++) {
+            ByteString name = spec.names.get(i);
+            long permits = Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
+            List<KeyValue> nearest = Ops.found(response, i).stream().filter(kv -> Queues.isClaim(name, kv)).limit(permits).collect(Collectors.toList());
+            if (nearest.size() == permits) {
+                return new Standing(response.getHeader().getRevision(), name, nearest);
+            }
+        }
+        return holding(response);
+    }
+
+    private Standing holding(TxnResponse response) {
+        return new Standing(response.getHeader().getRevision(), spec.name(), Collections.emptyList());
+    }
+
+    /** Loses the hold when one of the keys is deleted. */
+    void guard() {
+        core.loop.unless(hold.ended, GUARD_DELAY, () -> guardAfter(token));
+    }
+
+    private void guardAfter(long revision) {
+        CompletableFuture<Void> suspicious = new CompletableFuture<>();
+        for (ByteString key : keys) {
+            core.watches.signal(Span.of(key), owner.clusterId, revision, event -> {
+                if (event.getType() == Event.EventType.DELETE) {
+                    lose();
+                }
+                return false;
+            }, suspicious);
+        }
+        hold.untilEnd(suspicious, () -> suspicious.complete(null));
+        Futures.always(suspicious, this::guardAgain);
+    }
+
+    /** Continues after a watch that was compacted or refused. */
+    private void guardAgain() {
+        core.loop.unless(hold.ended, GUARD_PAUSE, () -> Futures.when(
+                ifThere(Collections.emptyList()), response -> guardAfter(response.getHeader().getRevision()), error -> guardAgain()));
+    }
+
+    /** Deletes the keys. The result is false if someone else has certainly deleted one of them. */
+    CompletableFuture<Boolean> leave(Doubt deletions) {
+        if (token == 0) {
+            return wasTurnedAway || entries.sentCount() == 0 ? completedFuture(true) : leaveWithoutToken();
+        }
+        TxnRequest.Builder txn = ifThere();
+        for (ByteString key : keys) {
+            txn.addSuccess(Ops.delete(Span.of(key)));
+            if (keys.size() > 1) {
+                txn.addFailure(Ops.nested(Ops.deleteIfCreatedAt(key, token)));
+            }
+        }
+        return core.cluster.call(deletions.track(attempt(txn.build()))).thenApply(left -> left.getSucceeded() || deletions.sentCount() > 1);
+    }
+
+    private CompletableFuture<Boolean> leaveWithoutToken() {
+        return core.cluster.call(attempt(Ops.all(keys.stream().map(Ops::read).toArray(RequestOp[]::new)))).thenCompose(response -> {
+            List<KeyValue> own = new ArrayList<>();
+            response.getResponsesList().forEach(op -> own.addAll(op.getResponseRange().getKvsList()));
+            return deleteAll(own).thenApply(deleted -> true);
+        });
+    }
+
+    private CompletableFuture<Void> deleteAll(List<KeyValue> own) {
+        return Futures.all(own.stream()
+                .map(kv -> core.cluster.call(attempt(Ops.deleteIfCreatedAt(kv.getKey(), kv.getCreateRevision()))))
+                .collect(Collectors.toList()));
+    }
+
+    /** Runs operations that are safe to repeat, or fails if a key is gone. */
+    CompletableFuture<TxnResponse> ifThere(List<RequestOp> ops) {
+        return core.cluster.call(attempt(ifThere().addAllSuccess(ops).build())).thenApply(this::unlessGone);
+    }
+
+    private TxnRequest.Builder ifThere() {
+        TxnRequest.Builder txn = TxnRequest.newBuilder();
+        keys.forEach(key -> txn.addCompare(Ops.createdAt(Span.of(key), token)));
+        return txn;
+    }
+
+    /** Sends a transaction of the program, which has an effect only while the keys exist. */
+    CompletableFuture<TxnResponse> commit(TxnRequest txn) {
+        hold.check();
+        return core.store.commit(ifThere().addSuccess(Ops.nested(txn)).build()).thenApply(response -> {
+            Errors.checkCluster(owner.clusterId, response.getHeader().getClusterId());
+            return Ops.unnest(unlessGone(response));
+        });
+    }
+
+    private TxnResponse unlessGone(TxnResponse response) {
+        if (!response.getSucceeded()) {
+            throw gone();
+        }
+        return response;
+    }
+
+    private LeaseLostException gone() {
+        lose();
+        return hold.error();
+    }
+
+    private void lose() {
+        if (hold.lose(Loss.Kind.CLAIM_DELETED)) {
+            core.renewer.hurry(owner);
+        }
+    }
+
+    private Attempt<TxnResponse> attempt(TxnRequest txn) {
+        return connection -> connection.send(Rpc.TXN, txn, core.cluster.timeout).thenApply(response -> {
+            // After a restore into a new cluster, the deletion of a lost claim must still come to an end.
+            if (owner.hold.isHeld()) {
+                Errors.checkCluster(owner.clusterId, response.getHeader().getClusterId());
+            }
+            return response;
+        });
+    }
+}

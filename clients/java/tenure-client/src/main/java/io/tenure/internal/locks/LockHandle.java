@@ -1,0 +1,137 @@
+package io.tenure.internal.locks;
+
+import io.tenure.ClosedException;
+import io.tenure.HeldLock;
+import io.tenure.Loss;
+import io.tenure.Metric;
+import io.tenure.Subscription;
+import io.tenure.etcd.RequestOp;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Futures;
+import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.jspecify.annotations.Nullable;
+
+/** A handle for a turn that holds its lock. */
+class LockHandle extends Handle implements HeldLock {
+    final Turn turn;
+
+    /** Counts the open handles of the turn. */
+    private final AtomicInteger handleCount;
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+    private final Queue<Subscription> interrupters = new ConcurrentLinkedQueue<>();
+
+    LockHandle(Turn turn) {
+        this(turn, new AtomicInteger(1));
+    }
+
+    private LockHandle(Turn turn, AtomicInteger handleCount) {
+        super(turn.core.loop, turn.hold);
+        this.turn = turn;
+        this.handleCount = handleCount;
+    }
+
+    /** Releases a lock that its caller will never see. */
+    static void discard(@Nullable HeldLock lock) {
+        if (lock != null) {
+            ((LockHandle) lock).turn.leave();
+        }
+    }
+
+    @Override
+    boolean isDetached() {
+        return isClosed.get();
+    }
+
+    @Override
+    CompletableFuture<TxnResponse> commit(TxnRequest txn) {
+        return turn.claim().commit(txn);
+    }
+
+    @Override
+    public String name() {
+        return turn.spec.name().toStringUtf8();
+    }
+
+    @Override
+    public long token() {
+        return turn.claim().token;
+    }
+
+    @Override
+    public HeldLock reenter() {
+        check();
+        if (handleCount.getAndUpdate(count -> count == 0 ? 0 : count + 1) == 0) {
+            throw hold.errorOf(Loss.Kind.RELEASED);
+        }
+        return new LockHandle(turn, handleCount);
+    }
+
+    @Override
+    public HeldLock interruptOnLoss() {
+        Interrupter interrupter = new Interrupter();
+        // Not on the loop: an interrupt closes the channel that the thread uses, and that can block.
+        interrupters.add(onLost(loss -> interrupter.fire()));
+        interrupters.add(interrupter::stop);
+        if (isClosed.get()) {
+            interrupter.stop();
+        }
+        return this;
+    }
+
+    @Override
+    public CompletableFuture<@Nullable String> breakReasonAsync() {
+        RequestOp[] reads = turn.spec.names.stream().map(name -> Ops.read(Queues.breakReasonKey(name, token()))).toArray(RequestOp[]::new);
+        return loop.submit(() -> turn.core.store.commit(Ops.all(reads)).thenApply(found -> found.getResponsesList().stream()
+                .flatMap(op -> op.getResponseRange().getKvsList().stream()).map(kv -> kv.getValue().toStringUtf8()).findFirst().orElse(null)));
+    }
+
+    @Override
+    public CompletableFuture<Void> closeAsync() {
+        interrupters.forEach(Subscription::close);
+        if (isClosed.getAndSet(true)) {
+            return Futures.done();
+        }
+        boolean isHeld = hold.isHeld();
+        if (handleCount.decrementAndGet() > 0) {
+            return isHeld ? Futures.done() : Futures.failed(hold.error());
+        } else if (!hold.lose(Loss.Kind.RELEASED)) {
+            loop.execute(turn::leave);
+            return Futures.failed(hold.error());
+        }
+        return loop.submit(this::release);
+    }
+
+    @Override
+    public void close() {
+        try {
+            HeldLock.super.close();
+        } catch (ClosedException e) {
+            // The lock was held until this call, and ends with its session.
+        }
+    }
+
+    private CompletableFuture<Void> release() {
+        return turn.leave().handle((wasThere, error) -> {
+            if (error != null) {
+                loop.log.warn("the release of " + this + " continues in the background: " + Futures.unwrap(error).getMessage());
+            } else if (!wasThere) {
+                loop.count(Metric.LOCKS_LOST, 1);
+                turn.core.renewer.hurry(turn.claim().owner);
+                throw hold.errorOf(Loss.Kind.CLAIM_DELETED);
+            }
+            return null;
+        });
+    }
+
+    @Override
+    public String toString() {
+        return "the lock " + Arguments.quote(name()) + " with token " + token();
+    }
+}

@@ -1,0 +1,117 @@
+package io.tenure.internal.locks;
+
+import com.google.protobuf.ByteString;
+import io.tenure.ClosedException;
+import io.tenure.Election;
+import io.tenure.Leader;
+import io.tenure.Leadership;
+import io.tenure.LockLostException;
+import io.tenure.Loss;
+import io.tenure.StoreFullException;
+import io.tenure.Watch;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.Hold;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
+
+/** An election, as the program gets it. */
+public final class NamedElection implements Election {
+    /** The pause before the next campaign, after one has failed or its term has ended. */
+    private static final long CAMPAIGN_PAUSE_MILLIS = 200;
+
+    private final Sessions sessions;
+    private final Core core;
+    private final ByteString name;
+
+    public NamedElection(Sessions sessions, String name) {
+        this.sessions = sessions;
+        this.name = Arguments.lockName(name);
+        core = sessions.core;
+    }
+
+    @Override
+    public CompletableFuture<Leadership> campaignAsync(String value) {
+        LockSpec spec = new LockSpec(name, Arguments.claimValue(value));
+        return core.loop.submit(
+                cancelled -> LockCall.run(sessions, spec, Clock.FOREVER, cancelled).thenApply(LeadershipHandle::new), LockHandle::discard);
+    }
+
+    @Override
+    public void lead(String value, Work work) throws InterruptedException {
+        Arguments.present("work", work);
+        while (!core.loop.isClosed()) {
+            Leadership leadership = tryCampaign(value);
+            if (leadership != null && serve((LeadershipHandle) leadership, work)) {
+                return;
+            }
+            Thread.sleep(CAMPAIGN_PAUSE_MILLIS);
+        }
+    }
+
+    private @Nullable Leadership tryCampaign(String value) throws InterruptedException {
+        try {
+            return campaign(value);
+        } catch (StoreFullException e) {
+            core.loop.log.warn("campaigning again for " + Arguments.quote(name) + ": " + e.getMessage());
+            return null;
+        } catch (ClosedException e) {
+            return null;
+        }
+    }
+
+    /** Runs one term. Returns whether the work has ended by itself. */
+    private static boolean serve(LeadershipHandle leadership, Work work) throws InterruptedException {
+        Interrupter interrupter = new Interrupter();
+        leadership.onAtRisk(interrupter::fire);
+        leadership.onLost(loss -> interrupter.fire());
+        try {
+            if (leadership.isAtRisk() || !leadership.isHeld()) {
+                return false;
+            }
+            work.run(leadership);
+            return !wasStopped(leadership, interrupter);
+        } catch (InterruptedException e) {
+            if (!interrupter.stop()) {
+                throw e;
+            }
+            return false;
+        } catch (RuntimeException e) {
+            if (!wasStopped(leadership, interrupter)) {
+                throw e;
+            }
+            return false;
+        } finally {
+            interrupter.stop();
+            resign(leadership);
+        }
+    }
+
+    /** A guarded write can fail before the interrupt has come. */
+    private static boolean wasStopped(LeadershipHandle leadership, Interrupter interrupter) {
+        Hold hold = leadership.hold;
+        return interrupter.stop() || (hold.isHeld() ? hold.isAtRisk() : hold.loss().kind() != Loss.Kind.RELEASED);
+    }
+
+    private static void resign(Leadership leadership) {
+        try {
+            leadership.close();
+        } catch (LockLostException e) {
+            // The work has ended, so the loss no longer matters.
+        }
+    }
+
+    @Override
+    public CompletableFuture<@Nullable Leader> leaderAsync() {
+        return core.loop.submit(() -> LeaderFeed.load(core, name).thenApply(queue -> LeaderFeed.leaderIn(name, queue)));
+    }
+
+    @Override
+    public CompletableFuture<Watch> observeAsync(Consumer<@Nullable Leader> listener) {
+        Arguments.present("listener", listener);
+        return core.loop.submit(
+                cancelled -> LeaderFeed.load(core, name).thenApply(queue -> new LeaderFeed(core, name, queue, listener).feed), Watch::close);
+    }
+}

@@ -1,0 +1,94 @@
+package io.tenure.internal.locks;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import io.tenure.DistributedLock;
+import io.tenure.HeldLock;
+import io.tenure.LockTimeoutException;
+import io.tenure.ThreadLock;
+import io.tenure.etcd.RequestOp;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/** The description of a lock, as the program gets it. */
+public final class NamedLock implements DistributedLock {
+    private final Sessions sessions;
+    private final LockSpec spec;
+    private final Loop loop;
+
+    public NamedLock(Sessions sessions, String name) {
+        this(sessions, new LockSpec(Arguments.lockName(name), ByteString.EMPTY));
+    }
+
+    private NamedLock(Sessions sessions, LockSpec spec) {
+        this.sessions = sessions;
+        this.spec = spec;
+        loop = sessions.core.loop;
+    }
+
+    @Override
+    public DistributedLock shared() {
+        return new NamedLock(sessions, spec.shared());
+    }
+
+    @Override
+    public DistributedLock permits(int permits) {
+        return new NamedLock(sessions, spec.permits(permits));
+    }
+
+    @Override
+    public DistributedLock and(String... names) {
+        return new NamedLock(sessions, spec.and(names));
+    }
+
+    @Override
+    public DistributedLock expireAfter(Duration limit) {
+        return new NamedLock(sessions, spec.limit(Arguments.positiveNanos("limit", limit)));
+    }
+
+    @Override
+    public CompletableFuture<HeldLock> acquireAsync() {
+        return acquireAsync(Duration.ofNanos(Clock.FOREVER));
+    }
+
+    @Override
+    public CompletableFuture<HeldLock> acquireAsync(Duration timeout) {
+        long nanos = Arguments.nanos("timeout", timeout);
+        return loop.submit(cancelled -> call(nanos, cancelled), LockHandle::discard);
+    }
+
+    @Override
+    public CompletableFuture<@Nullable HeldLock> tryAcquireAsync(Duration timeout) {
+        long nanos = Arguments.nanos("timeout", timeout);
+        return loop.submit(cancelled -> Futures.recover(call(nanos, cancelled), LockTimeoutException.class, held -> completedFuture(null)),
+                LockHandle::discard);
+    }
+
+    private CompletableFuture<HeldLock> call(long timeout, CompletableFuture<Void> cancelled) {
+        return LockCall.run(sessions, spec, timeout, cancelled).thenApply(LockHandle::new);
+    }
+
+    @Override
+    public ThreadLock asJavaLock() {
+        return new JavaLock(this, spec, sessions.owners);
+    }
+
+    @Override
+    public CompletableFuture<Void> resizeAsync(int permits) {
+        ByteString number = Queues.number(spec.permits(permits).permits);
+        RequestOp[] puts = spec.names.stream().map(name -> Ops.put(name, number, 0)).toArray(RequestOp[]::new);
+        return loop.submit(() -> Futures.withoutValue(sessions.core.store.commit(Ops.all(puts))));
+    }
+
+    @Override
+    public String toString() {
+        return "the lock " + Arguments.quote(spec.name());
+    }
+}

@@ -1,0 +1,78 @@
+package io.tenure.internal.locks;
+
+import com.google.protobuf.ByteString;
+import io.tenure.LockTimeoutException;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RangeRequest;
+import io.tenure.etcd.RequestOp;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.net.Errors;
+import io.tenure.internal.runtime.Arguments;
+import java.util.List;
+import java.util.regex.Pattern;
+
+/** The keys of a lock, as all clients write them. A claim is the key NAME/LEASE, and claims are ordered by their create revisions. */
+final class Queues {
+    static final ByteString SHARED = ByteString.copyFromUtf8("\0shared");
+    static final ByteString PERMITTED = ByteString.copyFromUtf8("\0permitted");
+
+    private static final Pattern RW_MUTEX_KEY = Pattern.compile("(read|write)/[0-9]{19}");
+    private static final Pattern NUMBER = Pattern.compile("[0-9]{1,18}");
+
+    private Queues() {}
+
+    static Span span(ByteString name) {
+        return Span.prefix(append(name, "/"));
+    }
+
+    static ByteString claimKey(ByteString name, long lease) {
+        return append(name, "/" + Long.toString(lease, 16));
+    }
+
+    /** This key has the token of the claim that the holder has chosen as the next one. */
+    static ByteString successorKey(ByteString name) {
+        return append(name, "\0next");
+    }
+
+    static ByteString breakReasonKey(ByteString name, long token) {
+        return append(name, "\0broken " + token);
+    }
+
+    private static ByteString append(ByteString name, String suffix) {
+        return name.concat(ByteString.copyFromUtf8(suffix));
+    }
+
+    /** Is false for those keys below the name that belong to locks with longer names. */
+    static boolean isClaim(ByteString name, KeyValue kv) {
+        String rest = kv.getKey().substring(name.size() + 1).toStringUtf8();
+        if (rest.indexOf('/') >= 0 || rest.indexOf(0) >= 0) {
+            return RW_MUTEX_KEY.matcher(rest).matches();
+        }
+        return kv.getLease() != 0 || !NUMBER.matcher(kv.getValue().toStringUtf8()).matches();
+    }
+
+    /** Reads the keys below the name that were created until a revision, the latest first. 0 means no limit. */
+    static RequestOp readLatest(ByteString name, long until, long limit) {
+        return Ops.read(span(name).range().setMaxCreateRevision(until).setLimit(limit)
+                .setSortTarget(RangeRequest.SortTarget.CREATE).setSortOrder(RangeRequest.SortOrder.DESCEND));
+    }
+
+    /** Returns the decimal value of the key that was read, or 0. */
+    static long numberIn(List<KeyValue> found) {
+        String text = found.isEmpty() ? "" : found.get(0).getValue().toStringUtf8();
+        return NUMBER.matcher(text).matches() ? Long.parseLong(text) : 0;
+    }
+
+    static ByteString number(long number) {
+        return ByteString.copyFromUtf8(Long.toString(number));
+    }
+
+    static LockTimeoutException blockedBy(ByteString name, KeyValue claim) {
+        if (claim.getLease() == 0) {
+            return new LockTimeoutException("the key " + Arguments.quote(claim.getKey()) + " has no lease, and blocks the lock "
+                    + Arguments.quote(name) + " forever; give the lock a name with no data below it");
+        }
+        return Errors.heldBy("someone else", name);
+    }
+}

@@ -1,0 +1,47 @@
+package io.tenure.internal.locks;
+
+import static java.util.Objects.requireNonNull;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.LeaseOrder;
+import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
+
+/** Provides the session for the locks of a client or of a lease. Any thread may ask for locks and elections. */
+public final class Sessions {
+    final Core core;
+    final ThreadOwners owners;
+
+    /** Describes the sessions that replace lost ones. It is null if the program has chosen the lease. */
+    private final @Nullable LeaseOrder order;
+    private @Nullable CompletableFuture<Session> latest;
+
+    public Sessions(Core core, LeaseOrder order) {
+        this.core = core;
+        this.order = order;
+        owners = new ThreadOwners(core.loop);
+    }
+
+    Sessions(Session only) {
+        core = only.core;
+        order = null;
+        owners = new ThreadOwners(core.loop);
+        latest = completedFuture(only);
+    }
+
+    boolean replacesLost() {
+        return order != null;
+    }
+
+    CompletableFuture<Session> current() {
+        if (order != null && (latest == null || isUseless(latest))) {
+            latest = core.grants.grant(order).thenApply(lease -> new Session(core, lease));
+        }
+        return requireNonNull(latest);
+    }
+
+    private static boolean isUseless(CompletableFuture<Session> session) {
+        return session.isDone() && (session.isCompletedExceptionally() || !session.join().lease.hold.isHeld());
+    }
+}

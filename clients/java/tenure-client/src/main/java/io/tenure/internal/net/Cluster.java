@@ -1,0 +1,145 @@
+package io.tenure.internal.net;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import io.tenure.UnavailableException;
+import io.tenure.UnknownOutcomeException;
+import io.tenure.etcd.AuthenticateRequest;
+import io.tenure.etcd.AuthenticateResponse;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** Sends requests to a member that answers. */
+public final class Cluster {
+    /** How often a client with streams checks that their member answers. */
+    private static final long PROBE_INTERVAL = 500 * MILLISECOND;
+
+    public final Loop loop;
+    public final long timeout;
+
+    final Members members;
+
+    private final Login login;
+    private final Gate gate;
+    private CompletableFuture<?> check = Futures.done();
+    private boolean isMonitoring;
+
+    public Cluster(Loop loop, List<Endpoint> endpoints, Login login, long timeout) {
+        this.loop = loop;
+        this.login = login;
+        this.timeout = timeout;
+        members = new Members(loop, login, endpoints);
+        gate = new Gate(loop, timeout);
+        loop.execute(() -> members.all.forEach(member -> member.calls.connect()));
+    }
+
+    /** Sends a request that is safe to repeat. */
+    public <Q, R> CompletableFuture<R> call(Rpc<Q, R> rpc, Q request) {
+        return call(connection -> connection.send(rpc, request, timeout));
+    }
+
+    public <T> CompletableFuture<T> call(Attempt<T> attempt) {
+        return call(Clock.FOREVER, attempt);
+    }
+
+    /** Asks other members earlier if the answer is useful only for a short time. */
+    public <T> CompletableFuture<T> call(long usefulFor, Attempt<T> attempt) {
+        return gate.pass(left -> race(Pace.ofCall(left, usefulFor), attempt));
+    }
+
+    /** Like {@link #call}, but never waits behind other calls. */
+    public <T> CompletableFuture<T> race(Pace pace, Attempt<T> attempt) {
+        return new Race<>(loop, members, pace, () -> login.ensure(this::authenticate), attempt).run();
+    }
+
+    private CompletableFuture<AuthenticateResponse> authenticate(AuthenticateRequest request) {
+        return new Race<>(loop, members, usualPace(), Futures::done, connection -> connection.send(Login.AUTHENTICATE, request, timeout)).run();
+    }
+
+    /** Sends a write, and repeats it only if it was certainly not applied. */
+    public <Q, R> CompletableFuture<R> once(Rpc<Q, R> rpc, Q request) {
+        return once(connection -> connection.send(rpc, request, timeout));
+    }
+
+    public <T> CompletableFuture<T> once(Attempt<T> attempt) {
+        return gate.pass(left -> {
+            long end = Clock.now() + left;
+            return loop.retry(() -> connectionForWrite(end - Clock.now()).thenCompose(connection -> write(connection, attempt)),
+                    error -> error instanceof Errors.Declined && Clock.now() < end);
+        });
+    }
+
+    /** If there is a reason to doubt the current member, it must answer a probe first. */
+    private CompletableFuture<Connection> connectionForWrite(long left) {
+        boolean isTrusted = members.current().calls.established() != null && check.isDone() && !check.isCompletedExceptionally();
+        Pace pace = Pace.ofCall(left, Clock.FOREVER);
+        if (isTrusted) {
+            return race(pace, CompletableFuture::completedFuture);
+        }
+        CompletableFuture<Connection> found = find(pace);
+        check = found;
+        return found;
+    }
+
+    private <T> CompletableFuture<T> write(Connection connection, Attempt<T> attempt) {
+        CompletableFuture<T> answer = attempt.send(connection);
+        // If the member hangs, the next write goes to another one.
+        loop.unless(answer, Pace.HEAD_START, this::checkMember);
+        return Futures.recover(answer, UnavailableException.class, error -> {
+            checkMember();
+            throw !Errors.isUnanswered(error) ? error : new UnknownOutcomeException("a write to " + connection.endpoint
+                    + " may or may not have been applied (" + error.getMessage() + "); read before you repeat it");
+        });
+    }
+
+    private void checkMember() {
+        if (check.isDone()) {
+            check = find();
+        }
+    }
+
+    /** Makes a member that has a quorum the current one, and returns its endpoint. */
+    public CompletableFuture<String> ping() {
+        return find().thenApply(connection -> connection.endpoint.toString());
+    }
+
+    CompletableFuture<Connection> find() {
+        return find(usualPace());
+    }
+
+    private CompletableFuture<Connection> find(Pace pace) {
+        return race(pace, connection -> connection.probe(timeout).thenApply(answer -> connection));
+    }
+
+    private Pace usualPace() {
+        return Pace.ofCall(timeout, Clock.FOREVER);
+    }
+
+    /** Says whether a renewal could be sent without waiting for a connection. */
+    public boolean isReadyToRenew() {
+        return members.current().renewals.established() != null;
+    }
+
+    /** An open stream does not show that its member answers. So one probe runs for all of them. */
+    void monitor() {
+        if (!isMonitoring && !members.followers.isEmpty()) {
+            isMonitoring = true;
+            loop.after(PROBE_INTERVAL, () -> Futures.always(find(), () -> {
+                isMonitoring = false;
+                monitor();
+            }));
+        }
+    }
+
+    /** The program calls it, never the loop. */
+    public void close() {
+        loop.close(timeout, () -> members.all.forEach(member -> {
+            member.calls.close();
+            member.renewals.close();
+        }));
+    }
+}

@@ -1,0 +1,137 @@
+package io.tenure.internal.net;
+
+import com.google.protobuf.ByteString;
+import io.grpc.CallOptions;
+import io.grpc.ManagedChannel;
+import io.grpc.netty.NettyChannelBuilder;
+import io.netty.channel.socket.nio.NioSocketChannel;
+import io.tenure.PermissionException;
+import io.tenure.TenureException;
+import io.tenure.UnavailableException;
+import io.tenure.UnsupportedException;
+import io.tenure.etcd.RangeRequest;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import io.tenure.internal.runtime.Program;
+import io.tenure.v1.ListRequest;
+import java.net.InetSocketAddress;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+
+/** One connection to a member. It is never used again after it breaks, so the pauses of gRPC between attempts do not apply. */
+public final class Connection {
+    /** Each different TTL may need a stream at the same time, because the server delays a renewal by a part of its TTL. */
+    private static final int IDLE_STREAMS_MAX = 16;
+    private static final ListRequest PROBE = ListRequest.newBuilder().addIds(Long.MAX_VALUE).build();
+    private static final RangeRequest ETCD_PROBE = RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8("health")).build();
+
+    final Endpoint endpoint;
+    final ManagedChannel channel;
+    /** Tells a busy connection from a silent one. */
+    long answerCount;
+
+    private final Loop loop;
+    private final Login login;
+    private final Map<Rpc<?, ?>, Deque<Exchange<?, ?>>> idle = new HashMap<>();
+
+    /** Blocks, to resolve the name and read the certificates. */
+    Connection(Loop loop, Login login, Endpoint endpoint, int attempt) {
+        this.loop = loop;
+        this.login = login;
+        this.endpoint = endpoint;
+        NettyChannelBuilder builder = NettyChannelBuilder.forAddress(endpoint.resolve(attempt))
+                .overrideAuthority(endpoint.toString())
+                .eventLoopGroup(loop.netty)
+                .channelType(NioSocketChannel.class, InetSocketAddress.class)
+                .directExecutor()
+                .offloadExecutor(Runnable::run)
+                .disableRetry()
+                // From 30 days on, gRPC keeps idle connections, and needs no timer for each call.
+                .idleTimeout(30, TimeUnit.DAYS)
+                // With a fixed window, gRPC sends no pings to measure the bandwidth.
+                .flowControlWindow(4 << 20)
+                .maxInboundMessageSize(Integer.MAX_VALUE)
+                .userAgent("tenure-java (" + Program.name() + ")");
+        channel = (endpoint.tls == null ? builder.usePlaintext() : builder.sslContext(endpoint.tls.context(loop.log))).build();
+    }
+
+    public <Q, R> Stream<Q, R> open(Rpc<Q, R> rpc, Stream.Listener<R> listener) {
+        return new Stream<>(loop, login, rpc, channel.newCall(rpc.method, CallOptions.DEFAULT), listener);
+    }
+
+    /** Returns the response to a request. For a method that answers each message of a stream, it uses an idle stream or a new one. */
+    public <Q, R> CompletableFuture<R> send(Rpc<Q, R> rpc, Q request, long timeout) {
+        Deque<Exchange<?, ?>> pool = idle.computeIfAbsent(rpc, key -> new ArrayDeque<>());
+        @SuppressWarnings("unchecked") // Each pool has the streams of one method.
+        Exchange<Q, R> exchange = pool.isEmpty() ? new Exchange<>(rpc, pool) : (Exchange<Q, R>) pool.pop();
+        return exchange.send(request, timeout);
+    }
+
+    /** Makes a linearizable read that needs no permission. */
+    CompletableFuture<Void> probe(long timeout) {
+        return Futures.recover(Futures.withoutValue(send(Rpc.LIST, PROBE, timeout)), UnsupportedException.class, isEtcd -> {
+            // etcd checks the permission only after it has asked the quorum.
+            CompletableFuture<Void> read = Futures.withoutValue(send(Rpc.RANGE, ETCD_PROBE, timeout));
+            return Futures.recover(read, PermissionException.class, denied -> Futures.done());
+        });
+    }
+
+    /** Makes later messages use new streams, which have the current token. */
+    public void closeIdleStreams() {
+        for (Deque<Exchange<?, ?>> pool : idle.values()) {
+            pool.forEach(exchange -> exchange.stream.close());
+            pool.clear();
+        }
+    }
+
+    /** A call or stream with at most one unanswered request. */
+    private final class Exchange<Q, R> implements Stream.Listener<R> {
+        final Stream<Q, R> stream;
+        final Deque<Exchange<?, ?>> pool;
+        final boolean isReusable;
+        CompletableFuture<R> response = new CompletableFuture<>();
+
+        Exchange(Rpc<Q, R> rpc, Deque<Exchange<?, ?>> pool) {
+            this.pool = pool;
+            isReusable = !rpc.method.getType().clientSendsOneMessage();
+            stream = open(rpc, this);
+        }
+
+        CompletableFuture<R> send(Q request, long timeout) {
+            response = new CompletableFuture<>();
+            stream.send(request);
+            loop.unless(response, timeout, () -> {
+                stream.close();
+                response.completeExceptionally(new UnavailableException("no answer in time"));
+            });
+            return response;
+        }
+
+        @Override
+        public void received(R answer) {
+            answerCount++;
+            if (isReusable && pool.size() < IDLE_STREAMS_MAX && !channel.isShutdown()) {
+                pool.push(this);
+            } else {
+                stream.close();
+            }
+            response.complete(answer);
+        }
+
+        @Override
+        public void ended(TenureException error) {
+            if (!Errors.isUnanswered(error)) {
+                answerCount++;
+            }
+            if (isReusable) {
+                // They may have the same token. Each would cost an attempt and a pause.
+                closeIdleStreams();
+            }
+            response.completeExceptionally(error);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+package io.tenure.internal.net;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.protobuf.ByteString;
+import io.grpc.Metadata;
+import io.grpc.Status;
+import io.netty.handler.ssl.NotSslRecordException;
+import io.tenure.CompactedException;
+import io.tenure.InvalidArgumentException;
+import io.tenure.LockTimeoutException;
+import io.tenure.NotFoundException;
+import io.tenure.PermissionException;
+import io.tenure.StoreFullException;
+import io.tenure.TenureException;
+import io.tenure.UnavailableException;
+import io.tenure.UnsupportedException;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.v1.Refusal;
+import java.util.regex.Pattern;
+import javax.net.ssl.SSLException;
+
+/** Turns the errors of gRPC and of the server into exceptions. No other file reads their messages. */
+public final class Errors {
+    private static final Metadata.Key<byte[]> MISSING_PERMISSION =
+            Metadata.Key.of("tenure-missing-permission-bin", Metadata.BINARY_BYTE_MARSHALLER);
+    private static final Pattern NEEDS_LOGIN = Pattern.compile(
+            "etcdserver: (invalid auth token|user name is empty|revision of auth store is old)|tenure: authentication was enabled");
+    private static final Pattern DECLINED = Pattern.compile("etcdserver: (too many requests|rpc not supported for learner)");
+
+    /** The member has certainly not executed the request, so even a write may be repeated. */
+    static final class Declined extends UnavailableException {
+        private static final long serialVersionUID = 1L;
+
+        Declined(String message) {
+            super(message);
+        }
+    }
+
+    private Errors() {}
+
+    /** Says whether a member may still apply a request that has failed in this way. */
+    static boolean isUnanswered(RuntimeException error) {
+        return error instanceof UnavailableException && !(error instanceof Declined);
+    }
+
+    static boolean needsLogin(Status status) {
+        return NEEDS_LOGIN.matcher(String.valueOf(status.getDescription())).lookingAt();
+    }
+
+    static boolean isAuthDisabled(RuntimeException error) {
+        return "etcdserver: authentication is not enabled".equals(error.getMessage());
+    }
+
+    public static boolean isLeaseInUse(RuntimeException error) {
+        return "etcdserver: lease already exists".equals(error.getMessage());
+    }
+
+    /** A response of another cluster says nothing about the leases and revisions of this one. */
+    public static void checkCluster(long expected, long actual) {
+        if (expected != actual) {
+            throw new Declined("the member belongs to another cluster than the lease");
+        }
+    }
+
+    /** Servers write the reason for the end of a watch as Go prints errors: "rpc error: code = PermissionDenied desc = MESSAGE". */
+    static Status ofCancelledWatch(String reason) {
+        String message = reason.replaceFirst("^.*? desc = ", "");
+        return (message.contains("permission denied") ? Status.PERMISSION_DENIED : Status.UNAVAILABLE).withDescription(message);
+    }
+
+    public static TenureException of(Refusal refusal, ByteString resource) {
+        // Older servers send no reason.
+        if (refusal.getReason().isEmpty() ? refusal.getMessage().startsWith("resource ") : refusal.getReason().equals("RESOURCE_HELD")) {
+            String holder = refusal.getHeldBy().getHolder();
+            return heldBy(holder.isEmpty() ? "someone else" : Arguments.quote(holder), resource);
+        }
+        return of(Status.fromCodeValue(refusal.getCode()).withDescription(refusal.getMessage()), new Metadata());
+    }
+
+    public static LockTimeoutException heldBy(String holder, ByteString name) {
+        return new LockTimeoutException(holder + " holds " + Arguments.quote(name) + "; wait longer, or try again later");
+    }
+
+    static TenureException of(Status status, Metadata trailers) {
+        String message = describe(status);
+        if (DECLINED.matcher(message).lookingAt()) {
+            return new Declined(message);
+        } else if (needsLogin(status)) {
+            return new PermissionException("the cluster needs a login; set a user and a password, or a client certificate");
+        } else if (message.startsWith("etcdserver: authentication failed")) {
+            return new PermissionException("the login has failed; check the user and the password");
+        } else if (message.endsWith("required revision has been compacted")) {
+            return new CompactedException(message + "; read the keys again");
+        }
+        switch (status.getCode()) {
+            case OK:
+            case UNAVAILABLE:
+            case DEADLINE_EXCEEDED:
+            case CANCELLED:
+            case INTERNAL:
+            case UNKNOWN:
+                return new UnavailableException(message);
+            case PERMISSION_DENIED:
+            case UNAUTHENTICATED:
+                byte[] missing = trailers.get(MISSING_PERMISSION);
+                String need = missing == null ? "" : ": the user needs " + new String(missing, UTF_8);
+                return new PermissionException(message + need + "; check the roles of the user with `tenure user get`");
+            case INVALID_ARGUMENT:
+            case OUT_OF_RANGE:
+                return new InvalidArgumentException(message);
+            case NOT_FOUND:
+                return new NotFoundException(message);
+            case UNIMPLEMENTED:
+                return new UnsupportedException(message + "; this call needs a current version of Tenure");
+            case RESOURCE_EXHAUSTED:
+                if (message.contains("space exceeded")) {
+                    return new StoreFullException(message + "; delete keys and compact, or raise --quota-backend-bytes");
+                }
+                return message.contains("larger than max") ? new InvalidArgumentException(message) : new TenureException(message);
+            default:
+                return new TenureException(message);
+        }
+    }
+
+    private static String describe(Status status) {
+        Throwable cause = status.getCause();
+        String description = status.getDescription();
+        if (cause instanceof NotSslRecordException) {
+            return "this port has no TLS";
+        } else if (cause != null && cause.getMessage() != null) {
+            return (cause instanceof SSLException ? "TLS has failed: " : "") + cause.getMessage();
+        } else if (status.getCode() == Status.Code.DEADLINE_EXCEEDED) {
+            return "no answer in time";
+        }
+        return description == null || description.isEmpty() ? "the call ended with " + status.getCode() : description;
+    }
+}

@@ -1,0 +1,51 @@
+package io.tenure.internal.net;
+
+import io.tenure.Metric;
+import io.tenure.UnavailableException;
+import io.tenure.internal.runtime.Loop;
+import java.util.ArrayList;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.stream.Collectors;
+
+/** The endpoints of a client, and the one that it asks first. */
+final class Members {
+    final List<Member> all;
+    /** The streams that move with the client. */
+    final Set<Runnable> followers = new LinkedHashSet<>();
+
+    private final Loop loop;
+    private Member current;
+
+    Members(Loop loop, Login login, List<Endpoint> endpoints) {
+        this.loop = loop;
+        all = endpoints.stream().map(endpoint -> new Member(loop, login, endpoint)).collect(Collectors.toList());
+        current = all.get(0);
+    }
+
+    Member current() {
+        return current;
+    }
+
+    /** Switches to a member that was faster, unless another request has caused a switch meanwhile. */
+    void replace(Member slower, Member faster) {
+        if (current.equals(slower) && !current.equals(faster)) {
+            current = faster;
+            loop.count(Metric.FAILOVERS, 1);
+            loop.log.info("switched from " + slower.endpoint + " to " + faster.endpoint);
+            new ArrayList<>(followers).forEach(Runnable::run);
+        }
+    }
+
+    UnavailableException unavailable(Map<Member, RuntimeException> errors) {
+        List<String> causes = new ArrayList<>();
+        for (Member member : all) {
+            RuntimeException error = errors.get(member);
+            causes.add(member.endpoint + ": " + (error == null ? "no answer in time" : error.getMessage()));
+        }
+        return new UnavailableException("the cluster did not answer (" + String.join("; ", causes)
+                + "); check the endpoints, the TLS settings, and that a majority of the members runs");
+    }
+}

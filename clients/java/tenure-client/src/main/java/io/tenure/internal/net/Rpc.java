@@ -1,0 +1,48 @@
+package io.tenure.internal.net;
+
+import com.google.protobuf.MessageLite;
+import io.grpc.MethodDescriptor;
+import io.grpc.protobuf.lite.ProtoLiteUtils;
+import io.tenure.etcd.RangeRequest;
+import io.tenure.etcd.RangeResponse;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.etcd.TxnResponse;
+import io.tenure.v1.ListRequest;
+import io.tenure.v1.ListResponse;
+
+/** A method of the server, with the types of its request and response. */
+public final class Rpc<Q, R> {
+    public static final Rpc<RangeRequest, RangeResponse> RANGE =
+            unary("etcdserverpb.KV/Range", RangeRequest.getDefaultInstance(), RangeResponse.getDefaultInstance());
+    public static final Rpc<TxnRequest, TxnResponse> TXN =
+            unary("etcdserverpb.KV/Txn", TxnRequest.getDefaultInstance(), TxnResponse.getDefaultInstance());
+    public static final Rpc<ListRequest, ListResponse> LIST =
+            unary("tenure.v1.Leases/List", ListRequest.getDefaultInstance(), ListResponse.getDefaultInstance());
+
+    final MethodDescriptor<Q, R> method;
+
+    private Rpc(MethodDescriptor<Q, R> method) {
+        this.method = method;
+    }
+
+    public static <Q extends MessageLite, R extends MessageLite> Rpc<Q, R> unary(String name, Q request, R response) {
+        return of(MethodDescriptor.MethodType.UNARY, name, request, response);
+    }
+
+    /** For a method with one request and many responses. */
+    public static <Q extends MessageLite, R extends MessageLite> Rpc<Q, R> serverStream(String name, Q request, R response) {
+        return of(MethodDescriptor.MethodType.SERVER_STREAMING, name, request, response);
+    }
+
+    public static <Q extends MessageLite, R extends MessageLite> Rpc<Q, R> stream(String name, Q request, R response) {
+        return of(MethodDescriptor.MethodType.BIDI_STREAMING, name, request, response);
+    }
+
+    private static <Q extends MessageLite, R extends MessageLite> Rpc<Q, R> of(
+            MethodDescriptor.MethodType type, String name, Q request, R response) {
+        return new Rpc<>(MethodDescriptor.newBuilder(ProtoLiteUtils.marshaller(request), ProtoLiteUtils.marshaller(response))
+                .setType(type)
+                .setFullMethodName(name)
+                .build());
+    }
+}

@@ -1,0 +1,205 @@
+package io.tenure.internal.runtime;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import io.netty.channel.EventLoop;
+import io.netty.channel.SingleThreadIoEventLoop;
+import io.netty.channel.nio.NioIoHandler;
+import io.netty.util.concurrent.FastThreadLocalThread;
+import io.tenure.ClosedException;
+import io.tenure.Metric;
+import io.tenure.Subscription;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Future;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLongArray;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * The thread that owns the sockets and the state of a client. It never blocks, and never runs code of the program. Other threads enter it
+ * with {@link #execute} and {@link #submit}.
+ */
+public final class Loop implements Executor {
+    /** The first pause after an error. */
+    public static final long RETRY_PAUSE = 25 * MILLISECOND;
+
+    private static final long RETRY_PAUSE_MAX = 400 * MILLISECOND;
+
+    public final Log log = new Log(threads("tenure-log"));
+    public final EventLoop netty = new SingleThreadIoEventLoop(null, threads("tenure-io"), NioIoHandler.newFactory());
+
+    private final Callbacks callbacks = new Callbacks(threads("tenure-callback"), netty);
+    private final ExecutorService helpers =
+            new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS, new SynchronousQueue<>(), threads("tenure-helper"));
+    private final AtomicLongArray metrics = new AtomicLongArray(Metric.values().length);
+    private final Set<Reply<?>> replies = ConcurrentHashMap.newKeySet();
+    private final Set<Supplier<CompletableFuture<?>>> closers = new LinkedHashSet<>();
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+    private final CompletableFuture<Void> stopped = new CompletableFuture<>();
+
+    private static ThreadFactory threads(String name) {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
+        return task -> {
+            Thread thread = new FastThreadLocalThread(task, name);
+            thread.setDaemon(true);
+            thread.setContextClassLoader(loader);
+            return thread;
+        };
+    }
+
+    public static ClosedException closedError() {
+        return new ClosedException("the client is closed; build a new one");
+    }
+
+    /** Runs a task on the loop, later. After the loop has stopped, it does nothing. */
+    @Override
+    public void execute(Runnable task) {
+        try {
+            netty.execute(() -> {
+                if (!stopped.isDone()) {
+                    task.run();
+                }
+            });
+        } catch (RejectedExecutionException e) {
+            // Whoever waits for the task has got an error from close.
+        }
+    }
+
+    /** Runs an operation on the loop. Return the result to the program unchanged, so that {@link Blocking} and cancellations work. */
+    public <T extends @Nullable Object> CompletableFuture<T> submit(Supplier<CompletableFuture<T>> operation) {
+        return submit(cancelled -> operation.get(), value -> {});
+    }
+
+    /**
+     * Like {@link #submit(Supplier)}, for operations that wait or acquire something.
+     *
+     * @param operation gets a future that completes if the caller gives up
+     * @param undo gets, on the loop, a result that the caller will never see
+     */
+    public <T extends @Nullable Object> CompletableFuture<T> submit(
+            Function<CompletableFuture<Void>, CompletableFuture<T>> operation, Consumer<? super T> undo) {
+        Reply<T> reply = new Reply<>(this, callbacks, undo);
+        replies.add(reply);
+        Futures.always(reply.outcome, () -> replies.remove(reply));
+        if (isClosed()) {
+            reply.outcome.completeExceptionally(closedError());
+        }
+        execute(() -> {
+            if (!reply.outcome.isDone()) {
+                Futures.forward(Futures.start(() -> operation.apply(reply.cancelled)), reply.outcome);
+            }
+        });
+        return reply;
+    }
+
+    /** Returns where code of the program runs. */
+    public Executor callbacks() {
+        return callbacks;
+    }
+
+    /** Runs blocking code of this library on another thread, and completes the future on the loop. Callers limit how many run at once. */
+    public <T> CompletableFuture<T> offload(Supplier<T> task) {
+        return CompletableFuture.supplyAsync(task, helpers).whenCompleteAsync((value, error) -> {}, this);
+    }
+
+    public Subscription after(long delay, Runnable task) {
+        Future<?> timer = netty.schedule(() -> Log.catching(task), delay, NANOSECONDS);
+        return () -> timer.cancel(false);
+    }
+
+    /** Runs a task after a delay, unless the future is complete by then. */
+    public void unless(CompletableFuture<?> future, long delay, Runnable task) {
+        if (!future.isDone()) {
+            Futures.always(future, after(delay, task)::close);
+        }
+    }
+
+    /** Returns a future that succeeds when another one ends in any way, or after a time. */
+    public CompletableFuture<Void> atMost(long time, CompletableFuture<?> future) {
+        CompletableFuture<Void> over = new CompletableFuture<>();
+        Futures.always(future, () -> over.complete(null));
+        unless(over, time, () -> over.complete(null));
+        return over;
+    }
+
+    /** Repeats an operation with growing pauses, as long as the predicate accepts its error. */
+    public <T> CompletableFuture<T> retry(Supplier<CompletableFuture<T>> operation, Predicate<RuntimeException> repeats) {
+        return retry(operation, repeats, RETRY_PAUSE_MAX);
+    }
+
+    public <T> CompletableFuture<T> retry(Supplier<CompletableFuture<T>> operation, Predicate<RuntimeException> repeats, long pauseMax) {
+        CompletableFuture<T> result = new CompletableFuture<>();
+        new Runnable() {
+            private long pause = RETRY_PAUSE / 2;
+
+            @Override
+            public void run() {
+                Futures.when(Futures.start(operation), result::complete, error -> {
+                    if (repeats.test(error)) {
+                        pause = Math.min(2 * pause, pauseMax);
+                        after(pause, this);
+                    } else {
+                        result.completeExceptionally(error);
+                    }
+                });
+            }
+        }.run();
+        return result;
+    }
+
+    @SuppressWarnings("EnumOrdinal")
+    public long count(Metric metric, long change) {
+        return metrics.addAndGet(metric.ordinal(), change);
+    }
+
+    /** Starts a cleanup when the client is closed, the latest one first. Until all have ended, requests still work. */
+    public Subscription onClose(Supplier<CompletableFuture<?>> closer) {
+        closers.add(closer);
+        return () -> closers.remove(closer);
+    }
+
+    public boolean isClosed() {
+        return isClosed.get();
+    }
+
+    /** Fails all calls, runs the cleanups and then the last task, and ends the threads. The program calls it, never the loop. */
+    public void close(long timeout, Runnable last) {
+        if (isClosed.compareAndSet(false, true)) {
+            execute(() -> {
+                replies.forEach(reply -> reply.outcome.completeExceptionally(closedError()));
+                List<CompletableFuture<?>> cleanups = new ArrayList<>();
+                new ArrayDeque<>(closers).descendingIterator().forEachRemaining(closer -> Log.catching(() -> cleanups.add(closer.get())));
+                atMost(timeout, Futures.all(cleanups)).thenRunAsync(() -> stop(last), this);
+            });
+        }
+        stopped.join();
+    }
+
+    private void stop(Runnable last) {
+        Log.catching(last);
+        helpers.shutdownNow();
+        callbacks.stop();
+        log.stop();
+        // In the quiet period, gRPC closes its connections.
+        netty.shutdownGracefully(10, 1000, TimeUnit.MILLISECONDS);
+        stopped.complete(null);
+    }
+}
