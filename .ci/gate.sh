@@ -102,7 +102,7 @@ fetch_console() {
 	dpkg -s fonts-noto-cjk >/dev/null 2>&1 || install_packages fonts-noto-cjk
 }
 
-# Lints and tests the client libraries and the example for Java.
+# Lints and tests the client libraries.
 stage_go() { with_program clients/go/test.sh; }
 stage_python() { with_program clients/python/test.sh; }
 fetch_python() { scripts/install.sh pip clients/python/requirements.txt; }
@@ -114,11 +114,13 @@ stage_java() {
 }
 
 fetch_java() {
-	mvn -q -B -f clients/java dependency:resolve
+	need openssl openssl
+	# The stage downloads the rest, because the other modules need the client's jar.
+	mvn -q -B -f clients/java/tenure-client dependency:resolve
 	for project in spring micronaut kiwi; do mvn -q -B -f "compat/$project" dependency:resolve; done
 }
 
-# Tests the libraries for Rust, Go and Python with the same faults, and on the same lock.
+# Tests the libraries for Rust, Go, Python and Java with the same faults, and on the same lock.
 stage_scenarios() { with_program clients/scenarios/run.sh; }
 
 stage_deny() {

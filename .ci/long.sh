@@ -164,6 +164,19 @@ stage_uwsgi() {
 	TENURE_UWSGI="$bin/uwsgi" with_program clients/python/test.sh -k uwsgi
 }
 
+# The Java client on the oldest Java and on a recent one, with the tests that the gate omits. Needs micromamba.
+stage_jvms() {
+	local version bin
+	need openssl openssl
+	for version in 8.0.472 25.0.2; do
+		bin="$(scripts/install.sh conda "openjdk=$version")"
+		with_program clients/java/test.sh --on "$bin/java"
+	done
+}
+
+# Two applications with the starter, on Spring Boot 3 and 4.
+stage_boot() { programs boot; }
+
 # The files of deploy/, and the release. They need micromamba.
 stage_compose() { in_namespaces compose; }
 stage_chart() {

@@ -70,9 +70,10 @@ if runs package; then
 	# The tests have no network.
 	"$root/scripts/debian-root.sh" >/dev/null
 	"$install" pip "$root/clients/python/requirements.txt" >/dev/null
+	"$root/scripts/jars.sh" "$scratch"
 fi
 if runs grpcurl; then provide conda grpcurl=1.9.3; fi
-if runs arm64 tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
+if runs arm64 boot tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl
 fi
 if runs consul_command || [[ "$*" == *--registry[\ =]consul* ]]; then provide conda consul=1.7.3; fi
@@ -86,7 +87,7 @@ fi
 if runs discovery; then
 	provide debian haproxy
 	provide conda prometheus=2.34.0 traefik=3.7.1 nginx=1.31.1
-elif runs nginx; then
+elif runs nginx boot; then
 	provide debian nginx
 fi
 if runs resolvers; then
@@ -97,6 +98,10 @@ fi
 for suite in spring micronaut kiwi; do
 	if runs "$suite"; then nice mvn -q -B -f "$root/compat/$suite" compile dependency:build-classpath -Dmdep.outputFile=target/classpath; fi
 done
+if runs boot; then
+	nice mvn -q -B -f "$root/clients/java" -Pshop install
+	nice mvn -q -B -f "$root/clients/java/shop" -Pboot4 package
+fi
 # The tests have no network, so this also downloads the modules for them.
 if runs go_consul; then nice go vet -C "$root/compat/consul" ./...; fi
 if runs openapi; then provide pip "$tests/schemathesis.txt"; fi

@@ -7,10 +7,12 @@ usage() {
 	cat <<-'END'
 		usage: scripts/release.sh [--out DIR]
 
-		Builds the archive, the Debian package, the Python wheel and SHA256SUMS.
+		Builds the archive, the Debian package, the Python wheel, the jars and SHA256SUMS.
 
-		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, python3-venv and Python 3.11 or later. The first run
-		downloads the tools that build the wheel. The program is built for this machine's architecture, and may not run with
+		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, python3-venv, Python 3.11 or later, Maven, and JDK 17 or
+		later. The first run downloads the tools that build the wheel and the jars.
+
+		The program is built for this machine's architecture, and may not run with
 		an older glibc. It uses the Cargo profile dist, which compiles more slowly than release, but needs less CPU time.
 		scripts/archive.sh builds only the archive, and needs GNU tar, but neither dpkg nor Python.
 
@@ -37,7 +39,7 @@ fail() { echo "error: $*" >&2 && exit 2; }
 check_tools() {
 	local tool missing=()
 	for tool in cargo:Rust rustc:Rust cc:gcc strip:binutils dpkg-deb:dpkg dpkg-shlibdeps:dpkg-dev dpkg-gencontrol:dpkg-dev \
-		python3:python3-venv tar:tar gzip:gzip sha256sum:coreutils; do
+		python3:python3-venv mvn:maven javac:default-jdk-headless tar:tar gzip:gzip sha256sum:coreutils; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool%:*} is missing. Install ${tool#*:}.")
 	done
 	if command -v python3 >/dev/null && ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
@@ -69,20 +71,23 @@ out="$(cd "$out" && pwd)"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 
-# The wheel comes first, because its tools may have to be downloaded, which can fail.
-say "1/4 the wheel"
+# The wheel and the jars come first, because their tools may have to be downloaded, which can fail.
+say "1/5 the wheel"
 python="$("$root/scripts/install.sh" pip "$root/clients/python/requirements.txt")/python3"
 log="$(cd "$root/clients/python" && "$python" -m hatchling build --target wheel --directory "$work" 2>&1)" || { echo "$log" >&2 && exit 1; }
 
-say "2/4 the archive"
+say "2/5 the jars"
+"$root/scripts/jars.sh" "$work"
+
+say "3/5 the archive"
 "$root/scripts/archive.sh" --out "$work" >/dev/null
 
-say "3/4 the Debian package"
+say "4/5 the Debian package"
 "$root/scripts/debian.sh" "$work"/*.tar.gz >/dev/null
 
-say "4/4 the checksums"
+say "5/5 the checksums"
 cd "$work"
-files=(*.tar.gz *.deb *.whl)
+files=(*.tar.gz *.deb *.whl *.jar)
 sha256sum "${files[@]}" >SHA256SUMS
 for file in "${files[@]}" SHA256SUMS; do
 	install -m 644 "$file" "$out/"

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The libraries for Java. `mvn install` builds them. `-Pcheck` adds the linters and the tests, which need the program `tenure`. -->
+<!-- The libraries for Java. `mvn install` builds them with JDK 17 or later. test.sh adds the linters and the tests. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.tenure</groupId>
@@ -17,6 +17,8 @@
 
   <modules>
     <module>tenure-client</module>
+    <module>tenure-spring-boot-starter</module>
+    <module>tenure-lock4j</module>
   </modules>
 
   <properties>
@@ -26,6 +28,9 @@
     <!-- The same source gives the same jars. -->
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <junit.version>5.14.5</junit.version>
+    <excludedGroups>long</excludedGroups>
+    <!-- Tests run too briefly to gain from the optimizing compiler. -->
+    <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
   </properties>
 
   <dependencies>
@@ -56,6 +61,31 @@
   </dependencies>
 
   <build>
+    <resources>
+      <resource>
+        <directory>src/main/resources</directory>
+      </resource>
+      <resource>
+        <directory>../../..</directory>
+        <targetPath>META-INF</targetPath>
+        <includes>
+          <include>LICENSE</include>
+        </includes>
+      </resource>
+    </resources>
+    <plugins>
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId>
+        <version>3.4.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>jar-no-fork</goal>
+            </goals>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
     <pluginManagement>
       <plugins>
         <plugin>
@@ -71,15 +101,34 @@
           <version>3.16.0</version>
           <configuration>
             <parameters>true</parameters>
+            <!-- The profile `check` finds warnings. -->
+            <showWarnings>false</showWarnings>
           </configuration>
         </plugin>
         <plugin>
           <artifactId>maven-surefire-plugin</artifactId>
           <version>3.6.1</version>
+          <configuration>
+            <redirectTestOutputToFile>true</redirectTestOutputToFile>
+            <!-- A test that ignores interrupts outlasts its own timeout. -->
+            <forkedProcessTimeoutInSeconds>1800</forkedProcessTimeoutInSeconds>
+            <systemPropertyVariables>
+              <junit.jupiter.execution.timeout.default>5m</junit.jupiter.execution.timeout.default>
+              <junit.jupiter.execution.timeout.threaddump.enabled>true</junit.jupiter.execution.timeout.threaddump.enabled>
+            </systemPropertyVariables>
+          </configuration>
         </plugin>
         <plugin>
           <artifactId>maven-jar-plugin</artifactId>
           <version>3.5.1</version>
+          <configuration>
+            <archive>
+              <addMavenDescriptor>false</addMavenDescriptor>
+              <manifest>
+                <addDefaultImplementationEntries>true</addDefaultImplementationEntries>
+              </manifest>
+            </archive>
+          </configuration>
         </plugin>
         <plugin>
           <artifactId>maven-install-plugin</artifactId>
@@ -92,4 +141,119 @@
       </plugins>
     </pluginManagement>
   </build>
+
+  <profiles>
+    <profile>
+      <id>driver</id>
+      <modules>
+        <module>driver</module>
+      </modules>
+    </profile>
+    <profile>
+      <id>bench</id>
+      <modules>
+        <module>bench</module>
+      </modules>
+    </profile>
+    <profile>
+      <id>shop</id>
+      <modules>
+        <module>shop</module>
+      </modules>
+    </profile>
+    <profile>
+      <id>check</id>
+      <modules>
+        <module>driver</module>
+        <module>bench</module>
+        <module>shop</module>
+      </modules>
+      <properties>
+        <maven.test.skip>false</maven.test.skip>
+        <!-- Later versions need JDK 21. .mvn/jvm.config gives it access to the compiler. -->
+        <errorprone.version>2.42.0</errorprone.version>
+        <!-- These checks ask for syntax and methods that Java 8 lacks. -->
+        <errorprone.syntax>-Xep:PatternMatchingInstanceof:OFF -Xep:StatementSwitchToExpressionSwitch:OFF</errorprone.syntax>
+        <errorprone.methods>-Xep:JavaDurationGetSecondsToToSeconds:OFF</errorprone.methods>
+        <!-- It flags each callback that is added to a CompletableFuture, and the client consists of those. -->
+        <errorprone.futures>-Xep:FutureReturnValueIgnored:OFF</errorprone.futures>
+        <errorprone.imports>-Xep:RemoveUnusedImports:WARN -Xep:WildcardImport:WARN</errorprone.imports>
+        <errorprone>-Xplugin:ErrorProne ${errorprone.imports} ${errorprone.syntax} ${errorprone.methods} ${errorprone.futures}</errorprone>
+      </properties>
+      <build>
+        <plugins>
+          <!--
+            The linters compile the sources again for Java 17, and nothing uses their output. For Java 8, javac warns that JSpecify names
+            ElementType.MODULE, and no flag disables only this warning. They also skip generated code in this way.
+          -->
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>lint-main</id>
+                <phase>verify</phase>
+                <goals>
+                  <goal>testCompile</goal>
+                </goals>
+                <configuration>
+                  <compileSourceRoots>${project.build.sourceDirectory}</compileSourceRoots>
+                  <outputDirectory>${project.build.directory}/lint-main</outputDirectory>
+                  <testRelease>17</testRelease>
+                  <showWarnings>true</showWarnings>
+                  <compilerArgs>
+                    <arg>-Xlint:all,-processing</arg>
+                    <arg>-Werror</arg>
+                    <arg>-XDcompilePolicy=simple</arg>
+                    <arg>--should-stop=ifError=FLOW</arg>
+                    <arg>-Xdoclint:all,-missing</arg>
+                    <arg>-Xdoclint/package:io.tenure,io.tenure.*,-io.tenure.internal.*</arg>
+                    <arg>${errorprone} -XepOpt:NullAway:OnlyNullMarked=true</arg>
+                  </compilerArgs>
+                  <annotationProcessorPaths>
+                    <path>
+                      <groupId>com.google.errorprone</groupId>
+                      <artifactId>error_prone_core</artifactId>
+                      <version>${errorprone.version}</version>
+                    </path>
+                    <path>
+                      <groupId>com.uber.nullaway</groupId>
+                      <artifactId>nullaway</artifactId>
+                      <version>0.14.4</version>
+                    </path>
+                  </annotationProcessorPaths>
+                </configuration>
+              </execution>
+              <execution>
+                <id>lint-tests</id>
+                <phase>verify</phase>
+                <goals>
+                  <goal>testCompile</goal>
+                </goals>
+                <configuration>
+                  <compileSourceRoots>${project.build.testSourceDirectory}</compileSourceRoots>
+                  <outputDirectory>${project.build.directory}/lint-tests</outputDirectory>
+                  <testRelease>17</testRelease>
+                  <showWarnings>true</showWarnings>
+                  <compilerArgs>
+                    <arg>-Xlint:all,-processing</arg>
+                    <arg>-Werror</arg>
+                    <arg>-XDcompilePolicy=simple</arg>
+                    <arg>--should-stop=ifError=FLOW</arg>
+                    <arg>${errorprone}</arg>
+                  </compilerArgs>
+                  <annotationProcessorPaths>
+                    <path>
+                      <groupId>com.google.errorprone</groupId>
+                      <artifactId>error_prone_core</artifactId>
+                      <version>${errorprone.version}</version>
+                    </path>
+                  </annotationProcessorPaths>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

@@ -38,7 +38,7 @@ class Agent:
 
 
 class Registry(ABC):
-    """A cluster with one server, and its agents."""
+    """A cluster and its agents."""
 
     def __init__(self, processes: Processes) -> None:
         self.processes = processes
@@ -66,8 +66,8 @@ class Registry(ABC):
 
 
 class Tenure(Registry):
-    def __init__(self, processes: Processes, tenure_as_etcd: Path) -> None:
-        self.cluster = Cluster(processes, tenure_as_etcd, members(1)).start()
+    def __init__(self, processes: Processes, tenure_as_etcd: Path, member_count: int = 1) -> None:
+        self.cluster = Cluster(processes, tenure_as_etcd, members(member_count)).start()
         super().__init__(processes)
 
     def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:

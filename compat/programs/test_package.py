@@ -21,6 +21,7 @@ from waiting import wait_for
 
 ROOT = Path(__file__).parents[2]
 BACKUPS = "scheduled-backups"
+JAVA_MODULES = ("client", "lock4j", "spring-boot-starter")
 UNITS = ("tenure", "tenure-agent")
 # The scripts need the user's cache, which the fixture `environment` removes.
 ORIGINAL_ENVIRONMENT = dict(os.environ)
@@ -101,6 +102,7 @@ def backups(machine):
 def test_the_checksums_cover_all_files(release):
     version = run("tenure", "version", "-o", "name").strip()
     files = [one(release, name).name for name in (f"tenure-{version}-*.tar.gz", f"tenure_{version}-1_*.deb", f"tenure-{version}-*.whl")]
+    files += [f"tenure-{module}-{version}{kind}.jar" for module in JAVA_MODULES for kind in ("-sources", "")]
     checked = run("env", "--chdir", release, "LC_ALL=C", "sha256sum", "--check", "SHA256SUMS")
     assert checked.splitlines() == [f"{file}: OK" for file in files]
     assert sorted(file.name for file in release.iterdir()) == sorted([*files, "SHA256SUMS"])
@@ -122,11 +124,23 @@ def test_the_archive_and_the_wheel_have_their_licences(release):
         assert wheel.read(name) == (ROOT / "LICENSE").read_bytes()
 
 
+def test_the_jars_have_the_licence_and_the_client_needs_no_other_jar(release, one_member, tmp_path):
+    for file in release.glob("*.jar"):
+        with zipfile.ZipFile(file) as jar:
+            assert jar.read("META-INF/LICENSE") == (ROOT / "LICENSE").read_bytes()
+    ping = "io.tenure.Tenure.builder().endpoints(args).requestTimeout(java.time.Duration.ofMinutes(1)).build().ping()"
+    source = tmp_path / "Ping.java"
+    source.write_text("class Ping { public static void main(String[] args) { System.out.print(" + ping + "); } }")
+    assert run("java", "--class-path", one(release, "tenure-client-*[0-9].jar"), source, one_member.endpoints) == one_member.addresses[0]
+
+
 def test_a_user_without_privileges_builds_the_same_bytes(release, program, tmp_path):
     # This user has no capabilities, but owns our files, so it can use the same tools.
     user = ("unshare", "--map-user=1000", "--map-group=1000", "sh", "-c", 'umask 077 && exec "$@"', "sh")
     out = tmp_path / "a new directory"
-    succeeded(script("release.sh", "--out", out, through=user, TENURE_BIN=program, TZ="CST-8"))
+    # Java ignores HOME, so Maven would not find its downloads.
+    home = f"-Duser.home={Path.home()}"
+    succeeded(script("release.sh", "--out", out, through=user, TENURE_BIN=program, TZ="CST-8", MAVEN_OPTS=home))
     assert (out / "SHA256SUMS").read_text() == (release / "SHA256SUMS").read_text()
 
 
@@ -136,6 +150,7 @@ def test_missing_tools_are_named_before_the_build(tmp_path):
     result = script("release.sh", "--out", tmp_path / "out", PATH=str(tmp_path))
     assert result.returncode == 2 and not (tmp_path / "out").exists()
     assert "cargo is missing" in result.stderr and "dpkg-shlibdeps is missing. Install dpkg-dev." in result.stderr
+    assert "mvn is missing. Install maven." in result.stderr
     assert "gzip" not in result.stderr
 
 

@@ -15,26 +15,31 @@
     <protobuf.version>4.36.2</protobuf.version>
   </properties>
 
+  <!-- They are optional, so that the other modules see only the jar, as users do. -->
   <dependencies>
     <dependency>
       <groupId>io.grpc</groupId>
       <artifactId>grpc-netty</artifactId>
       <version>${grpc.version}</version>
+      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>io.grpc</groupId>
       <artifactId>grpc-protobuf-lite</artifactId>
       <version>${grpc.version}</version>
+      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>com.google.protobuf</groupId>
       <artifactId>protobuf-javalite</artifactId>
       <version>${protobuf.version}</version>
+      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
       <version>2.15.0</version>
+      <optional>true</optional>
     </dependency>
   </dependencies>
 
@@ -48,6 +53,7 @@
         <configuration>
           <protocVersion>${protobuf.version}</protocVersion>
           <liteOnly>true</liteOnly>
+          <embedSourcesInClassOutputs>false</embedSourcesInClassOutputs>
           <ignoreProjectDependencies>true</ignoreProjectDependencies>
           <sourceDirectories>
             <sourceDirectory>${project.basedir}/../../../crates/tenure-proto/proto</sourceDirectory>
@@ -62,6 +68,118 @@
             <goals>
               <goal>generate</goal>
             </goals>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-jar-plugin</artifactId>
+        <configuration>
+          <!-- Otherwise, the next build would shade the shaded jar. -->
+          <forceCreation>true</forceCreation>
+          <archive>
+            <manifestEntries>
+              <Automatic-Module-Name>io.tenure</Automatic-Module-Name>
+            </manifestEntries>
+          </archive>
+        </configuration>
+      </plugin>
+      <!-- If the content changes, update src/main/resources/META-INF/NOTICE. -->
+      <plugin>
+        <artifactId>maven-shade-plugin</artifactId>
+        <version>3.6.2</version>
+        <configuration>
+          <filters>
+            <filter>
+              <artifact>*:*</artifact>
+              <excludes>
+                <exclude>META-INF/MANIFEST.MF</exclude>
+                <exclude>META-INF/INDEX.LIST</exclude>
+                <exclude>META-INF/*.properties</exclude>
+                <exclude>%regex[META-INF/(maven|native-image|proguard|versions)/.*]</exclude>
+                <exclude>META-INF/services/reactor.*</exclude>
+                <exclude>**/*.proto</exclude>
+                <exclude>**/*.proto.bin</exclude>
+                <!-- The client needs none of these. -->
+                <exclude>%regex[(android|javax|org)/.*]</exclude>
+                <exclude>com/google/thirdparty/**</exclude>
+                <exclude>%regex[io/netty/handler/codec/(compression|rtsp|socks|socksx|spdy|http/multipart|http/websocketx)/.*]</exclude>
+              </excludes>
+            </filter>
+            <filter>
+              <artifact>com.google.*:*</artifact>
+              <excludes>
+                <exclude>META-INF/LICENSE</exclude>
+              </excludes>
+            </filter>
+          </filters>
+          <relocations>
+            <relocation>
+              <pattern>com.google.</pattern>
+              <shadedPattern>io.tenure.shaded.com.google.</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>io.grpc.</pattern>
+              <shadedPattern>io.tenure.shaded.io.grpc.</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>io.netty.</pattern>
+              <shadedPattern>io.tenure.shaded.io.netty.</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>io.perfmark.</pattern>
+              <shadedPattern>io.tenure.shaded.io.perfmark.</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>io.tenure.etcd.</pattern>
+              <shadedPattern>io.tenure.shaded.etcd.</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>io.tenure.v1.</pattern>
+              <shadedPattern>io.tenure.shaded.v1.</shadedPattern>
+            </relocation>
+            <!-- Netty then finds none of the program's logging libraries, and uses java.util.logging. -->
+            <relocation>
+              <pattern>org.slf4j.</pattern>
+              <shadedPattern>io.tenure.shaded.org.slf4j.</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>org.apache.</pattern>
+              <shadedPattern>io.tenure.shaded.org.apache.</shadedPattern>
+            </relocation>
+          </relocations>
+          <transformers>
+            <transformer implementation="org.apache.maven.plugins.shade.resource.ServicesResourceTransformer"/>
+            <transformer implementation="org.apache.maven.plugins.shade.resource.ManifestResourceTransformer"/>
+          </transformers>
+        </configuration>
+        <executions>
+          <execution>
+            <goals>
+              <goal>shade</goal>
+            </goals>
+          </execution>
+        </executions>
+      </plugin>
+      <!-- The tests use the finished jar. -->
+      <plugin>
+        <artifactId>maven-surefire-plugin</artifactId>
+        <configuration>
+          <classesDirectory>${project.build.directory}/${project.build.finalName}.jar</classesDirectory>
+          <classpathDependencyScopeExclude>compile+runtime</classpathDependencyScopeExclude>
+          <properties>
+            <configurationParameters>
+              junit.jupiter.execution.parallel.enabled = true
+              junit.jupiter.execution.parallel.mode.classes.default = concurrent
+              junit.jupiter.execution.parallel.config.strategy = fixed
+              junit.jupiter.execution.parallel.config.fixed.parallelism = 6
+              junit.jupiter.execution.parallel.config.fixed.max-pool-size = 6
+            </configurationParameters>
+          </properties>
+        </configuration>
+        <executions>
+          <execution>
+            <id>default-test</id>
+            <phase>integration-test</phase>
           </execution>
         </executions>
       </plugin>

@@ -91,6 +91,7 @@ public final class TenureBuilder {
     /** Uses TLS, and trusts the CAs of an initialized factory, such as those in a key store. */
     public TenureBuilder trust(TrustManagerFactory factory) {
         tls.trustManagers = Arguments.present("factory", factory);
+        tls.caFile = null;
         return this;
     }
 
@@ -104,6 +105,8 @@ public final class TenureBuilder {
     /** Uses TLS with the client certificate of an initialized factory. */
     public TenureBuilder identity(KeyManagerFactory factory) {
         tls.keyManagers = Arguments.present("factory", factory);
+        tls.certFile = null;
+        tls.keyFile = null;
         return this;
     }
 

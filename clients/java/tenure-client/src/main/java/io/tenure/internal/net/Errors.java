@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.google.protobuf.ByteString;
 import io.grpc.Metadata;
 import io.grpc.Status;
+import io.netty.handler.codec.DecoderException;
 import io.netty.handler.ssl.NotSslRecordException;
 import io.tenure.CompactedException;
 import io.tenure.InvalidArgumentException;
@@ -123,13 +124,30 @@ public final class Errors {
         }
     }
 
+    private static String describeTls(String message) {
+        if (message.contains("PKIX path building failed") || message.contains("signature check failed")) {
+            return "the member's certificate is not signed by a trusted CA; trust the CA of the cluster";
+        } else if (message.contains("No subject alternative") || message.contains("No name matching")) {
+            return "the member's certificate is not valid for this host: " + message;
+        } else if (message.matches(".*fatal alert: (.*certificate.*|unknown_ca|decrypt_error)")) {
+            return "the member needs a valid client certificate from a CA that it trusts: " + message;
+        }
+        return "TLS has failed: " + message;
+    }
+
     private static String describe(Status status) {
         Throwable cause = status.getCause();
+        if (cause instanceof DecoderException && cause.getCause() != null) {
+            cause = cause.getCause();
+        }
         String description = status.getDescription();
         if (cause instanceof NotSslRecordException) {
             return "this port has no TLS";
+        } else if (cause instanceof SSLException) {
+            return describeTls(String.valueOf(cause.getMessage()));
         } else if (cause != null && cause.getMessage() != null) {
-            return (cause instanceof SSLException ? "TLS has failed: " : "") + cause.getMessage();
+            boolean isOtherProtocol = cause.getMessage().startsWith("First received frame was not SETTINGS");
+            return isOtherProtocol ? "this port does not answer with gRPC; if it has TLS, use https://" : cause.getMessage();
         } else if (status.getCode() == Status.Code.DEADLINE_EXCEEDED) {
             return "no answer in time";
         }

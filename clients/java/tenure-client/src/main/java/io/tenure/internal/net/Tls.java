@@ -7,6 +7,13 @@ import io.netty.handler.ssl.SslProvider;
 import io.tenure.InvalidArgumentException;
 import io.tenure.internal.runtime.Log;
 import java.nio.file.Path;
+import java.security.cert.X509Certificate;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.TrustManagerFactory;
@@ -14,7 +21,7 @@ import org.jspecify.annotations.Nullable;
 
 /** The TLS settings of a client, with files that may be renewed while it runs. Any thread may use it. */
 public final class Tls {
-    /** Where the certificates come from. */
+    /** Where the certificates come from. Files take precedence over factories. */
     public static final class Sources {
         public @Nullable Path caFile;
         public @Nullable Path certFile;
@@ -27,37 +34,72 @@ public final class Tls {
         }
     }
 
-    private final Sources sources;
-    private volatile SslContext lastValid;
+    private final @Nullable Path caFile;
+    private final @Nullable Path certFile;
+    private final @Nullable Path keyFile;
+    private final @Nullable TrustManagerFactory trustManagers;
+    private final @Nullable KeyManagerFactory keyManagers;
+
+    private final Lock lock = new ReentrantLock();
+    private List<@Nullable PemFile> validFiles = Collections.emptyList();
+    private SslContext context;
+    private @Nullable String loggedProblem;
 
     Tls(Sources sources) {
-        this.sources = sources;
-        lastValid = read(sources);
+        caFile = sources.caFile;
+        certFile = sources.certFile;
+        keyFile = sources.keyFile;
+        trustManagers = sources.trustManagers;
+        keyManagers = sources.keyManagers;
+        context = load();
     }
 
     /** Blocks. If the files are invalid, for example during their renewal, it returns the last valid ones. */
     SslContext context(Log log) {
+        lock.lock();
         try {
-            lastValid = read(sources);
+            context = load();
+            loggedProblem = null;
+            return context;
         } catch (InvalidArgumentException e) {
-            log.warn("keeping the previous certificates: " + e.getMessage());
+            if (!Objects.equals(loggedProblem, e.getMessage())) {
+                loggedProblem = e.getMessage();
+                log.warn("keeping the previous certificates: " + loggedProblem);
+            }
+            return context;
+        } finally {
+            lock.unlock();
         }
-        return lastValid;
     }
 
-    private static SslContext read(Sources sources) {
+    /** It compares the content of the files, because a renewal can keep their time and size. */
+    private SslContext load() {
+        PemFile ca = caFile == null ? null : new PemFile("CA file", caFile);
+        PemFile cert = certFile == null ? null : new PemFile("certificate file", certFile);
+        PemFile key = keyFile == null ? null : new PemFile("key file", keyFile);
+        List<@Nullable PemFile> files = Arrays.asList(ca, cert, key);
+        if (files.equals(validFiles)) {
+            return context;
+        }
+        SslContextBuilder builder = SslContextBuilder.forClient().trustManager(trustManagers).keyManager(keyManagers);
+        if (ca != null) {
+            builder.trustManager(ca.certificates());
+        }
+        if (cert != null && key != null) {
+            List<X509Certificate> chain = cert.certificates();
+            builder.keyManager(PrivateKeys.read(key, chain.get(0).getPublicKey(), cert), chain);
+        }
+        SslContext built = build(builder);
+        validFiles = files;
+        return built;
+    }
+
+    private static SslContext build(SslContextBuilder builder) {
         try {
-            SslContextBuilder builder = GrpcSslContexts.configure(SslContextBuilder.forClient(), SslProvider.JDK);
-            builder.trustManager(sources.trustManagers).keyManager(sources.keyManagers);
-            if (sources.caFile != null) {
-                builder.trustManager(sources.caFile.toFile());
-            }
-            if (sources.certFile != null && sources.keyFile != null) {
-                builder.keyManager(sources.certFile.toFile(), sources.keyFile.toFile());
-            }
-            return builder.build();
+            return GrpcSslContexts.configure(builder, SslProvider.JDK).build();
         } catch (SSLException | IllegalArgumentException e) {
-            throw new InvalidArgumentException("the TLS settings are invalid: " + e.getMessage());
+            Throwable cause = e.getCause();
+            throw new InvalidArgumentException("the TLS settings are invalid: " + (cause == null ? e : cause).getMessage());
         }
     }
 }

@@ -12,10 +12,13 @@ public final class Log {
     private static final Logger LOGGER = Logger.getLogger("io.tenure");
     /** A logger that nobody refers to loses its level. */
     private static final Logger LIBRARIES = Logger.getLogger("io.tenure.shaded");
+    private static final Logger HARDWARE_ADDRESSES = Logger.getLogger("io.tenure.shaded.io.netty.util.internal.MacAddressUtil");
     /** Further messages are dropped while a handler blocks. */
     private static final int BACKLOG_MAX = 10_000;
 
     static {
+        // Netty warns if the machine has no such address, but uses it only to name connections.
+        HARDWARE_ADDRESSES.setFilter(message -> false);
         // With a root logger at DEBUG, gRPC would print passwords and values.
         if (LIBRARIES.getLevel() == null) {
             LIBRARIES.setLevel(Level.WARNING);

@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Builds the libraries for Java and their sources jars. It uses a copy of the tree, so that they contain nothing from an earlier build.
+#
+#   scripts/jars.sh DIRECTORY
+set -euo pipefail
+[ $# = 1 ] && [ -d "$1" ] || { echo "usage: scripts/jars.sh DIRECTORY" >&2 && exit 2; }
+
+# Jars record the modes of their files.
+umask 022
+root="$(dirname "${BASH_SOURCE[0]}")/.."
+copy="$(mktemp -d)"
+trap 'rm -rf "$copy"' EXIT
+tar --create --directory "$root" --exclude target --mode u=rwX,go=rX LICENSE clients/java crates/tenure-proto/proto |
+	tar --extract --no-same-owner --directory "$copy"
+TZ=UTC mvn --batch-mode --quiet --file "$copy/clients/java" package >&2
+cp "$copy"/clients/java/*/target/tenure-*.jar "$1"
