@@ -1,0 +1,72 @@
+package io.tenure.lock4j;
+
+import io.tenure.Tenure;
+import io.tenure.TenureBuilder;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Program;
+import java.io.File;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import org.springframework.boot.autoconfigure.AutoConfigureAfter;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.boot.context.properties.bind.BindResult;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
+
+/** Creates the executor. The starter needs Boot 3, so without it, this class creates the client from the same properties. */
+@Configuration(proxyBeanMethods = false)
+@AutoConfigureAfter(name = "io.tenure.spring.TenureAutoConfiguration")
+@ConditionalOnProperty(name = "tenure.enabled", matchIfMissing = true)
+public final class TenureLock4jAutoConfiguration {
+    TenureLock4jAutoConfiguration() {}
+
+    @Bean
+    @ConditionalOnMissingBean
+    TenureLockExecutor tenureLockExecutor(Tenure tenure) {
+        return new TenureLockExecutor(tenure);
+    }
+
+    @Bean
+    @ConditionalOnMissingBean
+    Tenure tenure(Environment environment) {
+        Binder properties = Binder.get(environment);
+        List<String> endpoints = properties.bind("tenure.endpoints", Bindable.listOf(String.class)).orElse(Collections.emptyList());
+        Arguments.require(!endpoints.isEmpty(), "set tenure.endpoints to the addresses of the members, such as db-1:2379");
+        TenureBuilder builder = Tenure.builder().endpoints(endpoints);
+        properties.bind("tenure.request-timeout", Duration.class).ifBound(builder::requestTimeout);
+        properties.bind("tenure.session-ttl", Duration.class).ifBound(builder::sessionTtl);
+        properties.bind("tenure.reserve-sessions", Boolean.class).ifBound(builder::reserveSessions);
+        String holder = text(properties, "tenure.holder");
+        String application = environment.getProperty("spring.application.name", Program.name());
+        builder.holder(holder.isEmpty() ? application + "@" + Program.host() : holder);
+        String user = text(properties, "tenure.user");
+        String password = text(properties, "tenure.password");
+        Arguments.require(user.isEmpty() == password.isEmpty(), "set both tenure.user and tenure.password");
+        if (!user.isEmpty()) {
+            builder.login(user, password);
+        }
+        configureTls(builder, properties);
+        return builder.build();
+    }
+
+    private static void configureTls(TenureBuilder builder, Binder properties) {
+        boolean hasBundle = !text(properties, "tenure.ssl.bundle").isEmpty();
+        Arguments.require(!hasBundle, "tenure.ssl.bundle needs tenure-spring-boot-starter; add it, or use tenure.ssl.ca-file");
+        properties.bind("tenure.ssl.ca-file", File.class).ifBound(ca -> builder.trust(ca.toPath()));
+        BindResult<File> cert = properties.bind("tenure.ssl.cert-file", File.class);
+        BindResult<File> key = properties.bind("tenure.ssl.key-file", File.class);
+        Arguments.require(cert.isBound() == key.isBound(), "set both tenure.ssl.cert-file and tenure.ssl.key-file");
+        if (cert.isBound()) {
+            builder.identity(cert.get().toPath(), key.get().toPath());
+        }
+    }
+
+    private static String text(Binder properties, String name) {
+        return properties.bind(name, String.class).orElse("");
+    }
+}

@@ -1,0 +1,108 @@
+package io.tenure.lock4j;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import com.baomidou.lock.LockInfo;
+import com.baomidou.lock.LockTemplate;
+import com.baomidou.lock.annotation.Lock4j;
+import com.baomidou.lock.exception.LockFailureException;
+import io.tenure.HeldLock;
+import io.tenure.InvalidArgumentException;
+import io.tenure.LeaseFilter;
+import io.tenure.Tenure;
+import io.tenure.testing.TenureServer;
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+
+/** The executor under the annotation and the template of lock4j. */
+class Lock4jTest {
+    @AutoClose
+    private static final TenureServer SERVER = TenureServer.start();
+
+    @AutoClose
+    private final Tenure other = Tenure.builder().endpoints(SERVER.endpoint())
+            .requestTimeout(Duration.ofMinutes(1)).sessionTtl(Duration.ofMinutes(5)).build();
+
+    private final ApplicationContextRunner application = new ApplicationContextRunner().withUserConfiguration(Shop.class, Orders.class)
+            .withPropertyValues("tenure.endpoints=" + SERVER.endpoint(), "tenure.request-timeout=60s", "tenure.session-ttl=5m");
+
+    @EnableAutoConfiguration
+    static class Shop {}
+
+    static class Orders {
+        @Lock4j(name = "orders", keys = "#id", acquireTimeout = 0)
+        public void pay(int id, Runnable work) {
+            work.run();
+        }
+
+        @Lock4j(name = "once", expire = 200, autoRelease = false)
+        public void submit() {}
+    }
+
+    @Test
+    void theAnnotationExcludesOthersAndReenters() {
+        application.withPropertyValues("spring.application.name=shop").run(context -> {
+            Orders orders = context.getBean(Orders.class);
+            orders.pay(17, () -> {
+                orders.pay(17, () -> {});
+                assertThat(other.lock("lock4j:orders#17").tryAcquire()).isNull();
+                assertThat(other.leases(LeaseFilter.live().resource("lock4j:orders#17")).get(0).holder()).startsWith("shop@");
+            });
+            assertThat(other.lock("lock4j:orders#17").tryAcquire()).isNotNull();
+            assertThatThrownBy(() -> orders.pay(17, () -> {})).isInstanceOf(LockFailureException.class);
+        });
+    }
+
+    @Test
+    void onlyAPositiveExpireEndsALock() {
+        application.withPropertyValues("lock4j.expire=1").run(context -> {
+            LockTemplate template = context.getBean(LockTemplate.class);
+            LockInfo renewed = template.lock("renewed");
+            context.getBean(Orders.class).submit();
+            other.lock("lock4j:once#").acquire(Duration.ofMinutes(1)).close();
+            assertThat(template.releaseLock(renewed)).isTrue();
+        });
+    }
+
+    @Test
+    void aLateOrForeignReleaseChangesNothing() throws InterruptedException {
+        TenureLockExecutor executor = new TenureLockExecutor(other);
+        HeldLock expired = executor.acquire("late", "", 100, 0);
+        other.lock("late").acquire(Duration.ofMinutes(1)).close();
+        HeldLock next = executor.acquire("late", "", -1, 0);
+        assertThat(executor.releaseLock("late", "", expired)).isFalse();
+        assertThat(CompletableFuture.supplyAsync(() -> executor.releaseLock("late", "", next), task -> new Thread(task).start()).join())
+                .isFalse();
+        assertThat(executor.releaseLock("late", "", next)).isTrue();
+    }
+
+    @Test
+    void reportsALossAndKeepsAnInterrupt() {
+        TenureLockExecutor executor = new TenureLockExecutor(other);
+        HeldLock held = executor.acquire("broken", "", -1, 0);
+        SERVER.run("lock", "break", "broken");
+        assertThat(executor.releaseLock("broken", "", held)).isFalse();
+        Thread.currentThread().interrupt();
+        assertThatThrownBy(() -> executor.acquire("broken", "", -1, 0)).hasCauseInstanceOf(InterruptedException.class);
+        assertThat(Thread.interrupted()).isTrue();
+    }
+
+    @Test
+    void usesTheClientOfTheApplication() {
+        application.withBean("own", Tenure.class, SERVER::client).run(context -> assertThat(context).hasSingleBean(Tenure.class));
+    }
+
+    @Test
+    void refusesWrongSettings() {
+        for (String setting : Arrays.asList("tenure.endpoints=", "tenure.user=a", "tenure.ssl.bundle=a", "tenure.ssl.key-file=a")) {
+            application.withPropertyValues(setting).run(context -> assertThat(context).getFailure().rootCause()
+                    .isInstanceOf(InvalidArgumentException.class).hasMessageContaining(setting.substring(0, setting.indexOf('='))));
+        }
+    }
+}

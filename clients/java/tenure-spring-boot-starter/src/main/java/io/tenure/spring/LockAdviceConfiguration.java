@@ -1,0 +1,55 @@
+package io.tenure.spring;
+
+import org.springframework.aop.Advisor;
+import org.springframework.aop.config.AopConfigUtils;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
+import org.springframework.context.annotation.Role;
+import org.springframework.core.Ordered;
+import org.springframework.core.env.Environment;
+import org.springframework.core.type.AnnotationMetadata;
+
+/** Enables {@link TenureLock} without AspectJ. It has no conditions, so that no setting makes a method run without its lock. */
+@Configuration(proxyBeanMethods = false)
+@Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+@Import(LockAdviceConfiguration.Proxies.class)
+final class LockAdviceConfiguration {
+    /** After method security, so that refused callers take no lock, and before transactions and caches. */
+    private static final int ORDER = Ordered.LOWEST_PRECEDENCE - 1000;
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    LockAdvice tenureLockAdvice(BeanFactory beans, Environment environment) {
+        return new LockAdvice(beans, environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    Advisor tenureLockAdvisor(LockAdvice advice) {
+        DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(advice.methods, advice);
+        advisor.setOrder(ORDER);
+        return advisor;
+    }
+
+    @Bean
+    @ConditionalOnClass(name = Transactions.REQUIRED_CLASS)
+    static BeanPostProcessor tenureTransactions() {
+        return new Transactions();
+    }
+
+    /** Makes Spring create proxies even with {@code spring.aop.auto=false}. */
+    static final class Proxies implements ImportBeanDefinitionRegistrar {
+        @Override
+        public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
+            AopConfigUtils.registerAutoProxyCreatorIfNecessary(registry);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+package io.tenure.spring;
+
+import io.tenure.DistributedLock;
+import io.tenure.InvalidArgumentException;
+import io.tenure.Tenure;
+import io.tenure.ThreadLock;
+import io.tenure.internal.runtime.Arguments;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Flow;
+import java.util.concurrent.Future;
+import java.util.stream.Stream;
+import org.aopalliance.intercept.MethodInvocation;
+import org.jspecify.annotations.Nullable;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.boot.convert.DurationStyle;
+import org.springframework.core.KotlinDetector;
+import org.springframework.core.ReactiveAdapterRegistry;
+import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.env.Environment;
+import org.springframework.expression.ExpressionException;
+import org.springframework.scheduling.annotation.Async;
+import org.springframework.util.ClassUtils;
+
+/** A method with a valid {@link TenureLock}. */
+final class LockedMethod {
+    private final Method method;
+    private final TenureLock annotation;
+    private final List<NameTemplate> names;
+    private final @Nullable Duration waitFor;
+
+    private LockedMethod(Method method, TenureLock annotation, Environment environment) {
+        this.method = method;
+        this.annotation = annotation;
+        names = Stream.of(annotation.value()).map(name -> new NameTemplate(environment.resolveRequiredPlaceholders(name), method)).toList();
+        String wait = environment.resolveRequiredPlaceholders(annotation.waitFor());
+        waitFor = wait.isEmpty() ? null : DurationStyle.detectAndParse(wait);
+    }
+
+    /** Returns null if the method has no annotation. */
+    static @Nullable LockedMethod of(Method method, Class<?> beanClass, Environment environment) {
+        TenureLock annotation = AnnotatedElementUtils.findMergedAnnotation(method, TenureLock.class);
+        if (annotation == null) {
+            return null;
+        }
+        try {
+            LockedMethod locked = new LockedMethod(method, annotation, environment);
+            locked.checkAttributes();
+            locked.checkSignature(beanClass);
+            return locked;
+        } catch (InvalidArgumentException | IllegalArgumentException | ExpressionException e) {
+            String name = ClassUtils.getQualifiedMethodName(method);
+            throw new InvalidArgumentException("@TenureLock cannot work on " + name + ": " + e.getMessage());
+        }
+    }
+
+    private void checkAttributes() {
+        Arguments.require(!names.isEmpty(), "it needs a name");
+        Arguments.require(waitFor == null || !waitFor.isNegative(), "waitFor must not be negative");
+        Arguments.require(annotation.permits() >= 0, "permits must not be negative");
+        Arguments.require(annotation.permits() == 0 || !annotation.shared(), "set either shared or permits, not both");
+    }
+
+    private void checkSignature(Class<?> beanClass) {
+        int obstacles = method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL);
+        Arguments.require(obstacles == 0, "Spring cannot intercept a " + Modifier.toString(obstacles) + " method; remove the modifier");
+        Arguments.require(!KotlinDetector.isSuspendingFunction(method), "a suspending function changes its thread; use acquireAsync()");
+        Class<?> result = method.getReturnType();
+        String tooEarly = "the lock would be released before the returned " + result.getName() + " completes; use acquireAsync()";
+        if (Future.class.isAssignableFrom(result) || CompletionStage.class.isAssignableFrom(result)) {
+            boolean isAsync = Stream.of(method, beanClass).anyMatch(element -> AnnotatedElementUtils.hasAnnotation(element, Async.class));
+            Arguments.require(isAsync, tooEarly + ", or add @Async");
+        } else {
+            Arguments.require(!isReactive(result), tooEarly);
+        }
+        boolean canSkip = result == void.class || !result.isPrimitive();
+        Arguments.require(!skips() || canSkip, "a skipped call cannot return " + result + "; return an Optional or a wrapper type");
+    }
+
+    private static boolean isReactive(Class<?> type) {
+        return Flow.Publisher.class.isAssignableFrom(type) || ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
+    }
+
+    ThreadLock lock(Tenure tenure, MethodInvocation call, BeanFactory beans) {
+        String[] all = names.stream().map(name -> name.evaluate(call, beans)).toArray(String[]::new);
+        DistributedLock lock = tenure.lock(all[0]).and(all);
+        if (annotation.shared()) {
+            lock = lock.shared();
+        } else if (annotation.permits() > 0) {
+            lock = lock.permits(annotation.permits());
+        }
+        return lock.asJavaLock();
+    }
+
+    Duration waitFor(Duration usual) {
+        return Objects.requireNonNullElse(waitFor, skips() ? Duration.ZERO : usual);
+    }
+
+    boolean skips() {
+        return annotation.ifHeld() == TenureLock.IfHeld.SKIP;
+    }
+
+    boolean interruptsOnLoss() {
+        return annotation.interruptOnLoss();
+    }
+
+    @Nullable Object resultIfSkipped() {
+        return method.getReturnType() == Optional.class ? Optional.empty() : null;
+    }
+}

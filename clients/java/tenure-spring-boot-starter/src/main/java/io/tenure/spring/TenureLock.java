@@ -1,0 +1,66 @@
+package io.tenure.spring;
+
+import io.tenure.LockLostException;
+import io.tenure.LockTimeoutException;
+import io.tenure.Tenure;
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+import java.util.Optional;
+
+/**
+ * Runs a method of a bean under a lock. The lock is re-entrant, and {@link CurrentLock} has its fencing token.
+ *
+ * <pre>
+ * &#64;TenureLock("locks/orders/#{#order.id}")
+ * &#64;Transactional
+ * public void pay(Order order) { ... }
+ * </pre>
+ *
+ * <p>The lock is acquired inside {@code @Async} and outside {@code @Transactional}. If a transaction is already open, the lock is released
+ * after it completes. If the lock is no longer {@linkplain HeldLock#isHeld held} when a commit begins, the transaction rolls back. After
+ * any loss, the call throws a {@link LockLostException}, even if the commit came first.
+ *
+ * <p>As with {@code @Transactional}, a call through {@code this} bypasses the annotation. The application does not start if the method is
+ * private, static, final or reactive, or returns a future without {@code @Async}. The lock never waits for a returned future.
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
+public @interface TenureLock {
+    /**
+     * Returns the name, as for {@link Tenure#lock}. It can contain properties in <code>${...}</code>, and expressions in
+     * <code>#{...}</code>. These can use parameters as {@code #id} or {@code #p0}, and beans as {@code @name}. They must not be null.
+     *
+     * <p>Up to 64 names are acquired together, in a way that cannot deadlock. Re-entry then needs the same set of names.
+     */
+    String[] value();
+
+    /**
+     * Returns how long to wait for other holders, such as {@code 500ms}, {@code 2m} or a property. The default is
+     * {@code tenure.lock.wait-for}, or zero with {@link IfHeld#SKIP}.
+     */
+    String waitFor() default "";
+
+    /** Returns what happens if someone else still holds the lock after the wait. An unreachable cluster is always an error. */
+    IfHeld ifHeld() default IfHeld.FAIL;
+
+    /** Returns whether to acquire the {@linkplain DistributedLock#shared read side} of the lock. */
+    boolean shared() default false;
+
+    /** Returns the permits of a {@linkplain DistributedLock#permits semaphore}, or 0 for a lock. */
+    int permits() default 0;
+
+    /** Returns whether a loss interrupts the method. The interrupt is cleared before the call returns. */
+    boolean interruptOnLoss() default false;
+
+    /** The reactions to a lock that someone else holds. */
+    enum IfHeld {
+        /** Throws a {@link LockTimeoutException}. */
+        FAIL,
+        /** Does not run the method, and returns null or an empty {@link Optional}. The return type must not be primitive. */
+        SKIP
+    }
+}

@@ -1,0 +1,72 @@
+package io.tenure.spring;
+
+import io.tenure.LockLostException;
+import io.tenure.ThreadLock;
+import java.util.ArrayList;
+import java.util.List;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.support.AbstractPlatformTransactionManager;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/** Ties locks to the transactions of Spring. This class is loaded only if the application has spring-tx. */
+final class Transactions implements BeanPostProcessor {
+    static final String REQUIRED_CLASS = "org.springframework.transaction.support.TransactionSynchronizationManager";
+
+    /** Handles a transaction that began before the lock. Returns false if there is none. */
+    static boolean unlockAfterCompletion(ThreadLock lock) {
+        boolean isOpen = TransactionSynchronizationManager.isActualTransactionActive()
+                && TransactionSynchronizationManager.isSynchronizationActive();
+        if (isOpen) {
+            TransactionSynchronizationManager.registerSynchronization(new Unlock(lock));
+        }
+        return isOpen;
+    }
+
+    /** Handles transactions that begin under a lock. A listener also sees those of other beans and of templates, unlike advice. */
+    @Override
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+        if (bean instanceof AbstractPlatformTransactionManager manager) {
+            List<TransactionExecutionListener> listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
+            listeners.add(new CommitCheck());
+            manager.setTransactionExecutionListeners(listeners);
+        }
+        return bean;
+    }
+
+    /** Rolls back if a lock of the calling methods is lost. */
+    private static final class CommitCheck implements TransactionExecutionListener {
+        @Override
+        public void beforeCommit(TransactionExecution transaction) {
+            CurrentLock.checkAll();
+        }
+    }
+
+    /** Is no record, because Spring keeps these in a set, and each one must unlock. */
+    private static final class Unlock implements TransactionSynchronization {
+        private final ThreadLock lock;
+
+        Unlock(ThreadLock lock) {
+            this.lock = lock;
+        }
+
+        @Override
+        public void beforeCommit(boolean readOnly) {
+            lock.held().check();
+        }
+
+        @Override
+        public void afterCompletion(int status) {
+            try {
+                lock.unlock();
+            } catch (LockLostException e) {
+                // After a rollback, the loss did no harm. Otherwise, Spring logs it.
+                if (status != STATUS_ROLLED_BACK) {
+                    throw e;
+                }
+            }
+        }
+    }
+}

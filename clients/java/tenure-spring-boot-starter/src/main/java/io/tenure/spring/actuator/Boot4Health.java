@@ -1,0 +1,25 @@
+package io.tenure.spring.actuator;
+
+import io.tenure.Tenure;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.health.contributor.Health;
+import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+
+/** The health indicator for Boot 4. */
+@Configuration(proxyBeanMethods = false)
+@ConditionalOnClass(HealthIndicator.class)
+@ConditionalOnExpression(HealthReport.IS_ENABLED)
+final class Boot4Health {
+    @Bean
+    @ConditionalOnMissingBean(name = "tenureHealthIndicator")
+    HealthIndicator tenureHealthIndicator(Tenure tenure) {
+        return () -> {
+            HealthReport report = HealthReport.of(tenure);
+            return Health.status(report.status()).withDetails(report.details()).build();
+        };
+    }
+}

@@ -1,0 +1,129 @@
+package io.tenure.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.tenure.LockLostException;
+import io.tenure.Tenure;
+import io.tenure.testing.TenureServer;
+import java.util.Collections;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BiConsumer;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.embedded.EmbeddedDatabase;
+import org.springframework.jdbc.datasource.embedded.EmbeddedDatabaseBuilder;
+import org.springframework.jdbc.datasource.embedded.EmbeddedDatabaseType;
+import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
+
+/** Annotated locks protect the transactions of a real database. */
+class TransactionTest {
+    @AutoClose
+    private static final TenureServer SERVER = TenureServer.start();
+
+    @AutoClose("shutdown")
+    private final EmbeddedDatabase database = new EmbeddedDatabaseBuilder().setType(EmbeddedDatabaseType.H2).generateUniqueName(true).build();
+
+    private final JdbcTemplate sql = new JdbcTemplate(database);
+
+    @EnableTransactionManagement
+    static class Enabled {}
+
+    static class Counter {
+        @Transactional
+        @TenureLock(value = "counter", waitFor = "2m")
+        public void change(Runnable work) {
+            work.run();
+        }
+
+        @TenureLock("counter")
+        public void locked(Runnable work) {
+            work.run();
+        }
+    }
+
+    private void run(BiConsumer<Counter, TransactionTemplate> test) {
+        sql.execute("create table if not exists counter as select 0 n");
+        DataSourceTransactionManager manager = new DataSourceTransactionManager(database);
+        Applications.on(SERVER, Enabled.class, Counter.class).withBean(DataSourceTransactionManager.class, () -> manager).run(context -> {
+            test.accept(context.getBean(Counter.class), new TransactionTemplate(manager));
+            assertThat(context.getBean(Tenure.class).lock("counter").asJavaLock().holdCount()).isZero();
+        });
+    }
+
+    private int count() {
+        return sql.queryForObject("select n from counter", Integer.class);
+    }
+
+    private void increment() {
+        sql.update("update counter set n = ?", count() + 1);
+    }
+
+    private void incrementAndLose() {
+        increment();
+        Applications.lose(SERVER, CurrentLock.get());
+    }
+
+    @Test
+    void concurrentIncrementsOfTwoApplicationsLoseNothing() {
+        run((first, unused) -> run((second, outer) -> {
+            Runnable plain = () -> first.change(this::increment);
+            Runnable nested = () -> outer.executeWithoutResult(status -> second.change(this::increment));
+            Stream.of(plain, plain, nested, nested)
+                    .map(step -> CompletableFuture.runAsync(() -> Collections.nCopies(25, step).forEach(Runnable::run),
+                            task -> new Thread(task).start()))
+                    .toList().forEach(CompletableFuture::join);
+        }));
+        assertThat(count()).isEqualTo(100);
+    }
+
+    @Test
+    void theCommitIsInsideTheLock() {
+        run((counter, unused) -> counter.change(() -> TransactionSynchronizationManager.registerSynchronization(
+                new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        assertThat(CurrentLock.get().isHeld()).isTrue();
+                    }
+                })));
+    }
+
+    @Test
+    void anOpenTransactionKeepsTheLockUntilItCompletes() {
+        try (Tenure other = Applications.client(SERVER)) {
+            run((counter, outer) -> {
+                outer.executeWithoutResult(status -> {
+                    counter.change(this::increment);
+                    counter.change(this::increment);
+                    assertThat(other.lock("counter").tryAcquire()).isNull();
+                });
+                assertThat(other.lock("counter").tryAcquire()).isNotNull();
+            });
+        }
+    }
+
+    @Test
+    void aLossRollsBackTransactionsThatBeganUnderTheLock() {
+        run((counter, inner) -> {
+            assertThatThrownBy(() -> counter.change(this::incrementAndLose)).isInstanceOf(LockLostException.class);
+            assertThatThrownBy(() -> counter.locked(() -> inner.executeWithoutResult(status -> incrementAndLose())))
+                    .isInstanceOf(LockLostException.class);
+        });
+        assertThat(count()).isZero();
+    }
+
+    @Test
+    void aLossRollsBackAnOpenTransactionThatCatchesIt() {
+        run((counter, outer) -> assertThatThrownBy(() -> outer.executeWithoutResult(
+                status -> assertThatThrownBy(() -> counter.locked(this::incrementAndLose)).isInstanceOf(LockLostException.class)))
+                .isInstanceOf(LockLostException.class));
+        assertThat(count()).isZero();
+    }
+}
