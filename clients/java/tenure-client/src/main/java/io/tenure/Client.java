@@ -1,7 +1,12 @@
 package io.tenure;
 
 import com.google.protobuf.ByteString;
+import io.tenure.cache.Cache;
+import io.tenure.cache.CacheOptions;
+import io.tenure.cache.Codec;
+import io.tenure.cache.ExpiringMap;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.cache.CacheCalls;
 import io.tenure.internal.keys.KeyFeed;
 import io.tenure.internal.keys.KeyView;
 import io.tenure.internal.keys.Ops;
@@ -21,11 +26,13 @@ import io.tenure.internal.locks.Sessions;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
+import io.tenure.internal.web.WebStore;
 import io.tenure.v1.KeepAliveRequest;
 import io.tenure.v1.ListRequest;
 import io.tenure.v1.NewLease;
 import io.tenure.v1.RevokeRequest;
 import io.tenure.v1.State;
+import io.tenure.web.WebSessions;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -41,12 +48,16 @@ final class Client implements Tenure {
     private final Sessions sessions;
     /** A watch of the program can lag behind, and would then stop the progress of those for locks. */
     private final Watches watches;
+    private final CacheCalls caches;
+    private final WebStore webStore;
 
     Client(Core core, LeaseOrder session) {
         this.core = core;
         loop = core.loop;
         sessions = new Sessions(core, session);
         watches = new Watches(core.cluster);
+        caches = new CacheCalls(core, watches);
+        webStore = new WebStore(core);
     }
 
     @Override
@@ -217,6 +228,36 @@ final class Client implements Tenure {
             Arguments.require(afterRevision <= now.getRevision(), "the cluster has not reached revision " + afterRevision + " yet");
             return KeyFeed.start(loop, watches, span, now.getClusterId(), afterRevision == 0 ? now.getRevision() : afterRevision, listener);
         }), Watch::close);
+    }
+
+    @Override
+    public WebSessions webSessions() {
+        return webStore;
+    }
+
+    @Override
+    public WebSessions webSessions(Duration lifetime) {
+        return webStore.withLifetime(lifetime);
+    }
+
+    @Override
+    public CompletableFuture<Cache> cacheAsync(String prefix, CacheOptions options) {
+        return caches.cacheAsync(prefix, options);
+    }
+
+    @Override
+    public CompletableFuture<Void> allowCachesAsync(String prefix) {
+        return caches.allowCachesAsync(prefix);
+    }
+
+    @Override
+    public CompletableFuture<Void> disallowCachesAsync(String prefix) {
+        return caches.disallowCachesAsync(prefix);
+    }
+
+    @Override
+    public <V> ExpiringMap<V> map(String prefix, Codec<V> codec) {
+        return caches.map(prefix, codec);
     }
 
     @Override

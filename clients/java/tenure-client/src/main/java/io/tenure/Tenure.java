@@ -1,6 +1,8 @@
 package io.tenure;
 
+import io.tenure.cache.Caches;
 import io.tenure.internal.runtime.Blocking;
+import io.tenure.web.WebSessionStores;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -21,7 +23,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Later versions may add methods to the interfaces of this library. Implement only its listeners and codecs.
  */
-public interface Tenure extends Keys, Leases, AutoCloseable {
+public interface Tenure extends Keys, Leases, Caches, WebSessionStores, AutoCloseable {
     /** Starts to configure a client. */
     static TenureBuilder builder() {
         return new TenureBuilder();

@@ -1,0 +1,64 @@
+package io.tenure.cache;
+
+import io.tenure.internal.cache.FunctionCodec;
+import io.tenure.internal.cache.JsonCodec;
+import io.tenure.internal.runtime.Arguments;
+import java.io.IOException;
+import java.lang.reflect.Type;
+
+/**
+ * Converts the values of a map to bytes and back. It must be thread-safe. A map calls it with the context class loader of its own caller,
+ * and reports its exceptions as {@link CodecException}. With the codecs of this library, stored data never selects a class.
+ *
+ * @param <V> the type of the values
+ */
+public interface Codec<V> {
+    /** Returns the bytes to store. */
+    byte[] encode(V value);
+
+    /** Returns the value of stored bytes, never null. */
+    V decode(byte[] bytes);
+
+    /** Stores text as UTF-8, and refuses to decode anything else. */
+    static Codec<String> text() {
+        return of(Arguments::utf8, JsonCodec::text);
+    }
+
+    /** Stores bytes unchanged. */
+    static Codec<byte[]> bytes() {
+        return of(value -> value, bytes -> bytes);
+    }
+
+    /**
+     * Stores the fields of a class or record as JSON. Types of {@code java.time} and dates become ISO 8601, and byte arrays become Base64.
+     * It ignores unknown fields and all annotations. For those, pass your own JSON library to {@link #of}.
+     */
+    static <V> Codec<V> json(Class<V> type) {
+        return new JsonCodec<>(type);
+    }
+
+    /**
+     * Like {@link #json(Class)}, for a generic type. Pass a complete type, or a class and its type arguments:
+     * {@code Codec<List<Cart>> codec = Codec.json(List.class, Cart.class)}.
+     */
+    static <V> Codec<V> json(Type type, Type... arguments) {
+        return new JsonCodec<>(type, arguments);
+    }
+
+    /** Makes a codec of two functions, such as {@code Codec.of(Cart::toByteArray, Cart::parseFrom)}. */
+    static <V> Codec<V> of(Conversion<V, byte[]> encoder, Conversion<byte[], V> decoder) {
+        return new FunctionCodec<>(Arguments.present("encoder", encoder), Arguments.present("decoder", decoder));
+    }
+
+    /**
+     * A function that may throw {@link IOException}, as most serializers do.
+     *
+     * @param <A> the type of the input
+     * @param <B> the type of the result
+     */
+    @FunctionalInterface
+    interface Conversion<A, B> {
+        /** Returns the converted input, never null. */
+        B apply(A input) throws IOException;
+    }
+}

@@ -1,0 +1,34 @@
+package io.tenure.internal.cache;
+
+import com.google.protobuf.ByteString;
+import io.tenure.etcd.Event;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.ResponseHeader;
+import io.tenure.internal.keys.Span;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** The keys that a {@link Mirror} has in memory. It does not know their age. Any thread may call {@link #peek} and {@link #size}. */
+interface Copy {
+    /** Returns the keys of a span, or null if that needs {@link #read}. */
+    @Nullable List<KeyValue> peek(Span span);
+
+    int size();
+
+    CompletableFuture<List<KeyValue>> read(Span span);
+
+    /** Reads the current state. The result replaces the content with it, and returns the header of the read. */
+    CompletableFuture<Supplier<ResponseHeader>> load();
+
+    void apply(List<Event> events);
+
+    /** Makes the next read of a key ask the cluster. Returns false if this kind of copy cannot do that. */
+    boolean forget(ByteString key);
+
+    /** Says whether the cluster is known to have had the present content at this revision. */
+    CompletableFuture<Boolean> matches(long revision);
+
+    void clear();
+}

@@ -1,0 +1,197 @@
+package io.tenure.internal.cache;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static io.tenure.internal.runtime.Clock.SECOND;
+
+import io.tenure.Subscription;
+import io.tenure.TenureException;
+import io.tenure.UnavailableException;
+import io.tenure.etcd.Event;
+import io.tenure.etcd.ResponseHeader;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.Watches;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import java.util.ArrayList;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+
+/** Keeps a copy up to date with a watch, and measures its age. It loads the copy again whenever the watch cannot continue. */
+final class Follower implements Watches.Listener {
+    /** A request for progress gets no answer while the watch lags behind. */
+    private static final long PROGRESS_PAUSE = 100 * MILLISECOND;
+
+    private final Core core;
+    private final Span span;
+    private final Copy copy;
+    private final Watches watches;
+    /** There is one for each call that waits, and one for a strict cache. */
+    private final Set<Runnable> observers = new LinkedHashSet<>();
+    /** When the last linearizable read was sent whose revision the copy has reached. */
+    private volatile long askedAt;
+    private long loadedAt;
+    private long clusterId;
+    private long revision;
+    private boolean isLoading;
+    private boolean wasCreated;
+    private int runningCheckCount;
+    private boolean isClosed;
+
+    Follower(Core core, Span span, Copy copy) {
+        this.core = core;
+        this.span = span;
+        this.copy = copy;
+        watches = new Watches(core.cluster);
+    }
+
+    /** Any thread may call this. */
+    long askedAt() {
+        return askedAt;
+    }
+
+    long revision() {
+        return revision;
+    }
+
+    boolean isLoadedSince(long time) {
+        return loadedAt >= time;
+    }
+
+    long clusterId() {
+        return clusterId;
+    }
+
+    /** Runs a task whenever the copy has advanced. */
+    Subscription observe(Runnable observer) {
+        observers.add(observer);
+        return () -> observers.remove(observer);
+    }
+
+    private void announce() {
+        new ArrayList<>(observers).forEach(Runnable::run);
+    }
+
+    CompletableFuture<Void> load() {
+        isLoading = true;
+        long sent = Clock.now();
+        return copy.load().thenAccept(install -> {
+            if (!isClosed) {
+                ResponseHeader header = install.get();
+                clusterId = header.getClusterId();
+                revision = header.getRevision();
+                loadedAt = sent;
+                askedAt = sent;
+                isLoading = false;
+                wasCreated = false;
+                watches.add(span, clusterId, revision, this);
+                announce();
+            }
+        });
+    }
+
+    /** Tries until it succeeds. If an error persists, readers get it from {@link #refresh}. */
+    void reload() {
+        if (!isLoading && !isClosed) {
+            isLoading = true;
+            watches.close();
+            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(this::load, error -> !isClosed, SECOND));
+        }
+    }
+
+    /** Refreshes the copy regularly, so that readers need not wait. */
+    void keepFresh(long pause) {
+        core.loop.after(pause, () -> {
+            if (!isClosed) {
+                Futures.always(refresh(), () -> keepFresh(pause));
+            }
+        });
+    }
+
+    /** Completes when the copy has reached the current revision of the cluster, or is closed. */
+    CompletableFuture<Void> refresh() {
+        long before = revision;
+        long sent = Clock.now();
+        return core.store.revision(span).thenCompose(newest -> {
+            if (newest.getClusterId() != clusterId || newest.getRevision() < before) {
+                reload();
+            }
+            return reach(newest, sent);
+        });
+    }
+
+    private CompletableFuture<Void> reach(ResponseHeader newest, long sent) {
+        CompletableFuture<Void> reached = new CompletableFuture<>();
+        Runnable check = () -> {
+            if (!isLoading && runningCheckCount == 0 && clusterId == newest.getClusterId() && revision >= newest.getRevision()) {
+                long earlier = askedAt;
+                askedAt = Math.max(earlier, sent);
+            }
+            if (askedAt >= sent || isClosed) {
+                reached.complete(null);
+            }
+        };
+        Futures.always(reached, observe(check)::close);
+        check.run();
+        requestProgressUntil(reached);
+        core.loop.unless(reached, core.cluster.timeout, () -> {
+            reload();
+            String subject = "the cache of " + Arguments.quote(span.key);
+            reached.completeExceptionally(new UnavailableException(subject + " cannot catch up; try again, or raise its maximum age"));
+        });
+        return reached;
+    }
+
+    private void requestProgressUntil(CompletableFuture<Void> reached) {
+        if (!reached.isDone()) {
+            requestProgress();
+            core.loop.unless(reached, PROGRESS_PAUSE, () -> requestProgressUntil(reached));
+        }
+    }
+
+    void requestProgress() {
+        watches.requestProgress();
+    }
+
+    /** A server that has restarted without its data has the same cluster ID, and may soon have a higher revision. */
+    @Override
+    public void created() {
+        if (wasCreated) {
+            runningCheckCount++;
+            copy.matches(revision).exceptionally(error -> false).thenAccept(isSame -> {
+                runningCheckCount--;
+                if (!isSame) {
+                    reload();
+                }
+                announce();
+            });
+        }
+        wasCreated = true;
+    }
+
+    @Override
+    public void changed(List<Event> events, long reached) {
+        if (!events.isEmpty()) {
+            copy.apply(events);
+        }
+        revision = reached;
+        announce();
+    }
+
+    @Override
+    public void failed(TenureException error) {
+        core.loop.log.info("the cache of " + Arguments.quote(span.key) + " reads its keys again: " + error.getMessage());
+        reload();
+    }
+
+    void close() {
+        isClosed = true;
+        watches.close();
+        copy.clear();
+        announce();
+    }
+}

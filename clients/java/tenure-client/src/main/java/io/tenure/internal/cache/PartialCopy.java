@@ -1,0 +1,154 @@
+package io.tenure.internal.cache;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import io.tenure.cache.CacheOptions;
+import io.tenure.etcd.Event;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RangeResponse;
+import io.tenure.etcd.ResponseHeader;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.Store;
+import io.tenure.internal.runtime.Futures;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** The single keys that were asked for recently. A change removes a key, even while it is being fetched. */
+final class PartialCopy implements Copy {
+    /** Limits the work of the loop for one eviction. */
+    private static final int SECOND_CHANCES_MAX = 64;
+
+    private final Store store;
+    private final Span all;
+    private final CacheOptions limits;
+    private final Map<ByteString, Slot> slots = new ConcurrentHashMap<>();
+    /** The next one to evict comes first. A slot that was used goes to the end instead, so that hits need no lock. */
+    private final Set<Slot> queue = new LinkedHashSet<>();
+    private long bytes;
+
+    PartialCopy(Store store, Span all, CacheOptions limits) {
+        this.store = store;
+        this.all = all;
+        this.limits = limits;
+    }
+
+    @Override
+    public @Nullable List<KeyValue> peek(Span span) {
+        Slot slot = span.end.isEmpty() ? slots.get(span.key) : null;
+        if (slot == null || !slot.found.isDone() || slot.found.isCompletedExceptionally()) {
+            return null;
+        }
+        if (!slot.wasUsed) {
+            slot.wasUsed = true;
+        }
+        return slot.found.join();
+    }
+
+    @Override
+    public int size() {
+        return slots.size();
+    }
+
+    @Override
+    public CompletableFuture<List<KeyValue>> read(Span span) {
+        if (!span.end.isEmpty()) {
+            return store.load(span.range()).thenApply(RangeResponse::getKvsList);
+        }
+        Slot slot = slots.get(span.key);
+        return (slot == null ? fetch(span) : slot).found;
+    }
+
+    private Slot fetch(Span span) {
+        shrink(limits.maxKeys() - 1);
+        Slot slot = new Slot(span.key);
+        slots.put(slot.key, slot);
+        queue.add(slot);
+        Futures.when(store.read(span.range()), response -> {
+            long size = slot.key.size() + response.getKvsList().stream().mapToLong(kv -> kv.getValue().size()).sum();
+            if (size > limits.maxBytes()) {
+                remove(slot);
+            } else if (queue.contains(slot)) {
+                slot.bytes = size;
+                bytes += size;
+                shrink(limits.maxKeys());
+            }
+            slot.found.complete(response.getKvsList());
+        }, error -> {
+            remove(slot);
+            slot.found.completeExceptionally(error);
+        });
+        return slot;
+    }
+
+    private void shrink(int keysMax) {
+        int chances = SECOND_CHANCES_MAX;
+        while (queue.size() > keysMax || bytes > limits.maxBytes()) {
+            Slot oldest = queue.iterator().next();
+            if (oldest.wasUsed && chances-- > 0) {
+                oldest.wasUsed = false;
+                queue.remove(oldest);
+                queue.add(oldest);
+            } else {
+                remove(oldest);
+            }
+        }
+    }
+
+    private void remove(@Nullable Slot slot) {
+        if (slot != null && queue.remove(slot)) {
+            slots.remove(slot.key);
+            bytes -= slot.bytes;
+        }
+    }
+
+    @Override
+    public CompletableFuture<Supplier<ResponseHeader>> load() {
+        // Unlike a read of one key, this fails if the user may not watch the whole prefix.
+        return store.read(all.range().setCountOnly(true)).thenApply(response -> () -> {
+            clear();
+            return response.getHeader();
+        });
+    }
+
+    @Override
+    public void apply(List<Event> events) {
+        events.forEach(event -> forget(event.getKv().getKey()));
+    }
+
+    @Override
+    public boolean forget(ByteString key) {
+        remove(slots.get(key));
+        return true;
+    }
+
+    @Override
+    public CompletableFuture<Boolean> matches(long revision) {
+        return completedFuture(false);
+    }
+
+    @Override
+    public void clear() {
+        slots.clear();
+        queue.clear();
+        bytes = 0;
+    }
+
+    private static final class Slot {
+        final ByteString key;
+        /** Concurrent reads share it. The list is empty for a missing key. */
+        final CompletableFuture<List<KeyValue>> found = new CompletableFuture<>();
+        volatile boolean wasUsed;
+        long bytes;
+
+        Slot(ByteString key) {
+            this.key = key;
+        }
+    }
+}

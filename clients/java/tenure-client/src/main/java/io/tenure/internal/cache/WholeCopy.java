@@ -1,0 +1,113 @@
+package io.tenure.internal.cache;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import io.tenure.etcd.Event;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RangeRequest;
+import io.tenure.etcd.ResponseHeader;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.leases.Core;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.NavigableMap;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentSkipListMap;
+import java.util.concurrent.locks.StampedLock;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** All keys with a prefix. */
+final class WholeCopy implements Copy {
+    private final Core core;
+    private final Span all;
+    /** Hides transactions that are half applied. Readers are only optimistic, so the loop never waits for it. */
+    private final StampedLock changes = new StampedLock();
+    private volatile NavigableMap<ByteString, KeyValue> keys = index(Collections.emptyList());
+
+    WholeCopy(Core core, Span all) {
+        this.core = core;
+        this.all = all;
+    }
+
+    private static NavigableMap<ByteString, KeyValue> index(List<KeyValue> kvs) {
+        NavigableMap<ByteString, KeyValue> index = new ConcurrentSkipListMap<>(ByteString.unsignedLexicographicalComparator());
+        kvs.forEach(kv -> index.put(kv.getKey(), kv));
+        return index;
+    }
+
+    @Override
+    public @Nullable List<KeyValue> peek(Span span) {
+        long stamp = changes.tryOptimisticRead();
+        List<KeyValue> found = find(span);
+        return changes.validate(stamp) ? found : null;
+    }
+
+    private List<KeyValue> find(Span span) {
+        if (span.end.isEmpty()) {
+            KeyValue kv = keys.get(span.key);
+            return kv == null ? Collections.emptyList() : Collections.singletonList(kv);
+        }
+        boolean isEmptyPrefix = span.end.equals(span.key);
+        return new ArrayList<>((isEmptyPrefix ? keys : keys.subMap(span.key, span.end)).values());
+    }
+
+    @Override
+    public int size() {
+        return keys.size();
+    }
+
+    @Override
+    public CompletableFuture<List<KeyValue>> read(Span span) {
+        return completedFuture(find(span));
+    }
+
+    @Override
+    public CompletableFuture<Supplier<ResponseHeader>> load() {
+        // Indexing many keys on the loop would delay renewals.
+        return core.store.load(all.range()).thenCompose(found -> core.loop.offload(() -> {
+            NavigableMap<ByteString, KeyValue> loaded = index(found.getKvsList());
+            return () -> {
+                keys = loaded;
+                return found.getHeader();
+            };
+        }));
+    }
+
+    @Override
+    public void apply(List<Event> events) {
+        long stamp = changes.writeLock();
+        try {
+            for (Event event : events) {
+                if (event.getType() == Event.EventType.DELETE) {
+                    keys.remove(event.getKv().getKey());
+                } else {
+                    keys.put(event.getKv().getKey(), event.getKv());
+                }
+            }
+        } finally {
+            changes.unlockWrite(stamp);
+        }
+    }
+
+    @Override
+    public boolean forget(ByteString key) {
+        return false;
+    }
+
+    @Override
+    public CompletableFuture<Boolean> matches(long revision) {
+        List<KeyValue> own = find(all);
+        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(1)
+                .setSortTarget(RangeRequest.SortTarget.MOD).setSortOrder(RangeRequest.SortOrder.DESCEND);
+        return core.store.read(newest)
+                .thenCompose(found -> core.loop.offload(() -> found.getCount() == own.size() && own.containsAll(found.getKvsList())));
+    }
+
+    @Override
+    public void clear() {
+        keys = index(Collections.emptyList());
+    }
+}

@@ -1,0 +1,5 @@
+/** Mirrors of prefixes, computed values, maps and codecs. */
+@NullMarked
+package io.tenure.internal.cache;
+
+import org.jspecify.annotations.NullMarked;
