@@ -1,5 +1,7 @@
 package io.tenure.spring;
 
+import io.tenure.DistributedLock;
+import io.tenure.HeldLock;
 import io.tenure.LockLostException;
 import io.tenure.LockTimeoutException;
 import io.tenure.Tenure;

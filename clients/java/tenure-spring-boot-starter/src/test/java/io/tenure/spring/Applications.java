@@ -35,7 +35,7 @@ final class Applications {
         return Awaitility.await().pollInSameThread().dontCatchUncaughtExceptions().atMost(Duration.ofMinutes(1));
     }
 
-    /** Breaks the lock of the calling method, and waits until its client knows. */
+    /** Breaks a lock, and waits until its client knows. */
     static void lose(TenureServer server, HeldLock held) {
         server.run("lock", "break", held.name());
         eventually().until(() -> !held.isHeld());

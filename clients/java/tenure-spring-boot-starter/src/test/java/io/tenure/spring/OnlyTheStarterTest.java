@@ -41,7 +41,8 @@ class OnlyTheStarterTest {
             Process shop = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1", "-cp", classPath,
                     Shop.class.getName(), "--tenure.endpoints=" + server.endpoint(), "--tenure.request-timeout=60s")
                     .redirectErrorStream(true).start();
-            assertThat(new String(shop.getInputStream().readAllBytes(), UTF_8)).contains("holding orders/17").doesNotContain("not eligible");
+            assertThat(new String(shop.getInputStream().readAllBytes(), UTF_8))
+                    .contains("holding orders/17").doesNotContain("not eligible");
             assertThat(shop.waitFor()).isZero();
         }
     }

@@ -16,6 +16,7 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import org.assertj.core.api.ThrowingConsumer;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.springframework.scheduling.annotation.Async;
@@ -83,7 +84,7 @@ class TenureLockTest {
         }
     }
 
-    private static void run(org.assertj.core.api.ThrowingConsumer<Orders> test) {
+    private static void run(ThrowingConsumer<Orders> test) {
         Applications.on(SERVER, Orders.class, Threads.class).run(context -> test.accept(context.getBean(Orders.class)));
     }
 
@@ -170,7 +171,8 @@ class TenureLockTest {
 
     @Test
     void findsTheAnnotationOnAnInterface() {
-        Applications.on(SERVER, DailyReport.class).run(context -> assertThat(context.getBean(Report.class).write(3)).isEqualTo("reports/3"));
+        Applications.on(SERVER, DailyReport.class)
+                .run(context -> assertThat(context.getBean(Report.class).write(3)).isEqualTo("reports/3"));
     }
 
     @Test

@@ -29,7 +29,8 @@ class TransactionTest {
     private static final TenureServer SERVER = TenureServer.start();
 
     @AutoClose("shutdown")
-    private final EmbeddedDatabase database = new EmbeddedDatabaseBuilder().setType(EmbeddedDatabaseType.H2).generateUniqueName(true).build();
+    private final EmbeddedDatabase database =
+            new EmbeddedDatabaseBuilder().setType(EmbeddedDatabaseType.H2).generateUniqueName(true).build();
 
     private final JdbcTemplate sql = new JdbcTemplate(database);
 
