@@ -88,7 +88,8 @@ final class Client implements Tenure {
     public CompletableFuture<List<Lease>> grantAllAsync(List<LeaseSpec> specs) {
         checkBatch(Arguments.present("list", specs).size());
         List<LeaseOrder> orders = specs.stream().map(Client::heldOrder).collect(Collectors.toList());
-        return loop.submit(cancelled -> core.grants.grant(orders).thenApply(all -> all.stream().map(this::handle).collect(Collectors.toList())),
+        return loop.submit(
+                cancelled -> core.grants.grant(orders).thenApply(all -> all.stream().map(this::handle).collect(Collectors.toList())),
                 leases -> leases.forEach(Client::discard));
     }
 
@@ -211,7 +212,8 @@ final class Client implements Tenure {
     @Override
     public CompletableFuture<Boolean> deleteAsync(String key) {
         TxnRequest delete = Ops.all(Ops.delete(Span.of(Arguments.key(key))));
-        return loop.submit(() -> core.store.commit(delete).thenApply(done -> done.getResponses(0).getResponseDeleteRange().getDeleted() > 0));
+        return loop.submit(() -> core.store.commit(delete)
+                .thenApply(done -> done.getResponses(0).getResponseDeleteRange().getDeleted() > 0));
     }
 
     @Override

@@ -30,8 +30,8 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, AutoClos
     }
 
     /**
-     * Returns a lock. Its claims are the keys below {@code name/}, so store nothing else there. All such locks share one session. If that is
-     * lost, so are the held locks, and waiters and later calls use a new one.
+     * Returns a lock. Its claims are the keys below {@code name/}, so store nothing else there. All such locks share one session. If that
+     * is lost, so are the held locks, and waiters and later calls use a new one.
      */
     DistributedLock lock(String name);
 

@@ -1,0 +1,59 @@
+package io.tenure.internal.web;
+
+import com.google.protobuf.ByteString;
+import io.tenure.PermissionException;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RangeResponse;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.LeaseCalls;
+import io.tenure.internal.net.Rpc;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.v1.RevokeRequest;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
+
+/** Ends the web sessions that have a key in a span when it starts. */
+final class Ending {
+    private final Core core;
+    private final Span span;
+    private final Set<ByteString> keys = new HashSet<>();
+
+    Ending(Core core, Span span) {
+        this.core = core;
+        this.span = span;
+    }
+
+    /** Returns the number of sessions. */
+    CompletableFuture<Integer> run() {
+        return core.store.load(span.range()).thenCompose(found -> {
+            found.getKvsList().stream().filter(entry -> entry.getLease() != 0).forEach(entry -> keys.add(entry.getKey()));
+            return revoke(found);
+        }).thenApply(done -> keys.size());
+    }
+
+    /** Repeats until the keys are gone, because a concurrent change can move them to another lease. */
+    private CompletableFuture<Void> revoke(RangeResponse found) {
+        List<Long> leases = found.getKvsList().stream().filter(entry -> entry.getLease() != 0 && keys.contains(entry.getKey()))
+                .map(KeyValue::getLease).collect(Collectors.toList());
+        if (leases.isEmpty()) {
+            return awaitCaches();
+        }
+        List<CompletableFuture<?>> revocations = new ArrayList<>();
+        LeaseCalls.batches(leases).forEach(ids -> revocations.add(core.calls.revoke(RevokeRequest.newBuilder().addAllIds(ids).build())));
+        return Futures.all(revocations).thenCompose(done -> core.store.load(span.range())).thenCompose(this::revoke);
+    }
+
+    /** Another request may have ended a session that a strict cache still has. Only the response to a write waits for the caches. */
+    private CompletableFuture<Void> awaitCaches() {
+        TxnRequest nothing = Ops.all(Ops.delete(Span.of(ByteString.copyFromUtf8(Document.PREFIX))));
+        // A user without this permission cannot have ended a session.
+        return Futures.recover(Futures.withoutValue(core.cluster.call(Rpc.TXN, nothing)), PermissionException.class, e -> Futures.done());
+    }
+}

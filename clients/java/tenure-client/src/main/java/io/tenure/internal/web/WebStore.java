@@ -1,0 +1,171 @@
+package io.tenure.internal.web;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import com.google.protobuf.ByteString;
+import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.web.WebContent;
+import io.tenure.web.WebSession;
+import io.tenure.web.WebSessionId;
+import io.tenure.web.WebSessions;
+import io.tenure.web.WebToken;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.UnaryOperator;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** Creates and reads web sessions, and starts the other operations on the loop. */
+public final class WebStore implements WebSessions {
+    /** The loop parses so many sessions of the largest size in a few milliseconds. */
+    private static final int READS_PER_TXN = 16;
+
+    private final Core core;
+    private final SessionLeases leases;
+    /** 0 means no limit. */
+    private final long lifetimeMillis;
+
+    public WebStore(Core core) {
+        this(core, new SessionLeases(core), 0);
+    }
+
+    private WebStore(Core core, SessionLeases leases, long lifetimeMillis) {
+        this.core = core;
+        this.leases = leases;
+        this.lifetimeMillis = lifetimeMillis;
+    }
+
+    public WebSessions withLifetime(Duration lifetime) {
+        return new WebStore(core, leases, Limits.millis("lifetime", lifetime));
+    }
+
+    @Override
+    public CompletableFuture<WebSession> createAsync(WebToken token, WebContent content) {
+        Document draft = Document.draft(Arguments.present("token", token).id(), Arguments.present("content", content));
+        return core.loop.submit(() -> Token.spend(token, () -> store(draft)));
+    }
+
+    private CompletableFuture<WebSession> store(Document draft) {
+        return leases.grant(draft.idleMillis(), lifetimeMillis, draft.entries()).thenApply(lease -> draft.on(lease.getId()));
+    }
+
+    @Override
+    public CompletableFuture<@Nullable WebSession> getAsync(WebSessionId id) {
+        ByteString key = Document.key(id);
+        return core.loop.submit(() -> read(key));
+    }
+
+    private CompletableFuture<@Nullable WebSession> read(ByteString key) {
+        return core.store.get(key).thenApply(stored -> stored == null ? null : Document.parse(stored));
+    }
+
+    @Override
+    public CompletableFuture<@Nullable WebSession> resumeAsync(List<String> cookieValues) {
+        Iterator<WebToken> tokens = WebToken.candidates(cookieValues).iterator();
+        return core.loop.submit(() -> resumeFirst(tokens));
+    }
+
+    private CompletableFuture<@Nullable WebSession> resumeFirst(Iterator<WebToken> tokens) {
+        if (!tokens.hasNext()) {
+            return completedFuture(null);
+        }
+        CompletableFuture<@Nullable WebSession> found = read(Document.key(tokens.next().id()));
+        return found.thenCompose(session -> session == null ? resumeFirst(tokens) : renew(session).thenCompose(done -> found));
+    }
+
+    @Override
+    public CompletableFuture<Void> touchAsync(WebSession session) {
+        Arguments.require(session instanceof Document, "pass a web session that the store has returned");
+        return core.loop.submit(() -> renew(session));
+    }
+
+    private CompletableFuture<Void> renew(WebSession session) {
+        return leases.touch(session.leaseId(), session.content().idle().toMillis());
+    }
+
+    @Override
+    public CompletableFuture<WebSession> changeAsync(WebSessionId id, UnaryOperator<WebContent> change) {
+        Arguments.present("function", change);
+        UnaryOperator<Document> edit = old -> old.changed(id, Arguments.present("result of the function", change.apply(old.content())));
+        return core.loop.submit(new Change(core, leases, lifetimeMillis, Arguments.present("ID", id), edit)::run);
+    }
+
+    @Override
+    public CompletableFuture<WebSession> rotateAsync(WebSessionId id, WebToken token) {
+        WebSessionId newId = Arguments.present("token", token).id();
+        Change change = new Change(core, leases, lifetimeMillis, Arguments.present("ID", id), old -> old.changed(newId, old.content()));
+        return core.loop.submit(() -> Token.spend(token, change::run));
+    }
+
+    @Override
+    public CompletableFuture<WebSession> signInAsync(@Nullable WebSessionId previous, WebToken token, WebContent content) {
+        Arguments.require(!Arguments.present("content", content).user().isEmpty(), "the content has no user; use WebContent.of(user)");
+        if (previous == null) {
+            return createAsync(token, content);
+        }
+        ByteString oldKey = Document.key(previous);
+        WebSessionId id = Arguments.present("token", token).id();
+        return core.loop.submit(() -> Token.spend(token, () -> read(oldKey)
+                .thenCompose(old -> store(Document.draft(id, old == null ? content : inherit(old.content(), content))))
+                .thenCompose(session -> new Ending(core, Span.of(oldKey)).run().thenApply(count -> session))));
+    }
+
+    private static WebContent inherit(WebContent old, WebContent content) {
+        if (!old.user().isEmpty() && !old.user().equals(content.user())) {
+            return content;
+        }
+        Map<String, @Nullable Object> data = new LinkedHashMap<>(old.data());
+        data.putAll(content.data());
+        return content.withData(data);
+    }
+
+    @Override
+    public CompletableFuture<List<WebSession>> ofUserAsync(String user) {
+        ByteString prefix = Document.index(user);
+        return core.loop.submit(() -> core.store.load(Span.prefix(prefix).range()).thenCompose(index -> {
+            List<WebSession> sessions = new ArrayList<>();
+            CompletableFuture<Void> reads = Futures.done();
+            for (int from = 0; from < index.getKvsCount(); from += READS_PER_TXN) {
+                List<KeyValue> entries = index.getKvsList().subList(from, Math.min(from + READS_PER_TXN, index.getKvsCount()));
+                reads = reads.thenCompose(done -> readIndexed(prefix, entries)).thenAccept(sessions::addAll);
+            }
+            // A session may have got another user since the index was read.
+            return reads.thenApply(done -> sessions.stream().filter(one -> one.content().user().equals(user)).collect(Collectors.toList()));
+        }));
+    }
+
+    private CompletableFuture<List<Document>> readIndexed(ByteString prefix, List<KeyValue> entries) {
+        TxnRequest.Builder reads = TxnRequest.newBuilder();
+        for (KeyValue entry : entries) {
+            WebSessionId id = WebSessionId.tryParse(entry.getKey().substring(prefix.size()).toStringUtf8());
+            if (id != null) {
+                reads.addSuccess(Ops.read(Document.key(id)));
+            }
+        }
+        return core.store.commit(reads.build()).thenApply(found -> found.getResponsesList().stream()
+                .flatMap(read -> read.getResponseRange().getKvsList().stream()).map(Document::parse).collect(Collectors.toList()));
+    }
+
+    @Override
+    public CompletableFuture<Boolean> endAsync(WebSessionId id) {
+        Ending ending = new Ending(core, Span.of(Document.key(id)));
+        return core.loop.submit(() -> ending.run().thenApply(count -> count > 0));
+    }
+
+    @Override
+    public CompletableFuture<Integer> endAllAsync(String user) {
+        Arguments.require(!Arguments.present("user", user).isEmpty(), "the user must not be empty");
+        return core.loop.submit(new Ending(core, Span.prefix(Document.index(user)))::run);
+    }
+}

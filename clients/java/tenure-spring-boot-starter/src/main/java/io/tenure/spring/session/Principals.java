@@ -1,0 +1,32 @@
+package io.tenure.spring.session;
+
+import java.util.Objects;
+import java.util.Set;
+import org.springframework.expression.Expression;
+import org.springframework.expression.spel.standard.SpelExpressionParser;
+import org.springframework.session.FindByIndexNameSessionRepository;
+import org.springframework.session.Session;
+
+/** Finds the user of a session in its attributes. The agent accepts each session that has a user. */
+final class Principals {
+    /** Spring Security sets it when a user has too many sessions, and ends the session only with its next request. */
+    static final String EXPIRED = "org.springframework.session.security.SpringSessionBackedSessionInformation.EXPIRED";
+    private static final String CONTEXT = "SPRING_SECURITY_CONTEXT";
+    private static final String NAME = FindByIndexNameSessionRepository.PRINCIPAL_NAME_INDEX_NAME;
+    /** An expression needs no dependency on Spring Security. */
+    private static final Expression USER =
+            new SpelExpressionParser().parseExpression("authentication?.authenticated == true ? authentication.name : null");
+
+    private Principals() {}
+
+    static boolean dependsOn(Set<String> attributes) {
+        return attributes.contains(CONTEXT) || attributes.contains(NAME);
+    }
+
+    /** Returns an empty name if the visitor has not signed in. */
+    static String of(Session session) {
+        Object name = session.getAttribute(NAME);
+        Object context = session.getAttribute(CONTEXT);
+        return Objects.toString(name == null && context != null ? USER.getValue(context) : name, "");
+    }
+}

@@ -1,0 +1,96 @@
+package io.tenure.spring.session;
+
+import io.tenure.LeaseFilter;
+import io.tenure.LeaseInfo;
+import io.tenure.Tenure;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.web.WebSession;
+import io.tenure.web.WebSessionId;
+import io.tenure.web.WebSessions;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import org.jspecify.annotations.Nullable;
+import org.springframework.session.FindByIndexNameSessionRepository;
+
+/**
+ * Stores the sessions of Spring Session. It publishes no events when sessions start or end.
+ *
+ * <p>IDs are not secret, so never authenticate a visitor with {@link #findById}. The filter accepts only tokens.
+ */
+public class TenureSessionRepository implements FindByIndexNameSessionRepository<TenureSession> {
+    /** The server's limit for the IDs in one request. */
+    private static final int LEASES_PER_REQUEST = 10_000;
+
+    private final Tenure tenure;
+    private final WebSessions store;
+    private final AttributeCodec codec;
+    private final Duration idle;
+
+    TenureSessionRepository(Tenure tenure, WebSessions store, AttributeCodec codec, Duration idle) {
+        this.tenure = tenure;
+        this.store = store;
+        this.codec = codec;
+        this.idle = idle;
+    }
+
+    @Override
+    public TenureSession createSession() {
+        return new TenureSession(store, codec, idle);
+    }
+
+    /** Writes the attributes that were set or removed. If the session has ended, it stays ended. */
+    @Override
+    public void save(TenureSession session) {
+        Arguments.present("session", session).save();
+    }
+
+    @Override
+    public @Nullable TenureSession findById(String id) {
+        WebSessionId parsed = WebSessionId.tryParse(id);
+        WebSession found = parsed == null ? null : store.get(parsed);
+        return found == null ? null : new TenureSession(store, codec, found);
+    }
+
+    @Override
+    public void deleteById(String id) {
+        WebSessionId parsed = WebSessionId.tryParse(id);
+        if (parsed != null) {
+            store.end(parsed);
+        }
+    }
+
+    /** The only index is that by the name of the principal. The times of the last access can be off by a minute. */
+    @Override
+    public Map<String, TenureSession> findByIndexNameAndIndexValue(String indexName, String indexValue) {
+        Map<String, TenureSession> sessions = new LinkedHashMap<>();
+        if (PRINCIPAL_NAME_INDEX_NAME.equals(indexName)) {
+            List<WebSession> found = store.ofUser(indexValue);
+            Map<Long, Instant> renewals = lastRenewals(found);
+            for (WebSession stored : found) {
+                TenureSession session = new TenureSession(store, codec, stored);
+                session.noteRenewal(renewals.getOrDefault(stored.leaseId(), Instant.MIN));
+                sessions.put(session.getId(), session);
+            }
+        }
+        return sessions;
+    }
+
+    /** If a user has too many sessions, Spring Security ends the one that was unused for the longest time. */
+    private Map<Long, Instant> lastRenewals(List<WebSession> sessions) {
+        Map<Long, Instant> renewals = new HashMap<>();
+        long[] ids = sessions.stream().mapToLong(WebSession::leaseId).toArray();
+        for (int from = 0; from < ids.length; from += LEASES_PER_REQUEST) {
+            long[] batch = Arrays.copyOfRange(ids, from, Math.min(from + LEASES_PER_REQUEST, ids.length));
+            Instant now = Instant.now();
+            for (LeaseInfo lease : tenure.leases(LeaseFilter.live().ids(batch))) {
+                renewals.put(lease.id(), now.minus(lease.ttl()).plus(lease.remaining()));
+            }
+        }
+        return renewals;
+    }
+}

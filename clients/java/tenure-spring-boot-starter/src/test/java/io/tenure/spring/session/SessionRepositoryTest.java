@@ -1,0 +1,266 @@
+package io.tenure.spring.session;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.tenure.InvalidArgumentException;
+import io.tenure.LeaseFilter;
+import io.tenure.LeaseInfo;
+import io.tenure.Tenure;
+import io.tenure.testing.TenureServer;
+import io.tenure.web.WebContent;
+import io.tenure.web.WebSessionId;
+import io.tenure.web.WebToken;
+import jakarta.servlet.Filter;
+import jakarta.servlet.http.HttpServletRequest;
+import java.io.IOException;
+import java.io.Serializable;
+import java.math.BigDecimal;
+import java.time.DayOfWeek;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.EnumSet;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Set;
+import java.util.TimeZone;
+import java.util.TreeSet;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
+import org.springframework.context.ApplicationContext;
+import org.springframework.core.OverridingClassLoader;
+import org.springframework.mock.web.MockHttpServletRequest;
+import org.springframework.mock.web.MockHttpServletResponse;
+import org.springframework.security.authentication.InternalAuthenticationServiceException;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
+import org.springframework.security.core.context.SecurityContextImpl;
+import org.springframework.session.MapSessionRepository;
+import org.springframework.session.Session;
+import org.springframework.session.web.http.HeaderHttpSessionIdResolver;
+import org.springframework.session.web.http.HttpSessionIdResolver;
+import org.springframework.session.web.http.SessionRepositoryFilter;
+
+/** The repository, its attributes and its settings, without a servlet container. */
+class SessionRepositoryTest {
+    private static final String ALLOWED = "tenure.web-sessions.allowed-classes";
+    private static final AtomicInteger CARTS_BUILT = new AtomicInteger();
+    private static TenureServer server;
+    private static Tenure tenure;
+    private static TenureSessionRepository repository;
+
+    record Cart(String item) implements Serializable {
+        Cart {
+            CARTS_BUILT.incrementAndGet();
+        }
+    }
+
+    record Coupon(String code) implements Serializable {}
+
+    @BeforeAll
+    static void start() {
+        server = TenureServer.start();
+        tenure = Tenure.builder().endpoints(server.endpoint()).requestTimeout(Duration.ofSeconds(60)).build();
+        repository = repositoryOf(application());
+    }
+
+    @AfterAll
+    static void stop() {
+        tenure.close();
+        server.close();
+    }
+
+    private static WebApplicationContextRunner application(String... properties) {
+        return new WebApplicationContextRunner().withConfiguration(AutoConfigurations.of(TenureSessionAutoConfiguration.class))
+                .withInitializer(context -> context.getBeanFactory().registerSingleton("tenure", tenure)).withPropertyValues(properties);
+    }
+
+    private static TenureSessionRepository repositoryOf(WebApplicationContextRunner application) {
+        AtomicReference<TenureSessionRepository> found = new AtomicReference<>();
+        application.run(context -> found.set(context.getBean(TenureSessionRepository.class)));
+        return found.get();
+    }
+
+    private static String save(TenureSessionRepository target, Object value) {
+        TenureSession session = target.createSession();
+        session.setAttribute("value", value);
+        target.save(session);
+        return session.getId();
+    }
+
+    private static Object load(TenureSessionRepository source, String id) {
+        return source.findById(id).getAttribute("value");
+    }
+
+    /** The body of the response is the ID of the session. */
+    private static MockHttpServletResponse visit(ApplicationContext context, String token) throws Exception {
+        var request = new MockHttpServletRequest();
+        var response = new MockHttpServletResponse();
+        request.addHeader("X-Auth-Token", token);
+        Filter filter = context.getBean(SessionRepositoryFilter.class);
+        filter.doFilter(request, response, (in, out) -> out.getWriter().print(((HttpServletRequest) in).getSession().getId()));
+        return response;
+    }
+
+    @Test
+    void savingAnEndedSessionDoesNotRecreateIt() {
+        String id = save(repository, "old");
+        TenureSession changed = repository.findById(id);
+        TenureSession rotated = repository.findById(id);
+        repository.deleteById(id);
+        rotated.changeSessionId();
+        for (TenureSession session : List.of(changed, rotated)) {
+            session.setAttribute("value", "new");
+            repository.save(session);
+            assertThat(session.isExpired()).isTrue();
+            assertThat(repository.findById(session.getId())).isNull();
+        }
+    }
+
+    @Test
+    void concurrentRequestsKeepEachOthersChanges() {
+        String id = save(repository, "old");
+        TenureSession first = repository.findById(id);
+        TenureSession second = repository.findById(id);
+        first.setAttribute("first", 1);
+        first.removeAttribute("value");
+        first.setMaxInactiveInterval(Duration.ofHours(1));
+        second.setAttribute("second", second.getAttribute("value"));
+        repository.save(first);
+        repository.save(second);
+        repository.save(second);
+        TenureSession merged = repository.findById(id);
+        assertThat(merged.getAttributeNames()).containsExactlyInAnyOrder("first", "second");
+        assertThat(merged.getMaxInactiveInterval()).hasHours(1);
+        assertThat(merged.getCreationTime()).isEqualTo(first.getCreationTime());
+    }
+
+    @Test
+    void aRequestWithoutChangesWritesNothing() {
+        TenureSession session = repository.findById(save(repository, 1));
+        session.setLastAccessedTime(Instant.now());
+        session.setAttribute("value", 1);
+        repository.save(session);
+        assertThat(tenure.get("/sessions/" + session.getId()).version()).isEqualTo(1);
+    }
+
+    @Test
+    void ordinaryValuesKeepTheirClasses() {
+        for (Object value : List.of("text", "\ud800", true, 1, 2L, 0.5, BigDecimal.TEN, Instant.EPOCH, Locale.CHINA, new byte[] {1},
+                new String[] {"a"}, List.of(1), Map.of("@java", "x"), new ConcurrentHashMap<>(Map.of(1, 2)), new TreeSet<>(Set.of("a")),
+                EnumSet.of(DayOfWeek.MONDAY), TimeZone.getTimeZone("Asia/Shanghai"))) {
+            assertThat(load(repository, save(repository, value))).isEqualTo(value).hasSameClassAs(value);
+        }
+        var failure = new InternalAuthenticationServiceException("no database", new IOException("down"));
+        assertThat((Throwable) load(repository, save(repository, failure))).hasSameClassAs(failure).cause().hasMessageContaining("down");
+    }
+
+    @Test
+    void storedDataSelectsOnlyAllowedClasses() {
+        List<Cart> carts = List.of(new Cart("tea"));
+        assertThatThrownBy(() -> save(repository, carts)).isInstanceOf(InvalidArgumentException.class)
+                .hasMessageContainingAll("\"value\"", Cart.class.getName(), ALLOWED);
+        TenureSessionRepository trusting = repositoryOf(application(ALLOWED + "=io.tenure.**"));
+        String id = save(trusting, carts);
+        assertThat(load(trusting, id)).isEqualTo(carts);
+        int built = CARTS_BUILT.get();
+        assertThat(load(repository, id)).isNull();
+        assertThat(load(repositoryOf(application(ALLOWED + "=io.tenure.*,io.ten.**,io.tenure.spring.session.Session")), id)).isNull();
+        assertThat(CARTS_BUILT).hasValue(built);
+    }
+
+    @Test
+    void attributesUseTheClassLoaderOfTheApplication() {
+        ClassLoader loader = new OverridingClassLoader(getClass().getClassLoader()) {
+            @Override
+            protected boolean isEligibleForOverriding(String name) {
+                return name.startsWith(SessionRepositoryTest.class.getName());
+            }
+        };
+        TenureSessionRepository reloaded = repositoryOf(application(ALLOWED + "=" + Coupon.class.getName()).withClassLoader(loader));
+        assertThat(load(reloaded, save(reloaded, new Coupon("tea"))).getClass().getClassLoader()).isSameAs(loader);
+    }
+
+    @Test
+    void badValuesAndSettingsAreRefused() {
+        Map.of(new Object(), "Serializable", new byte[60_000], "large data", new byte[700_000], "large data").forEach((value, advice) ->
+                assertThatThrownBy(() -> save(repository, value)).isInstanceOf(InvalidArgumentException.class)
+                        .hasMessageContaining(advice));
+        assertThatThrownBy(() -> repository.createSession().setAttribute("@spring", 1)).hasMessageContaining("reserved");
+        for (String property : List.of(ALLOWED, "spring.session.timeout")) {
+            application(property + "=*").run(context -> assertThat(context).getFailure().rootCause().hasMessageContaining(property));
+        }
+    }
+
+    @Test
+    void sessionsOfOtherLanguagesKeepTheirUserAndData() {
+        WebContent content = WebContent.of("gopher").with("value", List.of("tea")).with("damaged", Map.of("@java", "?"));
+        WebSessionId id = tenure.webSessions().create(WebToken.random(), content).id();
+        TenureSession session = repository.findById(id.toString());
+        assertThat(session.getAttributeNames()).containsExactly("value");
+        session.setAttribute("theme", "dark");
+        repository.save(session);
+        assertThat(tenure.webSessions().get(id).content().with("@spring", null)).isEqualTo(content.with("theme", "dark"));
+    }
+
+    @Test
+    void anUnfinishedLoginHasNoUser() {
+        TenureSession session = repository.createSession();
+        var login = UsernamePasswordAuthenticationToken.unauthenticated("alice", "");
+        session.setAttribute("SPRING_SECURITY_CONTEXT", new SecurityContextImpl(login));
+        repository.save(session);
+        assertThat(session.getUser()).isEmpty();
+    }
+
+    @Test
+    void aNegativeTimeoutNeverExpiresAndZeroEndsTheSession() {
+        var endless = repositoryOf(application("spring.session.timeout=-1", "server.servlet.session.timeout=5m"));
+        TenureSession session = endless.findById(save(endless, 1));
+        assertThat(session.getMaxInactiveInterval()).isNegative();
+        session.setMaxInactiveInterval(Duration.ZERO);
+        endless.save(session);
+        assertThat(endless.findById(session.getId())).isNull();
+    }
+
+    @Test
+    void thePropertiesForTimesAndTheCookieApply() {
+        String cookie = "server.servlet.session.cookie.";
+        application("server.servlet.session.timeout=7200", "tenure.web-sessions.lifetime=1h", cookie + "name=sid", cookie + "path=/shop",
+                cookie + "secure=true", cookie + "http-only=false", cookie + "same-site=strict", cookie + "max-age=1m").run(context -> {
+                    MockHttpServletResponse response = visit(context, "");
+                    assertThat(response.getHeader("Set-Cookie")).startsWith("sid=").doesNotContain("HttpOnly")
+                            .contains("Path=/shop", "Secure", "SameSite=Strict", "Max-Age=60");
+                    LeaseInfo lease = tenure.leases(LeaseFilter.live().keyPrefix("/sessions/" + response.getContentAsString())).get(0);
+                    assertThat(lease.ttl()).hasHours(2);
+                    assertThat(lease.remaining()).isLessThanOrEqualTo(Duration.ofHours(1));
+                });
+    }
+
+    @Test
+    void aResolverOfTheApplicationAcceptsOnlyTokens() {
+        application().withBean(HttpSessionIdResolver.class, HeaderHttpSessionIdResolver::xAuthToken).run(context -> {
+            MockHttpServletResponse first = visit(context, "");
+            String id = first.getContentAsString();
+            assertThat(visit(context, first.getHeader("X-Auth-Token")).getContentAsString()).isEqualTo(id);
+            assertThat(visit(context, id).getContentAsString()).isNotEqualTo(id);
+        });
+    }
+
+    @Test
+    void theConfigurationBacksOff() {
+        for (var application : List.of(application("tenure.web-sessions.enabled=false"),
+                application().withClassLoader(new FilteredClassLoader(Session.class)),
+                application().withBean(MapSessionRepository.class, () -> new MapSessionRepository(new HashMap<>())))) {
+            application.run(context ->
+                    assertThat(context).doesNotHaveBean(TenureSessionRepository.class).doesNotHaveBean(SessionRepositoryFilter.class));
+        }
+    }
+}
