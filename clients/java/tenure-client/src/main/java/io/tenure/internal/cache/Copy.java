@@ -27,8 +27,8 @@ interface Copy {
     /** Makes the next read of a key ask the cluster. Returns false if this kind of copy cannot do that. */
     boolean forget(ByteString key);
 
-    /** Says whether the cluster is known to have had the present content at this revision. */
-    CompletableFuture<Boolean> matches(long revision);
+    /** Prepares for a new watch after this revision, whose server may have other data. Returns false if that needs a {@link #load}. */
+    CompletableFuture<Boolean> resume(long revision);
 
     void clear();
 }

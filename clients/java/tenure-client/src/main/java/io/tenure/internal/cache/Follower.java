@@ -30,6 +30,7 @@ final class Follower implements Watches.Listener {
     private final Span span;
     private final Copy copy;
     private final Watches watches;
+    private final CompletableFuture<Void> watching = new CompletableFuture<>();
     /** There is one for each call that waits, and one for a strict cache. */
     private final Set<Runnable> observers = new LinkedHashSet<>();
     /** When the last linearizable read was sent whose revision the copy has reached. */
@@ -38,7 +39,6 @@ final class Follower implements Watches.Listener {
     private long clusterId;
     private long revision;
     private boolean isLoading;
-    private boolean wasCreated;
     private int runningCheckCount;
     private boolean isClosed;
 
@@ -76,7 +76,15 @@ final class Follower implements Watches.Listener {
         new ArrayList<>(observers).forEach(Runnable::run);
     }
 
-    CompletableFuture<Void> load() {
+    /** Loads the copy, and waits for its watch. */
+    CompletableFuture<Void> start(long refreshPause) {
+        return load().thenCompose(done -> {
+            keepFresh(refreshPause);
+            return core.loop.atMost(core.cluster.timeout, watching);
+        });
+    }
+
+    private CompletableFuture<Void> load() {
         isLoading = true;
         long sent = Clock.now();
         return copy.load().thenAccept(install -> {
@@ -87,7 +95,6 @@ final class Follower implements Watches.Listener {
                 loadedAt = sent;
                 askedAt = sent;
                 isLoading = false;
-                wasCreated = false;
                 watches.add(span, clusterId, revision, this);
                 announce();
             }
@@ -104,7 +111,7 @@ final class Follower implements Watches.Listener {
     }
 
     /** Refreshes the copy regularly, so that readers need not wait. */
-    void keepFresh(long pause) {
+    private void keepFresh(long pause) {
         core.loop.after(pause, () -> {
             if (!isClosed) {
                 Futures.always(refresh(), () -> keepFresh(pause));
@@ -160,17 +167,16 @@ final class Follower implements Watches.Listener {
     /** A server that has restarted without its data has the same cluster ID, and may soon have a higher revision. */
     @Override
     public void created() {
-        if (wasCreated) {
-            runningCheckCount++;
-            copy.matches(revision).exceptionally(error -> false).thenAccept(isSame -> {
-                runningCheckCount--;
-                if (!isSame) {
-                    reload();
-                }
-                announce();
-            });
-        }
-        wasCreated = true;
+        runningCheckCount++;
+        copy.resume(revision).exceptionally(error -> false).thenAccept(canContinue -> {
+            runningCheckCount--;
+            if (canContinue) {
+                watching.complete(null);
+            } else {
+                reload();
+            }
+            announce();
+        });
     }
 
     @Override

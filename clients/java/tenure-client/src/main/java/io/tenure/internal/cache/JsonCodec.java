@@ -25,6 +25,7 @@ public final class JsonCodec<V> implements Codec<V> {
             .create();
     private final Type type;
 
+    @SuppressWarnings("CheckReturnValue") // getAdapter only checks the type here.
     public JsonCodec(Type base, Type... arguments) {
         Arguments.present("type", base);
         Arrays.stream(Arguments.present("type arguments", arguments)).forEach(argument -> Arguments.present("type argument", argument));

@@ -63,7 +63,7 @@ public final class Mirror {
         });
         // Two successive refreshes may fail before readers must wait.
         long pause = maxAge == 0 ? REFRESH_PAUSE_MAX : Math.min(Math.max(maxAge / 3, REFRESH_PAUSE_MIN), REFRESH_PAUSE_MAX);
-        return granted.thenCompose(done -> follower.load()).thenRun(() -> follower.keepFresh(pause));
+        return granted.thenCompose(done -> follower.start(pause));
     }
 
     private CompletableFuture<Void> grant() {

@@ -1,7 +1,5 @@
 package io.tenure.internal.cache;
 
-import static java.util.concurrent.CompletableFuture.completedFuture;
-
 import com.google.protobuf.ByteString;
 import io.tenure.cache.CacheOptions;
 import io.tenure.etcd.Event;
@@ -129,8 +127,11 @@ final class PartialCopy implements Copy {
     }
 
     @Override
-    public CompletableFuture<Boolean> matches(long revision) {
-        return completedFuture(false);
+    public CompletableFuture<Boolean> resume(long revision) {
+        return store.revision(all).thenApply(now -> {
+            clear();
+            return now.getRevision() >= revision;
+        });
     }
 
     @Override

@@ -98,7 +98,7 @@ final class WholeCopy implements Copy {
     }
 
     @Override
-    public CompletableFuture<Boolean> matches(long revision) {
+    public CompletableFuture<Boolean> resume(long revision) {
         List<KeyValue> own = find(all);
         RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(1)
                 .setSortTarget(RangeRequest.SortTarget.MOD).setSortOrder(RangeRequest.SortOrder.DESCEND);

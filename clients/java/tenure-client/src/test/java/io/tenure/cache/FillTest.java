@@ -1,0 +1,109 @@
+package io.tenure.cache;
+
+import static io.tenure.support.Waiting.eventually;
+import static io.tenure.support.Waiting.nextOf;
+import static io.tenure.support.Waiting.resultOf;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.tenure.ClosedException;
+import io.tenure.Tenure;
+import io.tenure.support.Background;
+import io.tenure.testing.TenureServer;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+
+/** Values that one caller in the cluster computes. */
+class FillTest {
+    private static final Duration HOUR = Duration.ofHours(1);
+
+    private static TenureServer server;
+    private static Tenure tenure;
+    private static Tenure other;
+
+    @BeforeAll
+    static void start() {
+        server = TenureServer.start();
+        tenure = server.client();
+        other = server.client();
+    }
+
+    @AfterAll
+    static void stop() {
+        tenure.close();
+        other.close();
+        server.close();
+    }
+
+    @Test
+    void oneOfManyCallersComputesTheValue() throws Exception {
+        AtomicInteger runs = new AtomicInteger();
+        try (Cache first = tenure.cache("once/", HOUR); Cache second = other.cache("once/", CacheOptions.maxAge(HOUR).limit(5))) {
+            Supplier<byte[]> loader = () -> new byte[] {(byte) runs.incrementAndGet()};
+            List<CompletableFuture<byte[]>> calls = new ArrayList<>();
+            for (int i = 0; i < 2000; i++) {
+                calls.add((i % 2 == 0 ? first : second).getOrFillAsync("once/a", HOUR, loader, Runnable::run));
+            }
+            for (CompletableFuture<byte[]> call : calls) {
+                assertThat(resultOf(call)).containsExactly(1);
+            }
+            assertThat(runs).hasValue(1);
+            assertThat(tenure.map("once/", Codec.bytes()).remaining("a")).isBetween(HOUR.dividedBy(2), HOUR);
+        }
+    }
+
+    @Test
+    void aDeletionDiscardsWhatTheCallingThreadIsComputing() throws Exception {
+        List<Thread> runs = new ArrayList<>();
+        try (Cache cache = tenure.cache("again/", HOUR)) {
+            assertThat(cache.getOrFill("again/a", HOUR, () -> {
+                assertThat(other.get("again/a").text()).isEqualTo("\0filling");
+                if (runs.isEmpty()) {
+                    other.delete("again/a");
+                }
+                runs.add(Thread.currentThread());
+                return new byte[] {(byte) runs.size()};
+            })).containsExactly(2);
+            assertThat(cache.get("again/a").value()).containsExactly(2);
+            assertThat(runs).containsOnly(Thread.currentThread());
+        }
+    }
+
+    @Test
+    void anotherCallerTakesOverAfterAnErrorOrACancellation() throws Exception {
+        try (Cache cache = tenure.cache("over/", HOUR)) {
+            RuntimeException error = new IllegalStateException();
+            assertThatThrownBy(() -> cache.getOrFill("over/a", HOUR, () -> {
+                throw error;
+            })).isSameAs(error);
+            BlockingQueue<Runnable> neverRun = new LinkedBlockingQueue<>();
+            CompletableFuture<byte[]> hung = cache.getOrFillAsync("over/a", HOUR, () -> new byte[1], neverRun::add);
+            nextOf(neverRun);
+            CompletableFuture<byte[]> next = cache.getOrFillAsync("over/a", HOUR, () -> new byte[2], Runnable::run);
+            hung.cancel(false);
+            assertThat(resultOf(next)).hasSize(2);
+        }
+    }
+
+    @Test
+    void anInterruptOrClosingTheCacheEndsTheWait() {
+        other.put("wait/a", "\0filling");
+        Cache cache = tenure.cache("wait/", HOUR);
+        CompletableFuture<byte[]> first = cache.getOrFillAsync("wait/a", HOUR, () -> new byte[1], Runnable::run);
+        Background<byte[]> second = Background.start(() -> cache.getOrFill("wait/a", HOUR, () -> new byte[1]));
+        eventually(() -> assertThat(second.thread.getState()).isEqualTo(Thread.State.WAITING));
+        second.thread.interrupt();
+        assertThatThrownBy(second::join).isInstanceOf(InterruptedException.class);
+        cache.close();
+        assertThatThrownBy(() -> resultOf(first)).isInstanceOf(ClosedException.class);
+    }
+}
