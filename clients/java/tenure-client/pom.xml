@@ -11,6 +11,7 @@
   <description>Locks, elections, leases, caches and expiring maps on Tenure</description>
 
   <properties>
+    <module.name>io.tenure</module.name>
     <grpc.version>1.85.1</grpc.version>
     <protobuf.version>4.36.2</protobuf.version>
   </properties>
@@ -76,11 +77,6 @@
         <configuration>
           <!-- Otherwise, the next build would shade the shaded jar. -->
           <forceCreation>true</forceCreation>
-          <archive>
-            <manifestEntries>
-              <Automatic-Module-Name>io.tenure</Automatic-Module-Name>
-            </manifestEntries>
-          </archive>
         </configuration>
       </plugin>
       <!-- If the content changes, update src/main/resources/META-INF/NOTICE. -->

@@ -11,6 +11,7 @@
   <description>Runs the locks of @Lock4j on Tenure</description>
 
   <properties>
+    <module.name>io.tenure.lock4j</module.name>
     <boot.version>2.7.18</boot.version>
   </properties>
 

@@ -11,6 +11,7 @@
   <description>Locks, leader election, web sessions and scheduled tasks on Tenure, for Spring Boot 3 and 4</description>
 
   <properties>
+    <module.name>io.tenure.spring</module.name>
     <maven.compiler.release>17</maven.compiler.release>
     <boot.version>3.5.16</boot.version>
     <boot4.version>4.2.0</boot4.version>
