@@ -14,6 +14,7 @@ import java.io.ObjectInputStream;
 import java.io.ObjectOutputStream;
 import java.io.ObjectStreamClass;
 import java.io.OutputStream;
+import java.security.Principal;
 import java.util.Base64;
 import java.util.Map;
 import java.util.Objects;
@@ -81,7 +82,10 @@ final class AttributeCodec {
         return ObjectInputFilter.Status.UNDECIDED;
     }
 
-    /** Spring Security stores the exception of a failed login. Its stack traces could fill the session, and its causes have any class. */
+    /**
+     * Trims attributes that are exceptions, because Spring Security stores that of a failed login. Its principal has the password that the
+     * visitor typed, its stack traces could fill the session, and its causes have any class.
+     */
     private final class Output extends ObjectOutputStream {
         private final Object attribute;
 
@@ -93,9 +97,11 @@ final class AttributeCodec {
 
         @Override
         @SuppressWarnings("ReferenceEquality")
-        protected Object replaceObject(Object object) {
+        protected @Nullable Object replaceObject(Object object) {
             if (!(attribute instanceof Throwable) || object == attribute) {
                 return object;
+            } else if (object instanceof Principal) {
+                return null;
             } else if (object instanceof StackTraceElement[]) {
                 return new StackTraceElement[0];
             }
