@@ -5,8 +5,10 @@ import io.tenure.cache.Cache;
 import io.tenure.cache.CacheOptions;
 import io.tenure.cache.Codec;
 import io.tenure.cache.ExpiringMap;
+import io.tenure.config.ConfigSet;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.cache.CacheCalls;
+import io.tenure.internal.config.NamedSet;
 import io.tenure.internal.keys.KeyFeed;
 import io.tenure.internal.keys.KeyView;
 import io.tenure.internal.keys.Ops;
@@ -26,7 +28,9 @@ import io.tenure.internal.locks.Sessions;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
+import io.tenure.internal.services.Catalog;
 import io.tenure.internal.web.WebStore;
+import io.tenure.services.Services;
 import io.tenure.v1.KeepAliveRequest;
 import io.tenure.v1.ListRequest;
 import io.tenure.v1.NewLease;
@@ -99,7 +103,7 @@ final class Client implements Tenure {
         Arguments.require(!order.adapts(), "a detached lease cannot adapt its TTL");
         boolean lacksSecret = order.request.getHolderOnly() && order.request.getSecret().isEmpty();
         Arguments.require(!lacksSecret, "nobody could renew this lease; pass a secret to holderOnly");
-        return loop.submit(() -> {
+        return loop.submit(cancelled -> {
             NewLease.Builder request = core.grants.withDefaults(order.request);
             return core.calls.grantDetached(request).whenComplete((answer, error) -> {
                 // The caller does not learn the ID, so nobody would free the resource.
@@ -107,7 +111,7 @@ final class Client implements Tenure {
                     core.releases.release(request.getId(), request.getSecret(), "the grant got no answer");
                 }
             }).thenApply(answer -> new LeaseView(answer.response.getResults(0).getLease()));
-        });
+        }, unseen -> core.releases.release(unseen.id(), order.request.getSecret(), "the grant was cancelled"));
     }
 
     private static LeaseOrder order(LeaseSpec spec) {
@@ -260,6 +264,16 @@ final class Client implements Tenure {
     @Override
     public <V> ExpiringMap<V> map(String prefix, Codec<V> codec) {
         return caches.map(prefix, codec);
+    }
+
+    @Override
+    public Services services() {
+        return new Catalog(core);
+    }
+
+    @Override
+    public ConfigSet config(String name) {
+        return new NamedSet(core, name);
     }
 
     @Override

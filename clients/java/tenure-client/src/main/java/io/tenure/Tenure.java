@@ -1,7 +1,9 @@
 package io.tenure;
 
 import io.tenure.cache.Caches;
+import io.tenure.config.ConfigSets;
 import io.tenure.internal.runtime.Blocking;
+import io.tenure.services.Discovery;
 import io.tenure.web.WebSessionStores;
 import java.util.concurrent.CompletableFuture;
 
@@ -23,7 +25,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Later versions may add methods to the interfaces of this library. Implement only its listeners and codecs.
  */
-public interface Tenure extends Keys, Leases, Caches, WebSessionStores, AutoCloseable {
+public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discovery, ConfigSets, AutoCloseable {
     /** Starts to configure a client. */
     static TenureBuilder builder() {
         return new TenureBuilder();

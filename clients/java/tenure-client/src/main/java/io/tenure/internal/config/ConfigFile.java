@@ -1,0 +1,74 @@
+package io.tenure.internal.config;
+
+import static io.tenure.internal.runtime.Arguments.quote;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.Objects.requireNonNull;
+
+import com.google.protobuf.ByteString;
+import io.tenure.config.Config;
+import io.tenure.internal.recipes.Json;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Log;
+import java.io.FileOutputStream;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.util.Arrays;
+
+/** The file in which a reader keeps its last version. Its methods block, and are called one at a time. */
+final class ConfigFile {
+    private final Path path;
+    private final Log log;
+    private boolean hasWarned;
+
+    ConfigFile(Path path, Log log) {
+        this.path = path.toAbsolutePath();
+        this.log = log;
+    }
+
+    Config load() throws IOException {
+        return new ConfigView(Json.parseObject(ByteString.copyFrom(Files.readAllBytes(path))), 0);
+    }
+
+    long age() throws IOException {
+        return Clock.fromMillis(Math.max(System.currentTimeMillis() - Files.getLastModifiedTime(path).toMillis(), 0));
+    }
+
+    /** Writes the file unless it has these items. */
+    void save(Config config) {
+        byte[] content = (config.toJson() + "\n").getBytes(UTF_8);
+        try {
+            if (!Files.exists(path)) {
+                replace(path, content);
+            } else if (!Files.isRegularFile(path)) {
+                throw new IOException("it is not a regular file");
+            } else if (Files.size(path) != content.length || !Arrays.equals(Files.readAllBytes(path), content)) {
+                replace(path.toRealPath(), content);
+            }
+            hasWarned = false;
+        } catch (IOException e) {
+            if (!hasWarned) {
+                log.warn("cannot save the configuration in " + quote(path.toString()) + ": " + quote(e.toString()));
+            }
+            hasWarned = true;
+        }
+    }
+
+    /** Only the owner can read a temporary file. */
+    private static void replace(Path target, byte[] content) throws IOException {
+        Path temporary = Files.createTempFile(requireNonNull(target.getParent()), ".tenure-", ".tmp");
+        try {
+            try (FileOutputStream out = new FileOutputStream(temporary.toFile())) {
+                out.write(content);
+                out.getFD().sync();
+            }
+            if (Files.exists(target) && target.getFileSystem().supportedFileAttributeViews().contains("posix")) {
+                Files.setPosixFilePermissions(temporary, Files.getPosixFilePermissions(target));
+            }
+            Files.move(temporary, target, StandardCopyOption.ATOMIC_MOVE);
+        } finally {
+            Files.deleteIfExists(temporary);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+package io.tenure.internal.recipes;
+
+import io.tenure.ClosedException;
+import io.tenure.Subscription;
+import io.tenure.internal.runtime.Log;
+import io.tenure.internal.runtime.Loop;
+import java.util.LinkedHashSet;
+import java.util.Set;
+
+/** Tells listeners of the program that something has changed. A slow listener skips changes, so there is no backlog. */
+public final class Observers {
+    private final Loop loop;
+    private final Set<Entry> entries = new LinkedHashSet<>();
+    private volatile boolean isClosed;
+
+    public Observers(Loop loop) {
+        this.loop = loop;
+    }
+
+    /** Any thread may call this. The first call of the listener needs no change. */
+    public Subscription add(Runnable listener) {
+        if (isClosed) {
+            throw new ClosedException("this follower is closed; call follow again");
+        }
+        Entry entry = new Entry(listener);
+        loop.execute(() -> {
+            entries.add(entry);
+            entry.call();
+        });
+        return () -> {
+            entry.isRemoved = true;
+            loop.execute(() -> entries.remove(entry));
+        };
+    }
+
+    public void changed() {
+        entries.forEach(Entry::call);
+    }
+
+    public boolean isClosed() {
+        return isClosed;
+    }
+
+    /** Any thread may call this. */
+    public void close() {
+        isClosed = true;
+    }
+
+    private final class Entry {
+        final Runnable listener;
+        volatile boolean isRemoved;
+        boolean isRunning;
+        boolean isBehind;
+
+        Entry(Runnable listener) {
+            this.listener = listener;
+        }
+
+        void call() {
+            isBehind = isRunning;
+            if (!isRunning) {
+                isRunning = true;
+                loop.callbacks().execute(() -> {
+                    if (!isRemoved && !isClosed) {
+                        Log.catching(listener);
+                    }
+                    loop.execute(this::returned);
+                });
+            }
+        }
+
+        void returned() {
+            isRunning = false;
+            if (isBehind) {
+                call();
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+package io.tenure.internal.recipes;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static io.tenure.internal.runtime.Clock.SECOND;
+
+import io.tenure.Subscription;
+import io.tenure.etcd.ResponseHeader;
+import io.tenure.internal.keys.Span;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/** Repeats an operation after each change, and also every few seconds, because a watch shows neither an outage nor a restore. */
+public final class Rounds implements Subscription {
+    private static final long INTERVAL = 5 * SECOND;
+    /** Keeps a fight with another writer from flooding the cluster. */
+    private static final long SPACING = 100 * MILLISECOND;
+    private static final long ERROR_PAUSE = 500 * MILLISECOND;
+
+    private final Core core;
+    private final Supplier<CompletableFuture<Void>> round;
+    private final Consumer<RuntimeException> failed;
+    private CompletableFuture<Void> due = new CompletableFuture<>();
+    private boolean isClosed;
+
+    public Rounds(Core core, Supplier<CompletableFuture<Void>> round, Consumer<RuntimeException> failed) {
+        this.core = core;
+        this.round = round;
+        this.failed = failed;
+    }
+
+    /** Call it once. */
+    public void start() {
+        if (isClosed) {
+            return;
+        }
+        long earliest = Clock.now() + SPACING;
+        due = new CompletableFuture<>();
+        Futures.when(Futures.start(round).thenCompose(done -> {
+            core.loop.unless(due, INTERVAL, this::wake);
+            return due;
+        }), woken -> core.loop.after(Math.max(earliest - Clock.now(), 0), this::start), error -> {
+            wake();
+            if (!isClosed) {
+                failed.accept(error);
+                core.loop.after(ERROR_PAUSE, this::start);
+            }
+        });
+    }
+
+    /** Asks for another round after the current one. */
+    public void wake() {
+        due.complete(null);
+    }
+
+    /** Asks for another round when keys change after this response. It lasts until the next round. */
+    public void wakeAtChange(Span span, ResponseHeader after) {
+        if (!due.isDone()) {
+            core.watches.signal(span, after.getClusterId(), after.getRevision(), event -> true, due);
+        }
+    }
+
+    @Override
+    public void close() {
+        isClosed = true;
+        wake();
+    }
+}

@@ -1,0 +1,15 @@
+package io.tenure.internal.recipes;
+
+import io.tenure.internal.runtime.Loop;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+
+/** Keeps long computations, such as parsing, off the loop. Unlike {@link Loop#offload}, a burst of them needs few threads. */
+public final class Work {
+    private Work() {}
+
+    /** The future completes on the loop. */
+    public static <T> CompletableFuture<T> aside(Loop loop, Supplier<T> task) {
+        return CompletableFuture.supplyAsync(task, loop.callbacks()).whenCompleteAsync((value, error) -> {}, loop);
+    }
+}

@@ -1,0 +1,58 @@
+package io.tenure.internal.services;
+
+import io.tenure.etcd.KeyValue;
+import io.tenure.services.Instance;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** The instances at one time. It is immutable. Building it takes too long for the loop. */
+final class Listing {
+    static final Listing EMPTY = new Listing(Collections.emptyList(), new IdentityHashMap<>(), Collections.emptyList());
+
+    final List<Instance> all;
+    final List<Instance> healthy;
+
+    /** Lets the next listing decode only the keys that have changed. */
+    private final IdentityHashMap<KeyValue, InstanceView> decoded;
+    private final List<Object> sources;
+
+    private Listing(List<Instance> all, IdentityHashMap<KeyValue, InstanceView> decoded, List<Object> sources) {
+        this.all = Collections.unmodifiableList(all);
+        this.decoded = decoded;
+        this.sources = sources;
+        healthy = Collections.unmodifiableList(
+                all.stream().filter(instance -> instance.state() == Instance.State.HEALTHY).collect(Collectors.toList()));
+    }
+
+    Listing next(List<KeyValue> keys, List<KeyValue> maintenance, Set<Long> lateLeases) {
+        List<Object> current = Arrays.asList(keys, maintenance, lateLeases);
+        if (current.equals(sources)) {
+            return this;
+        }
+        Map<List<String>, String> reasons = new HashMap<>();
+        maintenance.forEach(kv -> reasons.put(Scope.namesIn(kv.getKey()), kv.getValue().toStringUtf8()));
+        List<Instance> instances = new ArrayList<>(keys.size());
+        IdentityHashMap<KeyValue, InstanceView> views = new IdentityHashMap<>(keys.size());
+        for (KeyValue kv : keys) {
+            InstanceView view = decoded.containsKey(kv) ? decoded.get(kv) : decode(kv);
+            if (view != null) {
+                views.put(kv, view);
+                instances.add(view.with(lateLeases.contains(kv.getLease()), reasons.get(Arrays.asList(view.service(), view.id()))));
+            }
+        }
+        return new Listing(instances, views, current);
+    }
+
+    private static @Nullable InstanceView decode(KeyValue kv) {
+        List<String> names = Scope.namesIn(kv.getKey());
+        return names.isEmpty() ? null : new InstanceView(names, Value.decode(names.get(1), kv.getValue()), false, null);
+    }
+}

@@ -1,0 +1,5 @@
+/** Service discovery with health checks. Start with {@link io.tenure.services.Services}. */
+@NullMarked
+package io.tenure.services;
+
+import org.jspecify.annotations.NullMarked;
