@@ -4,6 +4,7 @@ import os
 import random
 import re
 import shlex
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -44,6 +45,9 @@ def pytest_configure(config: pytest.Config) -> None:
             del os.environ[name]
     # With files of the normal size, each member would first write 256 MiB of zeros.
     os.environ.update(TENURE_WAL_SEGMENT_BYTES="8388608", TENURE_BALLAST_BYTES="0")
+    # A pause between the two readings makes the difference too small.
+    offsets = (time.clock_gettime_ns(time.CLOCK_BOOTTIME) - time.monotonic_ns() for _ in range(100))
+    os.environ["BOOTTIME_OFFSET_NS"] = str(max(offsets))
 
 
 def pytest_report_header(config: pytest.Config) -> str:

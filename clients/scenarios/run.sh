@@ -15,8 +15,13 @@ cd "$root/clients/scenarios"
 "$bin/ruff" format --quiet --no-cache --diff
 "$bin/mypy"
 
+if [ -z "${TENURE_BIN:-}" ]; then
+	nice cargo build --manifest-path "$root/Cargo.toml" --target-dir "$target" --workspace --bin tenure
+	TENURE_BIN="$target/debug/tenure"
+fi
+
 drivers=()
-for language in ${TENURE_LANGUAGES:-rust go python}; do
+for language in ${TENURE_LANGUAGES:-rust go python java}; do
 	case "$language" in
 	rust)
 		# `cargo test --workspace --no-run` builds the same file, and then this compiles nothing.
@@ -30,14 +35,17 @@ for language in ${TENURE_LANGUAGES:-rust go python}; do
 		command=(env "GORACE=halt_on_error=1 atexit_sleep_ms=0" "$scratch/go-driver")
 		;;
 	python) command=(env "PYTHONPATH=$root/clients/python/src" "$bin/python" -B "$root/clients/python/tests/driver.py") ;;
-	*) echo "error: TENURE_LANGUAGES may contain rust, go and python, but not $language" >&2 && exit 2 ;;
+	java)
+		classpath="$("$root/clients/java/build-program.sh" driver "$scratch/java")"
+		# The scenarios start over 100 JVMs, which run too briefly to gain from the optimizing compiler. Stdout is only for events.
+		command=(java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xms16m -Xlog:disable -Xlog:all=error:stderr -cp "$classpath")
+		TENURE_BIN="$TENURE_BIN" "$root/scripts/isolated.sh" "${command[@]}" -XX:ArchiveClassesAtExit="$scratch/java/classes.jsa" \
+			io.tenure.driver.Rehearsal &>"$scratch/java/log" || { cat "$scratch/java/log" >&2 && exit 1; }
+		command+=(-XX:SharedArchiveFile="$scratch/java/classes.jsa" io.tenure.driver.Main)
+		;;
+	*) echo "error: TENURE_LANGUAGES may contain rust, go, python and java, but not $language" >&2 && exit 2 ;;
 	esac
 	drivers+=("--driver=$language=${command[*]@Q}")
 done
-
-if [ -z "${TENURE_BIN:-}" ]; then
-	nice cargo build --manifest-path "$root/Cargo.toml" --target-dir "$target" --workspace --bin tenure
-	TENURE_BIN="$target/debug/tenure"
-fi
 
 TMPDIR="$scratch" "$root/scripts/isolated.sh" "$bin/python" -B -m pytest --tenure="$TENURE_BIN" "${drivers[@]}" "$@"
