@@ -45,11 +45,13 @@ public final class LeaseSpec {
      * it until it is closed or has ended. {@link Lease#recover} returns the renewed lease.
      */
     public LeaseSpec grace(Duration grace) {
+        Arguments.require(order.request.getTtlMs() > 0, "a grace period needs a TTL; use LeaseSpec.ttl with parent");
         return with(edit().setGraceMs(Arguments.nanos("grace period", grace) / MILLISECOND));
     }
 
     /** Ends the lease this long after its grant, even if it is renewed. */
     public LeaseSpec lifetime(Duration lifetime) {
+        Arguments.require(order.request.getTtlMs() > 0, "a lifetime needs a TTL; use LeaseSpec.ttl with parent");
         return with(edit().setLifetimeMs(Arguments.positiveNanos("lifetime", lifetime) / MILLISECOND));
     }
 

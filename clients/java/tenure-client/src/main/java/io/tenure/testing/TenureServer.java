@@ -22,12 +22,13 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * A cluster of one member, on a free port of 127.0.0.1. It starts empty, and never outlives the JVM. It needs a POSIX shell, and the program
- * {@code tenure} on the PATH or in the variable {@code TENURE_BIN}.
+ * A cluster of one member, on a free port of 127.0.0.1. It starts empty, and never outlives the JVM. It needs a POSIX shell, and the
+ * program {@code tenure} on the PATH or in the variable {@code TENURE_BIN}.
  */
 public final class TenureServer implements AutoCloseable {
-    /** Passes signals to the server. It kills the server and deletes its data when its input ends, which also happens if the JVM is killed. */
-    private static final String SUPERVISOR = "trap '' HUP INT QUIT TERM PIPE; dir=$(mktemp -d) || exit; \"$@\" --data-dir \"$dir\" </dev/null >&2 &"
+    /** Passes signals to the server. It kills the server and deletes its data when its input ends, also if the JVM is killed. */
+    private static final String SUPERVISOR = "trap '' HUP INT QUIT TERM PIPE; dir=$(mktemp -d) || exit;"
+            + " \"$@\" --data-dir \"$dir\" </dev/null >&2 &"
             + " exec 2>/dev/null; while read -r signal; do kill -s \"$signal\" $!; echo; done; kill -9 $!; wait; rm -rf \"$dir\"";
     private static final Pattern URL = Pattern.compile("\"url\":\"([^\"]+)\"");
     /** It is generous, because machines that run tests are often busy. */
@@ -58,8 +59,8 @@ public final class TenureServer implements AutoCloseable {
             } else if (!ready.isDone()) {
                 log.append(line).append('\n');
             }
-        }).thenRun(() -> ready.completeExceptionally(
-                new TenureException("the server did not start; check its flags, and that tenure is on the PATH or in TENURE_BIN:\n" + log)));
+        }).thenRun(() -> ready.completeExceptionally(new TenureException(
+                "the server did not start; check its flags, and that tenure is on the PATH or in TENURE_BIN:\n" + log)));
         try {
             return new TenureServer(supervisor, await(ready));
         } catch (TenureException e) {
@@ -89,7 +90,8 @@ public final class TenureServer implements AutoCloseable {
         Process process = launch(command, endpoint);
         StringBuilder output = new StringBuilder();
         StringBuilder errors = new StringBuilder();
-        CompletableFuture<Void> read = CompletableFuture.allOf(readLines(process.getInputStream(), line -> output.append(line).append('\n')),
+        CompletableFuture<Void> read = CompletableFuture.allOf(
+                readLines(process.getInputStream(), line -> output.append(line).append('\n')),
                 readLines(process.getErrorStream(), line -> errors.append(line).append('\n')));
         int code = stop(process);
         await(read);
@@ -162,7 +164,8 @@ public final class TenureServer implements AutoCloseable {
     }
 
     private static CompletableFuture<Void> readLines(InputStream stream, Consumer<String> consumer) {
-        return CompletableFuture.runAsync(() -> new BufferedReader(new InputStreamReader(stream, UTF_8)).lines().forEach(consumer), task -> {
+        BufferedReader input = new BufferedReader(new InputStreamReader(stream, UTF_8));
+        return CompletableFuture.runAsync(() -> input.lines().forEach(consumer), task -> {
             Thread reader = new Thread(task, "test-server-output");
             reader.setDaemon(true);
             reader.start();

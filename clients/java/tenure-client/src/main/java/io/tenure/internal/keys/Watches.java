@@ -192,7 +192,8 @@ public final class Watches implements Subscription {
                 entry.listener.created();
             } else {
                 List<Event> events = response.getEventsList();
-                long revision = events.isEmpty() ? response.getHeader().getRevision() : events.get(events.size() - 1).getKv().getModRevision();
+                long revision =
+                        events.isEmpty() ? response.getHeader().getRevision() : events.get(events.size() - 1).getKv().getModRevision();
                 entry.reached = Math.max(entry.reached, revision);
                 entry.listener.changed(events, entry.reached);
             }

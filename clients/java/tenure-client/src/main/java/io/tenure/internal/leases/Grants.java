@@ -12,6 +12,7 @@ import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.v1.Claim;
+import io.tenure.v1.KeepAliveRequest;
 import io.tenure.v1.Lease;
 import io.tenure.v1.NewLease;
 import io.tenure.v1.State;
@@ -59,6 +60,7 @@ public final class Grants {
     }
 
     /** Grants all leases or none. */
+    @SuppressWarnings("CollectionUndefinedEquality") // Futures are compared by identity.
     public CompletableFuture<List<HeldLease>> grant(List<LeaseOrder> drafts) {
         if (drafts.isEmpty()) {
             return completedFuture(Collections.emptyList());
@@ -66,7 +68,8 @@ public final class Grants {
         return calls.prepareRenewals().thenCompose(prepared -> {
             // Leases with the same secret are renewed in one message.
             String secret = LeaseCalls.newSecret();
-            CompletableFuture<List<HeldLease>> grant = send(drafts.stream().map(draft -> complete(draft, secret)).collect(Collectors.toList()));
+            CompletableFuture<List<HeldLease>> grant =
+                    send(drafts.stream().map(draft -> complete(draft, secret)).collect(Collectors.toList()));
             inProgress.add(grant);
             return grant.whenComplete((leases, error) -> inProgress.remove(grant));
         });
@@ -139,7 +142,8 @@ public final class Grants {
             throw Loop.closedError();
         }
         ByteString resource = order.request.getResource();
-        long token = granted.getClaimsList().stream().filter(claim -> claim.getResource().equals(resource)).mapToLong(Claim::getToken).sum();
+        long token = granted.getClaimsList().stream()
+                .filter(claim -> claim.getResource().equals(resource)).mapToLong(Claim::getToken).sum();
         HeldLease lease = new HeldLease(loop, order, parentOf(order.request), clusterId, Clock.fromMillis(granted.getTtlMs()), token);
         held.put(lease.id, lease);
         loop.count(Metric.LEASES_HELD, 1);
@@ -173,7 +177,8 @@ public final class Grants {
     /** Renews a lost lease once, and holds it again without its resource. The answer may take a whole TTL. */
     public CompletableFuture<HeldLease> revive(HeldLease lost) {
         long ttl = lost.wantedTtl;
-        return calls.renew(lost.terms().toBuilder().addIds(lost.id).build(), lost.clusterId, Renewer.pace(ttl, ttl, ttl)).thenApply(answer -> {
+        KeepAliveRequest request = lost.terms().toBuilder().addIds(lost.id).build();
+        return calls.renew(request, lost.clusterId, Renewer.pace(ttl, ttl, ttl)).thenApply(answer -> {
             if (answer.response.getRefusedCount() > 0) {
                 throw LeaseCalls.renewalRefused();
             }
@@ -184,7 +189,8 @@ public final class Grants {
                 }
                 renewed.setRemainingMs(exception.getRemainingMs());
             }
-            HeldLease lease = hold(lost.order.with(lost.order.request.toBuilder().clearResource()), renewed.build(), lost.clusterId, answer.sent);
+            LeaseOrder order = lost.order.with(lost.order.request.toBuilder().clearResource());
+            HeldLease lease = hold(order, renewed.build(), lost.clusterId, answer.sent);
             lease.setsTtl = lost.setsTtl;
             return lease;
         });

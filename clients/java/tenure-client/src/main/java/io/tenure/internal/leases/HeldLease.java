@@ -71,7 +71,8 @@ public final class HeldLease {
     /** Returns its next renewal without the ID. Leases with equal terms can share a message. */
     KeepAliveRequest terms() {
         long millis = wantedTtl / MILLISECOND;
-        return KeepAliveRequest.newBuilder().setSecret(order.request.getSecret()).setExpectedTtlMs(millis).setTtlMs(setsTtl ? millis : 0).build();
+        return KeepAliveRequest.newBuilder()
+                .setSecret(order.request.getSecret()).setExpectedTtlMs(millis).setTtlMs(setsTtl ? millis : 0).build();
     }
 
     /** Applies the answer to a grant or renewal with this TTL. */

@@ -159,6 +159,11 @@ public final class Hold {
 
     /** Any thread may call this. A release is not reported. */
     public Subscription onLost(Executor executor, Consumer<? super Loss> callback) {
+        if (loop.isClosed() && !isHeld() && loss().kind() != Loss.Kind.RELEASED) {
+            // The loop may have stopped.
+            executor.execute(() -> callback.accept(loss()));
+            return () -> {};
+        }
         return subscribe(executor, () -> callback.accept(loss()), (closed, call) -> untilEnd(closed, () -> {
             if (loss().kind() != Loss.Kind.RELEASED) {
                 call.run();

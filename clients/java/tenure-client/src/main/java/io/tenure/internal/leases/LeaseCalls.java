@@ -165,11 +165,12 @@ public final class LeaseCalls {
     }
 
     public static PermissionException renewalRefused() {
-        return new PermissionException("the renewal was refused; the user must be able to write all keys of the lease, and have its secret");
+        return new PermissionException(
+                "the renewal was refused; the user must be able to write all keys of the lease, and have its secret");
     }
 
     public CompletableFuture<RevokeResponse> revoke(RevokeRequest request) {
-        return cluster.call(connection -> orOnEtcd(connection.send(REVOKE, request, cluster.timeout),
+        return cluster.cleanUp(connection -> orOnEtcd(connection.send(REVOKE, request, cluster.timeout),
                 () -> EtcdLeases.revoke(connection, request, cluster.timeout)));
     }
 

@@ -3,7 +3,6 @@ package io.tenure.internal.leases;
 import com.google.protobuf.ByteString;
 import io.tenure.LeaseInfo;
 import io.tenure.internal.runtime.Arguments;
-import io.tenure.v1.End;
 import io.tenure.v1.Lease;
 import java.time.Duration;
 import java.time.Instant;
@@ -23,7 +22,8 @@ public final class LeaseView implements LeaseInfo {
     }
 
     private static <E extends Enum<E>> E sameName(Enum<?> wire, E unknown) {
-        return Arrays.stream(unknown.getDeclaringClass().getEnumConstants()).filter(e -> e.name().equals(wire.name())).findAny().orElse(unknown);
+        return Arrays.stream(unknown.getDeclaringClass().getEnumConstants())
+                .filter(e -> e.name().equals(wire.name())).findAny().orElse(unknown);
     }
 
     @Override

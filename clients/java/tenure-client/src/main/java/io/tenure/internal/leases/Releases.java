@@ -33,12 +33,14 @@ public final class Releases {
     }
 
     /** Returns the result of the first request. */
+    @SuppressWarnings("CollectionUndefinedEquality") // Futures are compared by identity.
     public CompletableFuture<Void> release(long id, String secret, String reason) {
         if (unsent.isEmpty()) {
             loop.execute(this::flush);
         }
         RevokeRequest terms = RevokeRequest.newBuilder().setRelease(true).setSecret(secret).setReason(reason).build();
-        CompletableFuture<Void> result = unsent.computeIfAbsent(terms, key -> new TreeMap<>()).computeIfAbsent(id, key -> new CompletableFuture<>());
+        CompletableFuture<Void> result =
+                unsent.computeIfAbsent(terms, key -> new TreeMap<>()).computeIfAbsent(id, key -> new CompletableFuture<>());
         unanswered.add(result);
         Futures.always(result, () -> unanswered.remove(result));
         return result;

@@ -152,7 +152,8 @@ final class Claim {
         for (int i = 0; i < keys.size(); i++) {
             ByteString name = spec.names.get(i);
             long permits = Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
-            List<KeyValue> nearest = Ops.found(response, i).stream().filter(kv -> Queues.isClaim(name, kv)).limit(permits).collect(Collectors.toList());
+            List<KeyValue> nearest =
+                    Ops.found(response, i).stream().filter(kv -> Queues.isClaim(name, kv)).limit(permits).collect(Collectors.toList());
             if (nearest.size() == permits) {
                 return new Standing(response.getHeader().getRevision(), name, nearest);
             }

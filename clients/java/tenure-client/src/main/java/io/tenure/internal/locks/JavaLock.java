@@ -101,7 +101,8 @@ final class JavaLock implements ThreadLock {
     private ThreadOwners.Owned owned() {
         ThreadOwners.Owned owned = owners.find(spec);
         if (owned == null) {
-            throw new IllegalMonitorStateException("this thread has not locked " + lock + "; to pass a lock between threads, use acquire()");
+            throw new IllegalMonitorStateException(
+                    "this thread has not locked " + lock + "; to pass a lock between threads, use acquire()");
         }
         return owned;
     }

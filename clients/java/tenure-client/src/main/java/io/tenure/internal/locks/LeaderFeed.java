@@ -65,7 +65,8 @@ final class LeaderFeed implements Watches.Listener {
     }
 
     private static @Nullable Leader first(Collection<KeyValue> claims) {
-        return claims.stream().findFirst().map(kv -> new Leader(kv.getValue().toStringUtf8(), kv.getCreateRevision(), kv.getLease())).orElse(null);
+        return claims.stream().findFirst()
+                .map(kv -> new Leader(kv.getValue().toStringUtf8(), kv.getCreateRevision(), kv.getLease())).orElse(null);
     }
 
     private @Nullable Leader leader() {

@@ -20,7 +20,6 @@ import io.tenure.internal.leases.LeaseView;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
-import io.tenure.v1.End;
 import io.tenure.v1.ListRequest;
 import io.tenure.v1.NewLease;
 import java.time.Duration;
@@ -51,7 +50,8 @@ public final class LeaseHandle extends Handle implements Lease {
         claim = lease.token == 0 ? null : guardResource(session);
         recovered = hold.ended.thenCompose(loss -> {
             boolean mayExist = loss.kind() == Loss.Kind.DEADLINE_PASSED || loss.kind() == Loss.Kind.PARENT_LOST;
-            return mayExist && lease.order.request.getGraceMs() > 0 ? Recovery.run(core, lease, isWanted::get) : Futures.failed(hold.error());
+            boolean hasGrace = lease.order.request.getGraceMs() > 0;
+            return mayExist && hasGrace ? Recovery.run(core, lease, isWanted::get) : Futures.failed(hold.error());
         }).thenApply(again -> new LeaseHandle(session.recoveredAs(again), isWanted));
     }
 

@@ -9,6 +9,7 @@ import io.tenure.internal.leases.Hold;
 import io.tenure.internal.leases.LeaseOrder;
 import io.tenure.v1.NewLease;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Deque;
 import java.util.HashMap;
@@ -21,8 +22,8 @@ import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Shares the keys of one session among its callers. A lease has one key per name. While that is in use, other callers enter with the keys of
- * child leases, so each has its own place in the queue. Callers with a common name enter one after another, in the order of their calls.
+ * Shares the keys of one session among its callers. A lease has one key per name. While that is in use, other callers enter with the keys
+ * of child leases, so each has its own place in the queue. Callers with a common name enter one after another, in the order of their calls.
  */
 final class Lines {
     /** Callers that take turns with a lock reuse their children, which saves two writes for each turn. */
@@ -54,6 +55,8 @@ final class Lines {
     private static final class Line {
         final ByteString name;
         final Set<Seat> entering = new LinkedHashSet<>();
+        /** What the callers that wait to enter do when the next claim is in the queue. */
+        final Map<Seat, Runnable> onNextEntry = new HashMap<>();
         final Deque<HeldLease> spareChildren = new ArrayDeque<>(0);
         /** The claims that are in the queue. */
         final Set<Hold> queued = new LinkedHashSet<>();
@@ -82,9 +85,12 @@ final class Lines {
             return own.stream().filter(line -> line.queued.stream().anyMatch(Hold::isHeld)).map(line -> line.name).findAny().orElse(null);
         }
 
-        /** Waits for the earlier callers to enter, or for the end of the hold. */
-        CompletableFuture<Void> admission(Hold hold) {
-            own.forEach(line -> line.entering.add(this));
+        /** Waits for the earlier callers to enter, or for the end of the hold. The task runs when the next of them has entered. */
+        CompletableFuture<Void> admission(Hold hold, Runnable onRival) {
+            for (Line line : own) {
+                line.entering.add(this);
+                line.onNextEntry.put(this, onRival);
+            }
             admitIfFirst();
             hold.untilEnd(admitted, () -> admitted.completeExceptionally(hold.error()));
             return admitted;
@@ -121,11 +127,19 @@ final class Lines {
             own.forEach(line -> line.queued.add(hold));
             hold.ended.thenRun(() -> own.forEach(line -> line.queued.remove(hold)));
             admitNext();
+            for (Line line : own) {
+                if (hold.isHeld()) {
+                    List<Runnable> tasks = new ArrayList<>(line.onNextEntry.values());
+                    line.onNextEntry.clear();
+                    tasks.forEach(Runnable::run);
+                }
+            }
         }
 
         void admitNext() {
             for (Line line : own) {
                 line.entering.remove(this);
+                line.onNextEntry.remove(this);
                 if (!line.entering.isEmpty()) {
                     // Later, because a long line of callers that fail at once would overflow the stack.
                     core.loop.execute(line.entering.iterator().next()::admitIfFirst);

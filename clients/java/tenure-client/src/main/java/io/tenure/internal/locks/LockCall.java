@@ -4,6 +4,7 @@ import io.tenure.LeaseLostException;
 import io.tenure.LockTimeoutException;
 import io.tenure.Loss;
 import io.tenure.Metric;
+import io.tenure.PermissionException;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
@@ -17,6 +18,8 @@ final class LockCall {
     private final Patience patience;
     private final CompletableFuture<Turn> result = new CompletableFuture<>();
     private final long startedAt = Clock.now();
+    private CompletableFuture<Session> session = new CompletableFuture<>();
+    private boolean wasDenied;
 
     private LockCall(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
         this.sessions = sessions;
@@ -43,13 +46,17 @@ final class LockCall {
     }
 
     private CompletableFuture<Turn> queue() {
-        CompletableFuture<Session> session = new CompletableFuture<>();
+        session = new CompletableFuture<>();
         Futures.forward(patience.persist(() -> {}, sessions::current), session);
         patience.exhausted.thenAccept(session::completeExceptionally);
         return session.thenCompose(found -> new Turn(found, spec).take(patience));
     }
 
     private boolean queuesAgain(RuntimeException error) {
+        if (error instanceof PermissionException && !wasDenied && !session.isCompletedExceptionally()) {
+            wasDenied = true;
+            return session.join().refusesChildren && sessions.replacesLost();
+        }
         return error instanceof Wait.PassedOver || (error instanceof LeaseLostException && sessions.replacesLost());
     }
 
@@ -69,6 +76,8 @@ final class LockCall {
                 // If only one of several names was broken, the others protect the holder until it has stopped.
                 if (loss.kind() != Loss.Kind.CLAIM_DELETED || spec.names.size() == 1) {
                     turn.leave();
+                } else if (spec.limit != 0) {
+                    loop.after(turn.acquiredAt + spec.limit - Clock.now(), turn::leave);
                 }
             }
         });

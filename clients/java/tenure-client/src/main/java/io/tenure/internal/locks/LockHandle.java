@@ -89,7 +89,8 @@ class LockHandle extends Handle implements HeldLock {
     public CompletableFuture<@Nullable String> breakReasonAsync() {
         RequestOp[] reads = turn.spec.names.stream().map(name -> Ops.read(Queues.breakReasonKey(name, token()))).toArray(RequestOp[]::new);
         return loop.submit(() -> turn.core.store.commit(Ops.all(reads)).thenApply(found -> found.getResponsesList().stream()
-                .flatMap(op -> op.getResponseRange().getKvsList().stream()).map(kv -> kv.getValue().toStringUtf8()).findFirst().orElse(null)));
+                .flatMap(op -> op.getResponseRange().getKvsList().stream())
+                .map(kv -> kv.getValue().toStringUtf8()).findFirst().orElse(null)));
     }
 
     @Override

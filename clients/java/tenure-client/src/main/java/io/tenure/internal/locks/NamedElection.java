@@ -112,6 +112,7 @@ public final class NamedElection implements Election {
     public CompletableFuture<Watch> observeAsync(Consumer<@Nullable Leader> listener) {
         Arguments.present("listener", listener);
         return core.loop.submit(
-                cancelled -> LeaderFeed.load(core, name).thenApply(queue -> new LeaderFeed(core, name, queue, listener).feed), Watch::close);
+                cancelled -> LeaderFeed.load(core, name).thenApply(queue -> new LeaderFeed(core, name, queue, listener).feed),
+                Watch::close);
     }
 }

@@ -12,8 +12,8 @@ import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Decides when a lock call gives up. Its timeout ends only the wait for other holders. As long as nobody is known to hold the lock, the call
- * may take the request timeout.
+ * Decides when a lock call gives up. Its timeout ends only the wait for other holders. As long as nobody is known to hold the lock, the
+ * call may take the request timeout.
  */
 final class Patience {
     /** Completes with the error for the caller. */

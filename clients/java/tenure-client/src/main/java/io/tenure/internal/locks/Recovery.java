@@ -69,8 +69,8 @@ public final class Recovery {
                 if (next.getHidden()) {
                     throw new TenureException("the user may not see all claims of lease " + Long.toHexString(next.getId()));
                 }
-                next.getClaimsList().forEach(claim -> deletions.add(
-                        core.cluster.call(Rpc.TXN, Ops.deleteIfCreatedAt(Queues.claimKey(claim.getResource(), next.getId()), claim.getToken()))));
+                next.getClaimsList().forEach(claim -> deletions.add(core.cluster.call(
+                        Rpc.TXN, Ops.deleteIfCreatedAt(Queues.claimKey(claim.getResource(), next.getId()), claim.getToken()))));
                 open.addAll(followers.getOrDefault(next.getId(), Collections.emptyList()));
             }
             return deletions;

@@ -26,6 +26,8 @@ final class Session {
     final Core core;
     final HeldLease lease;
     final Lines lines;
+    /** A session from before authentication was enabled belongs to no user, so no user may give it children. */
+    boolean refusesChildren;
 
     /** Counts for each name the entries that may still be applied. */
     private final Map<ByteString, Integer> doubts;

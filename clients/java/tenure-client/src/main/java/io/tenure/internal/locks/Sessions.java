@@ -42,6 +42,11 @@ public final class Sessions {
     }
 
     private static boolean isUseless(CompletableFuture<Session> session) {
-        return session.isDone() && (session.isCompletedExceptionally() || !session.join().lease.hold.isHeld());
+        return session.isDone() && (session.isCompletedExceptionally() || !takesCallers(session.join()));
+    }
+
+    /** A session that refuses children is still renewed, for the locks that it has. */
+    private static boolean takesCallers(Session session) {
+        return session.lease.hold.isHeld() && !session.refusesChildren;
     }
 }

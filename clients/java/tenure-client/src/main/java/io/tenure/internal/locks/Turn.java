@@ -5,11 +5,13 @@ import static java.util.Objects.requireNonNull;
 
 import com.google.protobuf.ByteString;
 import io.tenure.Loss;
+import io.tenure.PermissionException;
 import io.tenure.UnavailableException;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.Hold;
 import io.tenure.internal.net.Doubt;
 import io.tenure.internal.net.Errors;
@@ -56,7 +58,7 @@ final class Turn {
         Futures.onFailure(holds, error -> hold.lose(Loss.Kind.RELEASED));
         patience.exhausted.thenAccept(holds::completeExceptionally);
         noteRivals(patience);
-        CompletableFuture<Standing> entered = seat.admission(hold).thenCompose(admitted -> enter(patience));
+        CompletableFuture<Standing> entered = seat.admission(hold, () -> noteRivals(patience)).thenCompose(admitted -> enter(patience));
         entry = entered;
         Futures.forward(entered.thenCompose(standing -> {
             seat.entered(hold);
@@ -77,11 +79,18 @@ final class Turn {
     private CompletableFuture<Standing> enter(Patience patience) {
         noteRivals(patience);
         return patience.persist(hold::check, this::agreeOnPermits)
-                .thenCompose(agreed -> patience.persist(hold::check, () -> seat.owner(session.lease)))
+                .thenCompose(agreed -> patience.persist(hold::check, this::owner))
                 .thenCompose(owner -> {
                     claim = new Claim(core, owner, spec, hold);
                     return patience.persist(hold::check, () -> claim().token != 0 ? claim().look() : claim().enter(patience.isOver()));
                 });
+    }
+
+    private CompletableFuture<HeldLease> owner() {
+        return Futures.recover(seat.owner(session.lease), PermissionException.class, denied -> {
+            session.refusesChildren = true;
+            throw denied;
+        });
     }
 
     /** Stores the number of permits, or compares it with the stored one. */

@@ -1,7 +1,6 @@
 package io.tenure.internal.net;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
-import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import io.tenure.UnavailableException;
 import io.tenure.UnknownOutcomeException;
@@ -51,13 +50,19 @@ public final class Cluster {
         return gate.pass(left -> race(Pace.ofCall(left, usefulFor), attempt));
     }
 
+    /** Like {@link #call}. While the client is closing, it overtakes the waiting calls, whose callers have already got an error. */
+    public <T> CompletableFuture<T> cleanUp(Attempt<T> attempt) {
+        return loop.isClosed() ? race(usualPace(), attempt) : call(attempt);
+    }
+
     /** Like {@link #call}, but never waits behind other calls. */
     public <T> CompletableFuture<T> race(Pace pace, Attempt<T> attempt) {
         return new Race<>(loop, members, pace, () -> login.ensure(this::authenticate), attempt).run();
     }
 
     private CompletableFuture<AuthenticateResponse> authenticate(AuthenticateRequest request) {
-        return new Race<>(loop, members, usualPace(), Futures::done, connection -> connection.send(Login.AUTHENTICATE, request, timeout)).run();
+        return new Race<>(loop, members, usualPace(), Futures::done,
+                connection -> connection.send(Login.AUTHENTICATE, request, timeout)).run();
     }
 
     /** Sends a write, and repeats it only if it was certainly not applied. */
@@ -81,7 +86,8 @@ public final class Cluster {
             return race(pace, CompletableFuture::completedFuture);
         }
         CompletableFuture<Connection> found = find(pace);
-        check = found;
+        // If each write replaced the check, concurrent writes would never see one succeed.
+        check = check.isDone() ? found : check;
         return found;
     }
 

@@ -42,7 +42,8 @@ public final class Endpoint {
         Arguments.require(!text.contains("@"), "an endpoint cannot have a user or a password; set the login separately");
         Matcher parts = FORM.matcher(text);
         int port = parts.matches() ? Integer.parseInt(parts.group(3)) : 0;
-        Arguments.require(port > 0 && port < 65_536, "an endpoint needs a host and a port, such as db-1:2379, not " + Arguments.quote(text));
+        Arguments.require(port > 0 && port < 65_536,
+                "an endpoint needs a host and a port, such as db-1:2379, not " + Arguments.quote(text));
         boolean isPlain = "http".equalsIgnoreCase(parts.group(1));
         Arguments.require(tls == null || !isPlain, "the endpoint " + text + " has no TLS, but other settings ask for it; use https://");
         return new Endpoint(parts.group(2), port, tls);

@@ -93,6 +93,10 @@ public final class Errors {
             return new PermissionException("the login has failed; check the user and the password");
         } else if (message.endsWith("required revision has been compacted")) {
             return new CompactedException(message + "; read the keys again");
+        } else if (message.equals("etcdserver: request is too large") || message.contains("larger than max")) {
+            return new InvalidArgumentException(message + "; send less data, or raise --max-request-bytes");
+        } else if (message.startsWith("etcdserver: too many operations")) {
+            return new InvalidArgumentException(message + "; split the transaction, or raise --max-txn-ops");
         }
         switch (status.getCode()) {
             case OK:
@@ -118,7 +122,7 @@ public final class Errors {
                 if (message.contains("space exceeded")) {
                     return new StoreFullException(message + "; delete keys and compact, or raise --quota-backend-bytes");
                 }
-                return message.contains("larger than max") ? new InvalidArgumentException(message) : new TenureException(message);
+                return new TenureException(message);
             default:
                 return new TenureException(message);
         }

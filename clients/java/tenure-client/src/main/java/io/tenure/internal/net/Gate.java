@@ -44,7 +44,8 @@ final class Gate {
     }
 
     private <T> CompletableFuture<T> run(LongFunction<CompletableFuture<T>> call, long left) {
-        CompletableFuture<T> answer = left <= 0 && lastFailure != null ? Futures.failed(lastFailure) : Futures.start(() -> call.apply(left));
+        CompletableFuture<T> answer =
+                left <= 0 && lastFailure != null ? Futures.failed(lastFailure) : Futures.start(() -> call.apply(left));
         return answer.whenComplete((value, thrown) -> {
             RuntimeException error = thrown == null ? null : Futures.unwrap(thrown);
             if (error instanceof UnavailableException) {

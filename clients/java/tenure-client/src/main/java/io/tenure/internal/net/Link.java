@@ -11,11 +11,11 @@ import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import org.jspecify.annotations.Nullable;
 
 /** Keeps one connection to an endpoint. It replaces a connection that breaks, or that is silent while a new one answers. */
@@ -33,14 +33,15 @@ final class Link {
     private final Loop loop;
     private final Login login;
     private final Endpoint endpoint;
-    /** Includes those that are being opened or closed. */
-    private final Set<Connection> connections = new HashSet<>();
+    /** Includes those that are being opened or closed. The thread that creates one adds it, because the loop may have stopped. */
+    private final Set<Connection> connections = ConcurrentHashMap.newKeySet();
     private final Set<CompletableFuture<Connection>> waiters = new LinkedHashSet<>();
     private @Nullable Connection current;
     private @Nullable RuntimeException failure;
     private long nextDial;
     private int dialCount;
     private boolean isChecking;
+    private volatile boolean isClosed;
 
     Link(Loop loop, Login login, Endpoint endpoint) {
         this.loop = loop;
@@ -105,8 +106,7 @@ final class Link {
 
     private CompletableFuture<Connection> dial() {
         int attempt = dialCount++;
-        return loop.offload(() -> new Connection(loop, login, endpoint, attempt)).thenCompose(fresh -> {
-            connections.add(fresh);
+        return loop.offload(() -> create(attempt)).thenCompose(fresh -> {
             // Only a call shows why a connection fails. Any answer will do.
             return fresh.send(HEALTH, Empty.getDefaultInstance(), DIAL_TIMEOUT).handle((response, error) -> {
                 if (error != null && Errors.isUnanswered(Futures.unwrap(error))) {
@@ -116,6 +116,16 @@ final class Link {
                 return fresh;
             });
         });
+    }
+
+    /** Blocks. */
+    private Connection create(int attempt) {
+        Connection fresh = new Connection(loop, login, endpoint, attempt);
+        connections.add(fresh);
+        if (isClosed) {
+            close(fresh);
+        }
+        return fresh;
     }
 
     /** After a pause or an election, both connections answer. Then the calls on the old one must not be cut off. */
@@ -163,6 +173,7 @@ final class Link {
     }
 
     void close() {
-        new ArrayList<>(connections).forEach(this::close);
+        isClosed = true;
+        connections.forEach(this::close);
     }
 }

@@ -12,8 +12,8 @@ import java.util.function.Function;
 
 /** The token that all calls and streams of a client share. */
 public final class Login {
-    static final Rpc<AuthenticateRequest, AuthenticateResponse> AUTHENTICATE =
-            Rpc.unary("etcdserverpb.Auth/Authenticate", AuthenticateRequest.getDefaultInstance(), AuthenticateResponse.getDefaultInstance());
+    static final Rpc<AuthenticateRequest, AuthenticateResponse> AUTHENTICATE = Rpc.unary(
+            "etcdserverpb.Auth/Authenticate", AuthenticateRequest.getDefaultInstance(), AuthenticateResponse.getDefaultInstance());
 
     /** A password costs the server much CPU time, so a wrong one is not sent for each call. */
     private static final long REFUSAL_PAUSE = SECOND;
