@@ -13,6 +13,7 @@ import io.tenure.InvalidArgumentException;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.nio.file.Files;
@@ -46,7 +47,7 @@ class CheckTest {
 
     @Test
     void httpAndTcpChecksReachTheInstance() throws Exception {
-        HttpServer http = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+        HttpServer http = HttpServer.create(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0), 0);
         http.createContext("/", exchange -> {
             exchange.getResponseHeaders().add("Location", "/200");
             exchange.sendResponseHeaders(Integer.parseInt(exchange.getRequestURI().getPath().substring(1)), 0);
@@ -69,7 +70,7 @@ class CheckTest {
     @Test
     void aPortThatDoesNotListenIsCritical() throws Exception {
         try (Socket bound = new Socket()) {
-            bound.bind(new InetSocketAddress("127.0.0.1", 0));
+            bound.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
             assertThat(firstResult(service(), Check.tcp("127.0.0.1", bound.getLocalPort())).isCritical()).isTrue();
             assertThat(firstResult(service().port(bound.getLocalPort()), Check.http("/")).isCritical()).isTrue();
         }

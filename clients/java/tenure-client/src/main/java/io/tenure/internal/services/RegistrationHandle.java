@@ -197,6 +197,7 @@ final class RegistrationHandle implements Registration {
     }
 
     @Override
+    @SuppressWarnings("CollectionUndefinedEquality") // A waiter is equal only to itself.
     public CompletableFuture<Void> awaitListedAsync(Duration timeout) {
         long nanos = Arguments.nanos("timeout", timeout);
         return loop.submit(cancelled -> {
