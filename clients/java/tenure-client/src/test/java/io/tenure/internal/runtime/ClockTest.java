@@ -17,9 +17,9 @@ class ClockTest {
     void suspensionsCount() {
         long start = clock.read();
         assertThat(start).isPositive();
-        for (int round = 1; round <= 2; round++) {
+        for (long round = 1; round <= 2; round++) {
             pass(1, 60, 60);
-            assertThat(clock.read() - start).isEqualTo(round * 60 * SECOND);
+            assertThat(clock.read() - start).isEqualTo(round * 60L * SECOND);
         }
     }
 
