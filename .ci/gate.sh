@@ -109,6 +109,7 @@ fetch_python() { scripts/install.sh pip clients/python/requirements.txt; }
 
 stage_java() {
 	with_program clients/java/test.sh
+	with_program clients/java/docs-test/run.py
 	# Only the long tests run these programs. Their warnings are errors.
 	for project in spring micronaut kiwi; do mvn -q -B -f "compat/$project" compile; done
 }

@@ -186,13 +186,14 @@ fn architecture_explains_every_folder_and_crate() {
 }
 
 /// Each English page that has a translation, and that translation.
-const TRANSLATIONS: [(&str, &str); 6] = [
+const TRANSLATIONS: [(&str, &str); 7] = [
     ("README.md", "docs/zh/README.md"),
     ("docs/tutorial.md", "docs/zh/tutorial.md"),
     ("docs/guides/leases.md", "docs/zh/leases.md"),
     ("docs/guides/locks.md", "docs/zh/locks.md"),
     ("docs/guides/services.md", "docs/zh/services.md"),
     ("docs/guides/config-sets.md", "docs/zh/config-sets.md"),
+    ("docs/guides/java.md", "docs/zh/java.md"),
 ];
 
 /// The lines of all code blocks, without comments, which may be translated.
