@@ -1,7 +1,6 @@
 package io.tenure;
 
 import io.tenure.internal.runtime.Blocking;
-import io.tenure.v1.End;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;

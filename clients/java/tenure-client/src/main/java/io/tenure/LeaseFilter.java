@@ -53,6 +53,7 @@ public final class LeaseFilter {
     }
 
     /** Selects the leases in a state. */
+    @SuppressWarnings("LiteEnumValueOf") // The public enum has the same names, and no numbers.
     public LeaseFilter state(LeaseInfo.State state) {
         Arguments.require(Arguments.present("state", state) != LeaseInfo.State.UNKNOWN, "choose a state other than UNKNOWN");
         return new LeaseFilter(request.toBuilder().setState(io.tenure.v1.State.valueOf(state.name())));

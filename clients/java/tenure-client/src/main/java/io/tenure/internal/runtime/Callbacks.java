@@ -26,6 +26,7 @@ final class Callbacks implements Executor {
     private final EventLoop timers;
     private final AtomicBoolean isChecking = new AtomicBoolean();
 
+    @SuppressWarnings("ErroneousThreadPoolConstructorChecker") // The core size grows while callbacks block.
     Callbacks(ThreadFactory threads, EventLoop timers) {
         this.timers = timers;
         pool = new ThreadPoolExecutor(1, THREADS_MAX, 2, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), threads, (task, p) -> task.run());
