@@ -18,6 +18,8 @@ import java.util.logging.Logger;
 import java.util.stream.Collectors;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.parallel.ResourceLock;
+import org.junit.jupiter.api.parallel.Resources;
 
 /** What only a JVM of its own can show: the first session, the threads, and the common pool. */
 class NewJvmTest extends ServerFixture {
@@ -28,6 +30,7 @@ class NewJvmTest extends ServerFixture {
 
     @Test
     @Tag("long")
+    @ResourceLock(Resources.GLOBAL) // Beside other tests, a new JVM can wait longer than this TTL for a core.
     void theFirstSessionOf250MillisecondsIsHeld() throws Exception {
         Jvm.run(FirstSession.class, server.endpoint(), "PT0.25S", "PT0S");
     }

@@ -29,7 +29,10 @@ public final class TenureServer implements AutoCloseable {
     /** Passes signals to the server. It kills the server and deletes its data when its input ends, also if the JVM is killed. */
     private static final String SUPERVISOR = "trap '' HUP INT QUIT TERM PIPE; dir=$(mktemp -d) || exit;"
             + " \"$@\" --data-dir \"$dir\" </dev/null >&2 &"
-            + " exec 2>/dev/null; while read -r signal; do kill -s \"$signal\" $!; echo; done; kill -9 $!; wait; rm -rf \"$dir\"";
+            + " exec 2>/dev/null; while read -r signal; do kill -s \"$signal\" $!;"
+            // A process still answers until one of its threads has handled the signal.
+            + " while [ $signal = STOP ] && ps -o stat= -p $! | grep -q '^ *[RSDIU]'; do :; done;"
+            + " echo; done; kill -9 $!; wait; rm -rf \"$dir\"";
     private static final Pattern URL = Pattern.compile("\"url\":\"([^\"]+)\"");
     /** It is generous, because machines that run tests are often busy. */
     private static final long PATIENCE_SECONDS = 60;
