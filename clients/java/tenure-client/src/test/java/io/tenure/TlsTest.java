@@ -32,7 +32,7 @@ class TlsTest {
     @BeforeAll
     static void start() throws Exception {
         Files.copy(TlsTest.class.getResourceAsStream("certificates.sh"), file("certificates.sh"));
-        Process script = new ProcessBuilder("sh", "certificates.sh").directory(directory.toFile())
+        Process script = new ProcessBuilder("bash", "certificates.sh").directory(directory.toFile())
                 .redirectErrorStream(true).redirectOutput(file("log").toFile()).start();
         int code = script.waitFor();
         assertThat(code).as(text("log")).isZero();

@@ -1,6 +1,6 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Writes the files of TlsTest into the current directory. Needs OpenSSL 3.
-set -eu
+set -euo pipefail
 
 # certify NAME ISSUER EXTENSION
 certify() { openssl req -config /dev/null -x509 -key "$1.key" -subj "/CN=$1" -CA "$2.pem" -CAkey "$2.key" -addext "$3" -out "$1.pem"; }

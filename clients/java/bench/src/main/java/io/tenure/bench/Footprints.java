@@ -11,7 +11,7 @@ import java.util.Map;
 
 /** Measures what held locks cost a client. Each library has a {@link Holder} of its own, and all are measured at the same time. */
 final class Footprints {
-    private record Child(Library library, Process process) {
+    private record Child(Library system, Process process) {
         void send(String line) throws IOException {
             process.outputWriter(UTF_8).append(line).append('\n').flush();
         }
@@ -19,7 +19,7 @@ final class Footprints {
         double receive() throws IOException {
             String line = process.inputReader(UTF_8).readLine();
             if (line == null) {
-                throw new IOException("the holder for " + library.title + " has failed");
+                throw new IOException("the holder for " + system.title + " has failed");
             }
             return Double.parseDouble(line);
         }
@@ -43,8 +43,8 @@ final class Footprints {
                 child.send("idle " + time.toMillis());
             }
             for (Child child : children) {
-                table.add(title + ": threads", Table.WHOLE, child.library(), child.receive());
-                table.add(title + ": % of a core", Table.FRACTION, child.library(), child.receive());
+                table.add(title + ": threads", Table.WHOLE, child.system(), child.receive());
+                table.add(title + ": % of a core", Table.FRACTION, child.system(), child.receive());
             }
         }
         // The release of a lost lock fails.

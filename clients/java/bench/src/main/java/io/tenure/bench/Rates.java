@@ -19,7 +19,7 @@ final class Rates {
     private final Table table;
     private final ExecutorService threads = Executors.newCachedThreadPool();
 
-    private record Team(Library library, List<Client> clients, List<Mutex> contenders) {}
+    private record Team(Library system, List<Client> clients, List<Mutex> contenders) {}
 
     Rates(Options options, Map<Library, String> addresses, Table table) {
         this.options = options;
@@ -40,9 +40,9 @@ final class Rates {
         for (int round = 1; round <= options.roundCount; round++) {
             for (Team team : teams) {
                 Round.Result result = play(title + ", round " + round, team, options.roundTime);
-                table.add(title + ": locks/s", Table.WHOLE, team.library(), result.acquisitions());
+                table.add(title + ": locks/s", Table.WHOLE, team.system(), result.acquisitions());
                 if (contenderCount > 1) {
-                    table.add(title + ": handovers/s", Table.WHOLE, team.library(), result.handovers());
+                    table.add(title + ": handovers/s", Table.WHOLE, team.system(), result.handovers());
                 }
             }
             Collections.rotate(teams, -1);
@@ -51,7 +51,7 @@ final class Rates {
     }
 
     private Round.Result play(String title, Team team, Duration time) throws Exception {
-        System.err.print(title + ", " + team.library().title + ": ");
+        System.err.print(title + ", " + team.system().title + ": ");
         Round.Result result = new Round(team.contenders(), time).run(threads);
         System.err.printf(Locale.ROOT, "%.0f locks/s, %.0f handovers/s%n", result.acquisitions(), result.handovers());
         return result;
