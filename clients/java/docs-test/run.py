@@ -18,6 +18,8 @@ ROOT = HERE.parents[2]
 PAGES = ["docs/guides/java.md", "docs/reference/java.md"]
 SOURCES = ["LICENSE", "clients/java", "crates/tenure-proto/proto"]
 ENDPOINT = "127.0.0.1:2379"
+# The oldest and the newest that the starter supports.
+BOOT_VERSIONS = ["3.2.12", "4.2.0"]
 # These JVMs run too briefly to gain from the optimizing compiler.
 JVM_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
@@ -77,8 +79,8 @@ def use_maven_repository(repository: Path) -> None:
     os.environ["MAVEN_OPTS"] = " ".join([os.environ.get("MAVEN_OPTS", ""), *JVM_FLAGS, f"-Dmaven.repo.local={repository}"])
 
 
-def fill_template(name: str, code: str) -> None:
-    Path(name).write_text(Template((HERE / f"{name}.in").read_text()).substitute(code=code))
+def fill_template(name: str, code: str, **values: str) -> None:
+    Path(name).write_text(Template((HERE / f"{name}.in").read_text()).substitute(values, code=code))
 
 
 def run_java(name: str, code: str, release: str, jars: str) -> list[str]:
@@ -120,12 +122,13 @@ def main() -> None:
         os.environ["URL"] = (scratch / "origin").as_uri()
         run("sh", "-ec", blocks["install"])
 
-        fill_template("pom.xml", blocks["xml"])
-        run("mvn", "--batch-mode", "--quiet", "dependency:build-classpath", "-Dmdep.outputFile=classpath")
-        jars = Path("classpath").read_text()
-        assert str(scratch / "repository/io/tenure") in jars, f"Maven has used another repository: {jars}"
+        for boot in BOOT_VERSIONS:
+            fill_template("pom.xml", blocks["xml"], boot=boot)
+            run("mvn", "--batch-mode", "--quiet", "dependency:build-classpath", "-Dmdep.outputFile=classpath")
+            jars = Path("classpath").read_text()
+            assert str(scratch / "repository/io/tenure") in jars, f"Maven has used another repository: {jars}"
+            check_starter(blocks, jars)
         check_client(blocks["statements"], jars)
-        check_starter(blocks, jars)
     print(f"the examples of {' and '.join(PAGES)} work")
 
 

@@ -51,7 +51,10 @@ final class BootSettings {
         binder.bind(COOKIE + "path", String.class).ifBound(cookie::setCookiePath);
         binder.bind(COOKIE + "http-only", Boolean.class).ifBound(cookie::setUseHttpOnlyCookie);
         binder.bind(COOKIE + "secure", Boolean.class).ifBound(cookie::setUseSecureCookie);
-        binder.bind(COOKIE + "partitioned", Boolean.class).ifBound(cookie::setPartitioned);
+        // Boot 3.2 lacks this setter, so a method reference would fail to link.
+        if (binder.bind(COOKIE + "partitioned", Boolean.class).orElse(false)) {
+            cookie.setPartitioned(true);
+        }
         binder.bind(COOKIE + "same-site", Cookie.SameSite.class).ifBound(sameSite -> cookie.setSameSite(sameSite.attributeValue()));
         seconds(COOKIE + "max-age").ifPresent(age -> cookie.setCookieMaxAge((int) Math.min(age.toSeconds(), Integer.MAX_VALUE)));
         CUSTOMIZERS.stream().filter(name -> ClassUtils.isPresent(name, context.getClassLoader())).forEach(name -> customize(cookie, name));

@@ -30,6 +30,10 @@ public final class TenureSession implements Session {
     static final Duration NEVER = Duration.ofDays(36_500);
     /** The attribute through which {@link TokenResolver} gets a new token. It is neither listed nor stored. */
     static final String NEW_TOKEN = TenureSession.class.getName() + ".NEW_TOKEN";
+    /** Spring adds these for session-scoped beans. They are not stored: no event would run them, and they can name any method. */
+    private static final String DESTRUCTION_CALLBACKS =
+            "org.springframework.web.context.request.ServletRequestAttributes.DESTRUCTION_CALLBACK.";
+
     private static final String TIMES = "@spring";
     private static final String CREATED = "created_ms";
     private static final String ACCESSED = "accessed_ms";
@@ -119,7 +123,9 @@ public final class TenureSession implements Session {
         if (TIMES.equals(name) || NEW_TOKEN.equals(name)) {
             throw new InvalidArgumentException("the attribute " + name + " is reserved; choose another name");
         }
-        attributes.set(Arguments.present("name of the attribute", name), value);
+        if (!Arguments.present("name of the attribute", name).startsWith(DESTRUCTION_CALLBACKS)) {
+            attributes.set(name, value);
+        }
     }
 
     @Override

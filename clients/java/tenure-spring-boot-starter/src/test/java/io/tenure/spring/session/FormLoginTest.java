@@ -8,6 +8,7 @@ import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import io.tenure.web.WebToken;
 import java.io.IOException;
+import java.io.Serializable;
 import java.net.URI;
 import java.net.http.HttpResponse;
 import java.nio.file.Files;
@@ -31,6 +32,7 @@ import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 import org.springframework.ui.Model;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.context.annotation.SessionScope;
 import org.springframework.web.servlet.mvc.support.RedirectAttributes;
 import org.springframework.web.servlet.view.RedirectView;
 
@@ -42,12 +44,36 @@ class FormLoginTest {
     private static ConfigurableApplicationContext application;
     private static TenureSessionRepository repository;
 
+    static class Cart implements Serializable {
+        private static final long serialVersionUID = 1;
+        private int items;
+
+        public int add() {
+            return ++items;
+        }
+
+        public void clear() {
+            items = 0;
+        }
+    }
+
     @EnableAutoConfiguration
     @RestController
     static class Shop {
         @Bean
         UserDetailsService users() {
             return name -> User.withUsername(name).password("{noop}secret").roles("CUSTOMER").build();
+        }
+
+        @Bean(destroyMethod = "clear")
+        @SessionScope
+        Cart cart() {
+            return new Cart();
+        }
+
+        @GetMapping("/add")
+        void add() {
+            application.getBean(Cart.class).add();
         }
 
         @GetMapping("/account")
@@ -66,6 +92,7 @@ class FormLoginTest {
     static void start(@TempDir Path directory) throws IOException {
         server = TenureServer.start();
         application = new SpringApplicationBuilder(Shop.class).properties("tenure.endpoints=" + server.endpoint(),
+                "tenure.web-sessions.allowed-classes=" + Cart.class.getName(),
                 "tenure.request-timeout=60s", "server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off").run();
         repository = application.getBean(TenureSessionRepository.class);
         startAgent(directory);
@@ -139,6 +166,15 @@ class FormLoginTest {
         assertThat(browser.cookie).isEmpty();
         assertSignedOut(token);
         assertThat(repository.findByPrincipalName("alice")).isEmpty();
+    }
+
+    @Test
+    void aSessionScopedBeanCanHaveADestroyMethod() throws Exception {
+        Browser browser = signIn("erin");
+        assertThat(browser.get("/add").statusCode()).isEqualTo(200);
+        assertThat(browser.get("/add").statusCode()).isEqualTo(200);
+        Cart cart = repository.findById(WebToken.tryParse(browser.cookie).id().toString()).getAttribute("scopedTarget.cart");
+        assertThat(cart.items).isEqualTo(2);
     }
 
     @Test
