@@ -112,10 +112,21 @@ public final class TenureBuilder {
 
     /** Checks the settings, and starts the client. It does not wait for a connection: {@link Tenure#ping} does. */
     public Tenure build() {
+        requireUnsafe();
         List<Endpoint> members = Endpoint.parseAll(endpoints.trim().isEmpty() ? System.getenv("TENURE_ENDPOINTS") : endpoints, tls);
         String name = holder == null ? Program.nameAtHost() : holder;
         Cluster cluster = new Cluster(new Loop(), members, new Login(user, password), requestTimeout);
         LeaseOrder session = LeaseOrder.of(NewLease.newBuilder().setTtlMs(sessionTtlMillis).setReserved(reservesSessions));
         return new Client(new Core(cluster, name), session);
+    }
+
+    /** Protobuf needs {@code sun.misc.Unsafe}, and its own error does not say how to get it. */
+    private static void requireUnsafe() {
+        try {
+            NewLease unused = NewLease.newBuilder().setTtlMs(1).build();
+        } catch (RuntimeException e) {
+            throw new TenureException("the client needs sun.misc.Unsafe; start Java with --add-modules jdk.unsupported, "
+                    + "and from Java 23 on with --sun-misc-unsafe-memory-access=allow", e);
+        }
     }
 }
