@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the libraries for Java and their sources jars. It uses a copy of the tree, so that they contain nothing from an earlier build.
+# Builds the jars, sources jars and POMs for Java. It uses a copy of the tree, so that they contain nothing from an earlier build.
 #
 #   scripts/jars.sh DIRECTORY
 set -euo pipefail
@@ -14,3 +14,10 @@ tar --create --directory "$root" --exclude target --mode u=rwX,go=rX LICENSE cli
 	tar --extract --no-same-owner --directory "$copy"
 TZ=UTC mvn --batch-mode --quiet --file "$copy/clients/java" package >&2
 cp "$copy"/clients/java/*/target/tenure-*.jar "$1"
+
+# Maven needs the POMs to find the dependencies of the jars.
+java="$copy/clients/java"
+version="$(sed -n 's|^  <version>\(.*\)</version>$|\1|p' "$java/pom.xml")"
+cp "$java/pom.xml" "$1/tenure-parent-$version.pom"
+cp "$java/tenure-client/dependency-reduced-pom.xml" "$1/tenure-client-$version.pom"
+for module in tenure-lock4j tenure-spring-boot-starter; do cp "$java/$module/pom.xml" "$1/$module-$version.pom"; done

@@ -7,7 +7,7 @@ usage() {
 	cat <<-'END'
 		usage: scripts/release.sh [--out DIR]
 
-		Builds the archive, the Debian package, the Python wheel, the jars and SHA256SUMS.
+		Builds the archive, the Debian package, the Python wheel, the jars with their POMs, and SHA256SUMS.
 
 		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, python3-venv, Python 3.11 or later, Maven, and JDK 17 or
 		later. The first run downloads the tools that build the wheel and the jars.
@@ -87,7 +87,7 @@ say "4/5 the Debian package"
 
 say "5/5 the checksums"
 cd "$work"
-files=(*.tar.gz *.deb *.whl *.jar)
+files=(*.tar.gz *.deb *.whl *.jar *.pom)
 sha256sum "${files[@]}" >SHA256SUMS
 for file in "${files[@]}" SHA256SUMS; do
 	install -m 644 "$file" "$out/"

@@ -39,7 +39,8 @@ class JarTest {
     @Test
     void itHasOnlyOurNamesAndTheLicences() throws IOException {
         assertThat(files("(?!io/tenure/.*\\.class$|META-INF/services/io.tenure.shaded.).*")).containsExactlyInAnyOrder(
-                "META-INF/MANIFEST.MF", "META-INF/LICENSE", "META-INF/LICENSE-protobuf", "META-INF/LICENSE-slf4j", "META-INF/NOTICE");
+                "META-INF/MANIFEST.MF", "META-INF/LICENSE", "META-INF/NOTICE",
+                "META-INF/LICENSE-hpack", "META-INF/LICENSE-protobuf", "META-INF/LICENSE-slf4j");
         assertThat(files("io/tenure/(etcd|v1)/.*")).isEmpty();
         assertThat(jar.getManifest().getMainAttributes().getValue("Automatic-Module-Name")).isEqualTo("io.tenure");
     }
