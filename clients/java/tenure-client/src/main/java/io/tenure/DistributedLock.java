@@ -50,7 +50,13 @@ public interface DistributedLock {
         return Blocking.await(() -> tryAcquireAsync(timeout));
     }
 
-    /** Like {@link #acquire()}, without blocking. Cancel this future, not one derived from it, to stop waiting. */
+    /**
+     * Like {@link #acquire()}, without blocking. To stop waiting, cancel this future, or call {@code orTimeout} on it. A timeout of
+     * {@code get} does not stop the call.
+     *
+     * <p>On Java 9 and later, the call also stops if all stages that directly depend on it end first. But if a stage times out between the
+     * acquisition and its own start, nobody closes the lock. So prefer {@link #acquireAsync(Duration)}.
+     */
     CompletableFuture<HeldLock> acquireAsync();
 
     /** Like {@link #acquire(Duration)}, without blocking. */

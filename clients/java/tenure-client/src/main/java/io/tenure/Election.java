@@ -26,7 +26,8 @@ public interface Election {
      * Runs the work on the calling thread whenever this candidate leads. If the leadership is at risk or lost, it interrupts the work,
      * waits until that has ended, and campaigns again. If the work returns or throws for another reason, it resigns and does the same.
      *
-     * <p>To stop it, interrupt the thread or close the client.
+     * <p>To stop it, interrupt the thread or close the client. An interrupt can be missed while the work is already stopping after a risk
+     * or loss, so close the client before you wait for the thread.
      */
     void lead(String value, Work work) throws InterruptedException;
 

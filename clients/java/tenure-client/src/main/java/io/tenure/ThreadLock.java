@@ -9,6 +9,10 @@ import java.util.concurrent.locks.Lock;
  * Unlocking on another thread throws an {@link IllegalMonitorStateException}, and so does an upgrade from shared to exclusive. Conditions
  * are not supported.
  *
+ * <p>A thread can re-enter with some of the names that it has locked together, and a writer can lock the shared side. Each of these views
+ * has its own count. The whole first acquisition stays until the last unlock, so a downgrade admits no other readers. A call for both held
+ * and further names throws an {@link IllegalMonitorStateException}.
+ *
  * <p>A thread need not unlock a lock with a {@linkplain DistributedLock#expireAfter limit}. After the limit, its next call is a new
  * acquisition. The client forgets the old one a minute later.
  */

@@ -8,6 +8,10 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import io.tenure.support.Jvm;
 import io.tenure.support.Proxy;
+import java.io.File;
+import java.lang.reflect.Method;
+import java.net.URL;
+import java.net.URLClassLoader;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Set;
@@ -45,6 +49,38 @@ class NewJvmTest extends ServerFixture {
         ProcessBuilder command = Jvm.command(Threads.class);
         command.environment().put("TENURE_ENDPOINTS", server.endpoint());
         assertThat(Jvm.run(command)).doesNotContain("SEVERE", "Exception");
+    }
+
+    @Test
+    void theClassLoaderMayBeClosedRightAfterTheClient() throws Exception {
+        assertThat(Jvm.run(Undeployment.class, server.endpoint())).doesNotContain("NoClassDefFoundError");
+    }
+
+    /** Loads and unloads the library as a servlet container does. */
+    static final class Undeployment {
+        private Undeployment() {}
+
+        public static void main(String[] arguments) throws Exception {
+            String[] paths = System.getProperty("java.class.path").split(File.pathSeparator, -1);
+            URL[] urls = new URL[paths.length];
+            for (int i = 0; i < paths.length; i++) {
+                urls[i] = new File(paths[i]).toURI().toURL();
+            }
+            eventually(() -> {});
+            Set<Thread> before = Thread.getAllStackTraces().keySet();
+            try (URLClassLoader loader = new URLClassLoader(urls, ClassLoader.getSystemClassLoader().getParent())) {
+                Method run = loader.loadClass(Undeployment.class.getName()).getDeclaredMethod("run", String.class);
+                run.setAccessible(true);
+                run.invoke(null, arguments[0]);
+            }
+            eventually(() -> assertThat(Threads.threadsBesides(before)).isEmpty());
+        }
+
+        static void run(String endpoint) throws InterruptedException {
+            try (Tenure client = Tenure.builder().endpoints(endpoint).sessionTtl(LONG).requestTimeout(PATIENCE).build()) {
+                client.lock("undeployment").acquire().close();
+            }
+        }
     }
 
     /** Takes the endpoint, the TTL, and how long the network is silent at first. */

@@ -60,6 +60,35 @@ class ThreadLockTest extends ServerFixture {
     }
 
     @Test
+    void eachSideHasItsOwnCount() {
+        ThreadLock write = tenure.lock(name).asJavaLock();
+        ThreadLock read = tenure.lock(name).shared().asJavaLock();
+        write.lock();
+        read.lock();
+        write.unlock();
+        assertThat(write.isHeldByCurrentThread()).isFalse();
+        assertFails(IllegalMonitorStateException.class, "has not locked", write::unlock);
+        assertThat(claims()).hasSize(1);
+        read.unlock();
+        assertThat(claims()).isEmpty();
+    }
+
+    @Test
+    void overlappingNamesNeverWaitForTheirOwnThread() {
+        ThreadLock both = tenure.lock(name).and("first").asJavaLock();
+        ThreadLock one = tenure.lock(name).asJavaLock();
+        both.lock();
+        assertThat(one.tryLock()).isTrue();
+        both.unlock();
+        assertThat(claims()).hasSize(1);
+        one.unlock();
+        assertThat(claims()).isEmpty();
+        one.lock();
+        assertFails(IllegalMonitorStateException.class, "lock all names in the first call", both::tryLock);
+        one.unlock();
+    }
+
+    @Test
     void reentryThrowsAfterALoss() throws Exception {
         ThreadLock lock = tenure.lock(name).asJavaLock();
         lock.lock();
@@ -100,6 +129,16 @@ class ThreadLockTest extends ServerFixture {
         lock.lock();
         assertThat(lock.holdCount()).isOne();
         lock.unlock();
+    }
+
+    @Test
+    void aTryForAPermitThatFailsDoesNotQueue() throws Exception {
+        DistributedLock semaphore = tenure.lock(name).permits(2);
+        semaphore.acquire();
+        assertThat(semaphore.tryAcquire()).isNotNull();
+        long before = other.put(name + "-revision", "");
+        assertThat(other.lock(name).permits(2).tryAcquire()).isNull();
+        assertThat(other.put(name + "-revision", "")).isEqualTo(before + 1);
     }
 
     @Test

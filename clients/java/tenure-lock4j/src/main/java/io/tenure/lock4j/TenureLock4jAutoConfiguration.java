@@ -1,5 +1,11 @@
 package io.tenure.lock4j;
 
+import com.baomidou.lock.LockFailureStrategy;
+import com.baomidou.lock.LockKeyBuilder;
+import com.baomidou.lock.LockTemplate;
+import com.baomidou.lock.aop.LockInterceptor;
+import com.baomidou.lock.spring.boot.autoconfigure.Lock4jProperties;
+import com.baomidou.lock.spring.boot.autoconfigure.LockAutoConfiguration;
 import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
 import io.tenure.internal.runtime.Arguments;
@@ -8,7 +14,9 @@ import java.io.File;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.boot.autoconfigure.AutoConfigureAfter;
+import org.springframework.boot.autoconfigure.AutoConfigureBefore;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.context.properties.bind.BindResult;
@@ -16,14 +24,25 @@ import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 
 /** Creates the executor. The starter needs Boot 3, so without it, this class creates the client from the same properties. */
 @Configuration(proxyBeanMethods = false)
 @AutoConfigureAfter(name = "io.tenure.spring.TenureAutoConfiguration")
+@AutoConfigureBefore(LockAutoConfiguration.class)
 @ConditionalOnProperty(name = "tenure.enabled", matchIfMissing = true)
 public final class TenureLock4jAutoConfiguration {
     TenureLock4jAutoConfiguration() {}
+
+    @Bean
+    @ConditionalOnMissingBean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static LockInterceptor tenureLock4jInterceptor(
+            @Lazy LockTemplate template, List<LockKeyBuilder> keys, List<LockFailureStrategy> failures, Lock4jProperties properties) {
+        return new KeepingInterceptor(template, keys, failures, properties);
+    }
 
     @Bean
     @ConditionalOnMissingBean

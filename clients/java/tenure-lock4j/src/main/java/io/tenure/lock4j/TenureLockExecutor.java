@@ -15,7 +15,7 @@ import org.jspecify.annotations.Nullable;
 /**
  * The executor for {@code @Lock4j} and {@code LockTemplate}. The key of lock4j is the name of the lock.
  *
- * <p>A lock belongs to its thread, and is re-entrant. So with {@code autoRelease = false}, a later call on the same thread still runs. A
+ * <p>A lock belongs to its thread, and is re-entrant. With {@code autoRelease = false}, it excludes its own thread too. A
  * lock also ends with its application. {@code LockInfo.getLockInstance()} is a {@link HeldLock}, which has the fencing token.
  */
 public final class TenureLockExecutor implements LockExecutor<HeldLock> {
@@ -36,8 +36,12 @@ public final class TenureLockExecutor implements LockExecutor<HeldLock> {
     @Override
     public @Nullable HeldLock acquire(String key, String value, long expire, long acquireTimeout) {
         DistributedLock named = tenure.lock(key);
-        ThreadLock lock = (expire > 0 ? named.expireAfter(Duration.ofMillis(expire)) : named).asJavaLock();
+        DistributedLock limited = expire > 0 ? named.expireAfter(Duration.ofMillis(expire)) : named;
+        ThreadLock lock = limited.asJavaLock();
         try {
+            if (KeepingInterceptor.isKeeping()) {
+                return limited.tryAcquire(Duration.ofMillis(Math.max(acquireTimeout, 0)));
+            }
             return lock.tryLock(acquireTimeout, TimeUnit.MILLISECONDS) ? lock.held() : null;
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();

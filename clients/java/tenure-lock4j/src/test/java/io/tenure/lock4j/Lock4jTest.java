@@ -43,6 +43,21 @@ class Lock4jTest {
 
         @Lock4j(name = "once", expire = 200, autoRelease = false)
         public void submit() {}
+
+        @Lock4j(name = "form", expire = 600_000, acquireTimeout = 0, autoRelease = false)
+        public void post(Runnable work) {
+            work.run();
+        }
+    }
+
+    @Test
+    void aKeptLockRefusesADuplicateOnTheSameThread() {
+        application.run(context -> {
+            Orders orders = context.getBean(Orders.class);
+            orders.post(() -> orders.pay(18, () -> orders.pay(18, () -> {})));
+            assertThat(other.lock("lock4j:orders#18").tryAcquire()).isNotNull();
+            assertThatThrownBy(() -> orders.post(() -> {})).isInstanceOf(LockFailureException.class);
+        });
     }
 
     @Test

@@ -57,12 +57,12 @@ abstract class Handle implements Held {
 
     @Override
     public Subscription onAtRisk(Runnable callback) {
-        return hold.onAtRisk(loop.callbacks(), Arguments.present("callback", callback));
+        return hold.onAtRisk(loop.alarms(), Arguments.present("callback", callback));
     }
 
     @Override
     public Subscription onLost(Consumer<? super Loss> callback) {
-        return hold.onLost(loop.callbacks(), Arguments.present("callback", callback));
+        return hold.onLost(loop.alarms(), Arguments.present("callback", callback));
     }
 
     @Override

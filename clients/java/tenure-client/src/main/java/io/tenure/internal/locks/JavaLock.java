@@ -52,15 +52,19 @@ final class JavaLock implements ThreadLock {
     }
 
     private boolean reenter() {
-        ThreadOwners.Owned owned = owners.find(spec);
-        if (owned == null || owned.isOverdue()) {
+        ThreadOwners.Owned owned = owners.find(spec, found -> !found.isOverdue());
+        if (owned == null) {
             return false;
         }
         owned.lock.check();
         if (!owned.spec.isExclusive() && !owned.spec.value.equals(spec.value)) {
             throw new IllegalMonitorStateException("this thread shares " + lock + ", and would wait for itself; unlock it first");
         }
-        owned.count++;
+        if (!owned.spec.names.containsAll(spec.names)) {
+            throw new IllegalMonitorStateException(
+                    "this thread holds only some names of " + lock + ", and could wait for itself; lock all names in the first call");
+        }
+        owned.enter(spec);
         return true;
     }
 
@@ -74,7 +78,7 @@ final class JavaLock implements ThreadLock {
     @Override
     public void unlock() {
         ThreadOwners.Owned owned = owned();
-        if (--owned.count > 0) {
+        if (owned.leave(spec)) {
             owned.lock.check();
         } else {
             owners.remove(owned);
@@ -89,8 +93,8 @@ final class JavaLock implements ThreadLock {
 
     @Override
     public int holdCount() {
-        ThreadOwners.Owned owned = owners.find(spec);
-        return owned == null ? 0 : owned.count;
+        ThreadOwners.Owned owned = find();
+        return owned == null ? 0 : owned.count(spec);
     }
 
     @Override
@@ -98,8 +102,12 @@ final class JavaLock implements ThreadLock {
         return owned().lock;
     }
 
+    private ThreadOwners.@Nullable Owned find() {
+        return owners.find(spec, owned -> owned.count(spec) > 0);
+    }
+
     private ThreadOwners.Owned owned() {
-        ThreadOwners.Owned owned = owners.find(spec);
+        ThreadOwners.Owned owned = find();
         if (owned == null) {
             throw new IllegalMonitorStateException(
                     "this thread has not locked " + lock + "; to pass a lock between threads, use acquire()");

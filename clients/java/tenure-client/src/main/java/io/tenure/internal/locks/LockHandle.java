@@ -76,8 +76,7 @@ class LockHandle extends Handle implements HeldLock {
     @Override
     public HeldLock interruptOnLoss() {
         Interrupter interrupter = new Interrupter();
-        // Not on the loop: an interrupt closes the channel that the thread uses, and that can block.
-        interrupters.add(onLost(loss -> interrupter.fire()));
+        interrupters.add(hold.onLost(loop.interrupts(), loss -> interrupter.fire()));
         interrupters.add(interrupter::stop);
         if (isClosed.get()) {
             interrupter.stop();

@@ -65,8 +65,8 @@ public final class NamedElection implements Election {
     /** Runs one term. Returns whether the work has ended by itself. */
     private static boolean serve(LeadershipHandle leadership, Work work) throws InterruptedException {
         Interrupter interrupter = new Interrupter();
-        leadership.onAtRisk(interrupter::fire);
-        leadership.onLost(loss -> interrupter.fire());
+        leadership.hold.onAtRisk(leadership.loop.interrupts(), interrupter::fire);
+        leadership.hold.onLost(leadership.loop.interrupts(), loss -> interrupter.fire());
         try {
             if (leadership.isAtRisk() || !leadership.isHeld()) {
                 return false;

@@ -7,11 +7,15 @@ import io.tenure.HeldLock;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Loop;
+import java.util.Arrays;
 import java.util.Collections;
+import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
 /** The locks that belong to threads. It releases those of threads that have died. Any thread may use it. */
@@ -25,12 +29,32 @@ final class ThreadOwners {
         final HeldLock lock;
         final LockSpec spec;
         final long acquiredAt;
-        int count = 1;
+        /** Has a count for each side and set of names through which the thread has locked it. */
+        private final Map<List<?>, Integer> counts = new HashMap<>();
 
         Owned(HeldLock lock, LockSpec spec) {
             this.lock = lock;
             acquiredAt = ((LockHandle) lock).turn.acquiredAt;
             this.spec = spec;
+            counts.put(key(spec), 1);
+        }
+
+        private static List<?> key(LockSpec view) {
+            return Arrays.<Object>asList(view.names, view.value);
+        }
+
+        int count(LockSpec view) {
+            return counts.getOrDefault(key(view), 0);
+        }
+
+        void enter(LockSpec view) {
+            counts.merge(key(view), 1, Integer::sum);
+        }
+
+        /** Returns whether the thread still needs the acquisition. */
+        boolean leave(LockSpec view) {
+            counts.computeIfPresent(key(view), (key, count) -> count == 1 ? null : count - 1);
+            return !counts.isEmpty();
         }
 
         /** With a limit, a program may leave the release to the client. */
@@ -44,25 +68,34 @@ final class ThreadOwners {
     }
 
     private final Loop loop;
-    private final Map<Thread, Map<List<ByteString>, Owned>> threads = new ConcurrentHashMap<>();
+    private final Map<Thread, Map<ByteString, Owned>> threads = new ConcurrentHashMap<>();
     private final AtomicBoolean isChecking = new AtomicBoolean();
 
     ThreadOwners(Loop loop) {
         this.loop = loop;
     }
 
-    @Nullable Owned find(LockSpec spec) {
-        return threads.getOrDefault(Thread.currentThread(), Collections.emptyMap()).get(spec.names);
+    /** Returns a matching acquisition of the calling thread that has one of these names. */
+    @Nullable Owned find(LockSpec spec, Predicate<Owned> matches) {
+        Map<ByteString, Owned> locks = threads.getOrDefault(Thread.currentThread(), Collections.emptyMap());
+        for (ByteString name : spec.names) {
+            Owned owned = locks.get(name);
+            if (owned != null && matches.test(owned)) {
+                return owned;
+            }
+        }
+        return null;
     }
 
     void add(Owned owned) {
-        threads.computeIfAbsent(Thread.currentThread(), thread -> new ConcurrentHashMap<>()).put(owned.spec.names, owned);
+        Map<ByteString, Owned> locks = threads.computeIfAbsent(Thread.currentThread(), thread -> new ConcurrentHashMap<>());
+        owned.spec.names.forEach(name -> locks.put(name, owned));
         checkLater();
     }
 
     void remove(Owned owned) {
         threads.computeIfPresent(Thread.currentThread(), (thread, locks) -> {
-            locks.remove(owned.spec.names);
+            owned.spec.names.forEach(name -> locks.remove(name, owned));
             return locks.isEmpty() ? null : locks;
         });
     }
@@ -78,7 +111,7 @@ final class ThreadOwners {
             locks.values().removeIf(owned -> owned.isOverdueBy(OVERDUE_MEMORY));
             if (!thread.isAlive()) {
                 threads.remove(thread);
-                for (Owned owned : locks.values()) {
+                for (Owned owned : new HashSet<>(locks.values())) {
                     if (owned.spec.limit == 0) {
                         loop.log.warn("releasing " + owned.lock + ": its thread " + Arguments.quote(thread.getName()) + " has died");
                         LockHandle.discard(owned.lock);

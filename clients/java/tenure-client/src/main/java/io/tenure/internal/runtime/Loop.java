@@ -6,7 +6,6 @@ import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import io.netty.channel.EventLoop;
 import io.netty.channel.SingleThreadIoEventLoop;
 import io.netty.channel.nio.NioIoHandler;
-import io.netty.util.concurrent.FastThreadLocalThread;
 import io.tenure.ClosedException;
 import io.tenure.Metric;
 import io.tenure.Subscription;
@@ -22,7 +21,6 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.SynchronousQueue;
-import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -43,27 +41,19 @@ public final class Loop implements Executor {
 
     private static final long RETRY_PAUSE_MAX = 400 * MILLISECOND;
 
-    public final Log log = new Log(threads("tenure-log"));
-    public final EventLoop netty = new SingleThreadIoEventLoop(null, threads("tenure-io"), NioIoHandler.newFactory());
+    public final Log log = new Log(Daemons.named("tenure-log"));
+    public final EventLoop netty = new SingleThreadIoEventLoop(null, Daemons.forNetty("tenure-io"), NioIoHandler.newFactory());
 
-    private final Callbacks callbacks = new Callbacks(threads("tenure-callback"), netty);
+    private final Callbacks callbacks = new Callbacks(Daemons.named("tenure-callback"), netty);
+    private final Callbacks alarms = new Callbacks(Daemons.named("tenure-alarm"), netty);
+    private final Callbacks interrupts = new Callbacks(Daemons.named("tenure-interrupt"), netty);
     private final ExecutorService helpers =
-            new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS, new SynchronousQueue<>(), threads("tenure-helper"));
+            new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS, new SynchronousQueue<>(), Daemons.named("tenure-helper"));
     private final AtomicLongArray metrics = new AtomicLongArray(Metric.values().length);
     private final Set<Reply<?>> replies = ConcurrentHashMap.newKeySet();
     private final Set<Supplier<CompletableFuture<?>>> closers = new LinkedHashSet<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final CompletableFuture<Void> stopped = new CompletableFuture<>();
-
-    private static ThreadFactory threads(String name) {
-        ClassLoader loader = Thread.currentThread().getContextClassLoader();
-        return task -> {
-            Thread thread = new FastThreadLocalThread(task, name);
-            thread.setDaemon(true);
-            thread.setContextClassLoader(loader);
-            return thread;
-        };
-    }
 
     public static ClosedException closedError() {
         return new ClosedException("the client is closed; build a new one");
@@ -85,7 +75,7 @@ public final class Loop implements Executor {
 
     /** Runs an operation on the loop. Return the result to the program unchanged, so that {@link Blocking} and cancellations work. */
     public <T extends @Nullable Object> CompletableFuture<T> submit(Supplier<CompletableFuture<T>> operation) {
-        return submit(cancelled -> operation.get(), value -> {});
+        return start(cancelled -> operation.get(), new Reply<>(this, callbacks, value -> {}));
     }
 
     /**
@@ -96,7 +86,11 @@ public final class Loop implements Executor {
      */
     public <T extends @Nullable Object> CompletableFuture<T> submit(
             Function<CompletableFuture<Void>, CompletableFuture<T>> operation, Consumer<? super T> undo) {
-        Reply<T> reply = new Reply<>(this, callbacks, undo);
+        return start(operation, new Reply<T>(this, callbacks, undo).endWithStages());
+    }
+
+    private <T extends @Nullable Object> CompletableFuture<T> start(
+            Function<CompletableFuture<Void>, CompletableFuture<T>> operation, Reply<T> reply) {
         replies.add(reply);
         Futures.always(reply.outcome, () -> replies.remove(reply));
         if (isClosed()) {
@@ -113,6 +107,16 @@ public final class Loop implements Executor {
     /** Returns where code of the program runs. */
     public Executor callbacks() {
         return callbacks;
+    }
+
+    /** Returns where the program learns of risks and losses. These callbacks must not wait behind others. */
+    public Executor alarms() {
+        return alarms;
+    }
+
+    /** Returns where holders are interrupted. The loop cannot do that: an interrupt closes the thread's channel, which can block. */
+    public Executor interrupts() {
+        return interrupts;
     }
 
     /** Runs blocking code of this library on another thread, and completes the future on the loop. Callers limit how many run at once. */
@@ -191,12 +195,18 @@ public final class Loop implements Executor {
             });
         }
         stopped.join();
+        if (!netty.inEventLoop()) {
+            // A servlet container closes the class loader next, but Netty still needs classes to close its sockets.
+            netty.terminationFuture().awaitUninterruptibly(2, TimeUnit.SECONDS);
+        }
     }
 
     private void stop(Runnable last) {
         Log.catching(last);
         helpers.shutdownNow();
         callbacks.stop();
+        alarms.stop();
+        interrupts.stop();
         log.stop();
         // In the quiet period, gRPC closes its connections.
         netty.shutdownGracefully(10, 1000, TimeUnit.MILLISECONDS);
