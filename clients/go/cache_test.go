@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	tenure "github.com/tenure/tenure/clients/go"
@@ -169,4 +170,23 @@ func TestAFillThatFailsOrIsOutdatedStoresNothing(t *testing.T) {
 		return strconv.Itoa(calls), nil
 	}))(t)
 	equal(t, string(value), "2")
+}
+
+func TestACacheNoticesDataThatIsReplacedBeforeItsFirstWatch(t *testing.T) {
+	identity := []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1", "--initial-cluster", "n0=http://127.0.0.1:1"}
+	c, old, ctx := start(t, 1, identity...)
+	next, replacement, _ := start(struct{ testing.TB }{t}, 1, identity...)
+	must(old.Etcd().Put(ctx, "c/k", "old"))(t)
+	must(replacement.Etcd().Put(ctx, "c/k", "new"))(t)
+	proxy := c.proxy(0)
+	config := afterCall(func(request any, err error) error {
+		if read, isRead := request.(*pb.RangeRequest); isRead && string(read.Key) == "c/" {
+			proxy.leadTo(next.endpoints[0])
+			c.members[0].Kill()
+		}
+		return err
+	})
+	config.Endpoints = []string{proxy.address}
+	cache := must(c.connect(config).NewCache(ctx, "c/", time.Hour))(t)
+	c.until("the cache has the new value", func() bool { return c.cached(cache, "c/k") == "new" })
 }

@@ -4,6 +4,7 @@ package tenure
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,12 +82,19 @@ func isInQueue(name string, kv *mvccpb.KeyValue) bool {
 }
 
 // enter creates the key unless it exists. It returns the latest key before it, if it could read that too.
-func (c *claim) enter(ctx context.Context, value string, d *doubt) (before *pb.RangeResponse, err error) {
+func (c *claim) enter(ctx context.Context, r lockRequest, d *doubt) (before *pb.RangeResponse, err error) {
+	value := cmp.Or(string(r.mode), r.value)
 	put := &pb.PutRequest{Key: c.key, Value: []byte(value), Lease: int64(c.owner)}
 	request := &pb.TxnRequest{
 		Compare: c.exists(),
 		Success: []*pb.RequestOp{c.readAhead(0, 1), putOp(put)},
 		Failure: []*pb.RequestOp{readOp(&pb.RangeRequest{Key: c.key})},
+	}
+	if r.onlyIfFree {
+		// Callers that try again and again would otherwise keep the queue from ever being empty.
+		queue := prefixSpan(c.name + "/")
+		request.Compare[0].Key, request.Compare[0].RangeEnd = queue.key, queue.end
+		request.Failure = append(request.Failure, c.readAhead(0, int64(max(r.permits, 1))))
 	}
 	response, err := call(ctx, c.lease.client, tracked(d, c.attempt(request)))
 	if isLeaseNotFound(err) && c.owner == c.lease.id {
@@ -103,6 +111,13 @@ func (c *claim) enter(ctx context.Context, value string, d *doubt) (before *pb.R
 		c.token = response.Header.Revision
 		return read, nil
 	}
+	if len(read.Kvs) == 0 {
+		if r.isBlockedBy(response.Responses[1].GetResponseRange().Kvs) {
+			return nil, &LockedError{Name: c.name}
+		}
+		r.onlyIfFree = false
+		return c.enter(ctx, r, d)
+	}
 	found := read.Kvs[0]
 	if string(found.Value) == value && found.Lease == put.Lease {
 		// An earlier attempt has created the key.
@@ -115,7 +130,7 @@ func (c *claim) enter(ctx context.Context, value string, d *doubt) (before *pb.R
 	if _, err := stray.leave(ctx); err != nil {
 		return nil, err
 	}
-	return c.enter(ctx, value, d)
+	return c.enter(ctx, r, d)
 }
 
 // wait returns a revision at which the claim held the lock. before is the result of enter, or nil.

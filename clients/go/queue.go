@@ -9,9 +9,12 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
@@ -26,14 +29,28 @@ type lockRequest struct {
 	onlyIfFree  bool
 }
 
-// line has the callers of one session for one name. The session's mutex guards its counts and isKeyInUse.
+// isBlockedBy says whether the request would have to wait behind these keys.
+func (r lockRequest) isBlockedBy(ahead []*mvccpb.KeyValue) bool {
+	count := 0
+	for _, kv := range ahead {
+		if isInQueue(r.name, kv) {
+			if count++; r.mode == exclusive || mode(kv.Value) != r.mode || count == r.permits {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// line has the callers of one session for one name. The session's mutex guards its counts.
 type line struct {
 	name string
 	// door lets the callers enter the queue one at a time, in the order of their calls.
 	door chan struct{}
 	// users counts the callers until their claims are deleted. contenders counts those of them that hold or want the lock.
 	users, contenders int
-	isKeyInUse        bool
+	// key has a value while a caller uses the key of the session.
+	key chan struct{}
 }
 
 func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
@@ -85,9 +102,10 @@ func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
 func (s *Session) enter(ctx context.Context, l *line, r lockRequest) (c *claim, before *pb.RangeResponse, err error) {
 	ctx, cancel := within(ctx, s.ctx)
 	defer cancel()
+	leaveDoor := sync.OnceFunc(func() { <-l.door })
 	select {
 	case l.door <- struct{}{}:
-		defer func() { <-l.door }()
+		defer leaveDoor()
 	case <-ctx.Done():
 		return nil, nil, context.Cause(ctx)
 	}
@@ -106,17 +124,23 @@ func (s *Session) enter(ctx context.Context, l *line, r lockRequest) (c *claim, 
 	}
 	owner := s.id
 	var child childGrant
-	if !s.takeKey(l) {
-		if child, err = s.grantChild(ctx, persist); err != nil {
+	if !l.takeKey() {
+		if child, err = s.grantChild(ctx, persist); err == nil {
+			owner = LeaseID(child.request.Id)
+		} else if code(err) == codes.PermissionDenied {
+			// A session from before `auth enable` belongs to no user, so it gets no children. Its callers take turns.
+			leaveDoor()
+			err = l.awaitKey(ctx, r.onlyIfFree)
+		}
+		if err != nil {
 			return nil, nil, err
 		}
-		owner = LeaseID(child.request.Id)
 	}
 	c = newClaim(s.Lease, owner, r.name)
 	c.child, c.mode, c.mayYield = child, r.mode, r.mode == exclusive
 	d := new(doubt)
 	err = persist(func() (err error) {
-		before, err = c.enter(ctx, cmp.Or(string(r.mode), r.value), d)
+		before, err = c.enter(ctx, r, d)
 		return err
 	})
 	// A late request cannot create the key of a child that was revoked.
@@ -170,19 +194,37 @@ func (s *Session) lineFor(name string) *line {
 		if s.lines == nil {
 			s.lines = map[string]*line{}
 		}
-		l = &line{name: name, door: make(chan struct{}, 1)}
+		l = &line{name: name, door: make(chan struct{}, 1), key: make(chan struct{}, 1)}
 		s.lines[name] = l
 	}
 	l.users++
 	return l
 }
 
-func (s *Session) takeKey(l *line) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	wasFree := !l.isKeyInUse
-	l.isKeyInUse = true
-	return wasFree
+func (l *line) takeKey() (wasFree bool) {
+	select {
+	case l.key <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (l *line) awaitKey(ctx context.Context, onlyIfFree bool) error {
+	if l.takeKey() {
+		return nil
+	} else if onlyIfFree {
+		return &LockedError{Name: l.name}
+	}
+	select {
+	case l.key <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return &LockedError{Name: l.name, Err: ctx.Err()}
+		}
+		return context.Cause(ctx)
+	}
 }
 
 func (s *Session) stopContending(l *line) {
@@ -200,7 +242,7 @@ func (s *Session) left(l *line, c *claim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c != nil && c.owner == s.id {
-		l.isKeyInUse = false
+		<-l.key
 	}
 	if l.users--; l.users == 0 {
 		// A map never gives memory back.
@@ -284,7 +326,7 @@ func (s *Session) deleteIfUnused(name string) (wasUnused bool) {
 	s.mu.Lock()
 	l := s.lineFor(name)
 	s.mu.Unlock()
-	if wasUnused = s.takeKey(l); wasUnused {
+	if wasUnused = l.takeKey(); wasUnused {
 		s.leaveSurely(l, newClaim(s.Lease, s.id, name))
 	} else {
 		s.left(l, nil)

@@ -76,8 +76,8 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 type mirroring struct {
 	// A value in progress asks for a call of the handler without events.
 	progress <-chan struct{}
-	// mayResume is asked before the watch continues on a new stream.
-	mayResume func(context.Context) bool
+	// mayFollow is asked for each new stream, including the first one.
+	mayFollow func(context.Context) bool
 }
 
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false. The events of
@@ -90,7 +90,7 @@ func (c *Client) watch(
 		pb.Watch_WatchClient
 		first *pb.WatchResponse
 	}
-	reached, hasBegun := slices.Repeat([]int64{revision}, len(spans)), false
+	reached := slices.Repeat([]int64{revision}, len(spans))
 	for {
 		after := slices.Clone(reached)
 		open := func(ctx context.Context, m *member) (opened, error) {
@@ -109,10 +109,9 @@ func (c *Client) watch(
 		}
 		read := func(ctx context.Context, stream opened) (err error) {
 			c.monitor(ctx)
-			if hasBegun && mirror.mayResume != nil && !mirror.mayResume(ctx) {
+			if mirror.mayFollow != nil && !mirror.mayFollow(ctx) {
 				return errCompacted
 			}
-			hasBegun = true
 			go requestProgress(ctx, stream, mirror.progress)
 			for response := stream.first; err == nil; response, err = stream.Recv() {
 				answering := response.Header.GetClusterId()

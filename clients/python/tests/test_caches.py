@@ -1,6 +1,7 @@
 """Strict caches and computed values."""
 
 import asyncio
+import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,6 +10,7 @@ from conftest import Cluster, until
 from test_locks import run
 
 import tenure
+from tenure._caches.mirror import Mirror
 
 
 def holders(client):
@@ -103,3 +105,22 @@ def test_a_cancelled_computation_passes_to_the_next_task(client, server):
             assert await cache.get_or_fill("p/1", lambda: asyncio.sleep(0, "page"), ttl=60) == b"page"
 
     run(server, scenario)
+
+
+def test_a_cache_notices_data_that_is_replaced_before_its_first_watch(tmp_path, monkeypatch):
+    follow, is_replaced = Mirror._follow, asyncio.Event()
+
+    async def follow_later(mirror):
+        await is_replaced.wait()
+        await follow(mirror)
+
+    monkeypatch.setattr(Mirror, "_follow", follow_later)
+    with Cluster(tmp_path) as cluster, cluster.client() as client:
+        client.put("c/k", "old")
+        cache = client.cache("c/", max_age=600)
+        cluster.stop()
+        shutil.rmtree(cluster.data_dir(cluster.members[0]))
+        cluster.start()
+        cluster.cli("put", "c/k", "new")
+        client._runner.post(is_replaced.set)
+        until(lambda: cache.get("c/k").value == b"new")

@@ -189,3 +189,31 @@ def test_a_lock_call_outlasts_an_outage_and_its_first_session(tmp_path):
         holder.release()
         waiter.join()
         assert results[0].token > holder.token
+
+
+def test_a_try_that_fails_does_not_queue(client):
+    """Callers that try again and again would otherwise keep the queue from ever being empty."""
+    holder, other = client.session(60), client.session(60)
+    for name, permits in ("a/longer", None), ("a", None), ("s", 2), ("s", 2):
+        last = holder.lock(name, permits=permits, timeout=0)
+    for name, options in ("a", {}), ("a", {"shared": True}), ("s", {"permits": 2}):
+        with pytest.raises(tenure.LockTimeout):
+            other.lock(name, timeout=0, **options)
+    assert client.put("k", "v") == last.token + 1
+
+
+def test_callers_take_turns_on_a_session_that_is_older_than_authentication(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        cluster.cli("user", "add", "root:secret", "--role", "root")
+        cluster.cli("role", "add", "shop")
+        cluster.cli("role", "grant-permission", "shop", "readwrite", "a", "--prefix")
+        cluster.cli("user", "add", "shop:secret", "--role", "shop")
+        with cluster.client(user="shop", password="secret") as client, ThreadPoolExecutor() as pool:
+            session = client.session(60)
+            cluster.cli("auth", "enable")
+            with session.lock("a") as first:
+                second = pool.submit(session.lock, "a")
+                for options in {"timeout": 0.3}, {"timeout": 0, "shared": True}:
+                    with pytest.raises(tenure.LockTimeout):
+                        session.lock("a", **options)
+            assert second.result().token > first.token

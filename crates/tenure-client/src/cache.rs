@@ -414,7 +414,7 @@ impl Mirror {
 
     /// Applies all changes to the copy. Returns why the watch ended: for example, because the revisions that it needs were compacted.
     async fn follow(&self, mut watcher: Watcher) -> ClientError {
-        let mut resume_count = 0;
+        let mut start_count = 0;
         loop {
             let events = tokio::select! {
                 notice = watcher.next() => match notice {
@@ -427,8 +427,8 @@ impl Mirror {
                     continue;
                 }
             };
-            if watcher.resume_count() > resume_count {
-                resume_count = watcher.resume_count();
+            if watcher.start_count() > start_count {
+                start_count = watcher.start_count();
                 if let Err(error) = self.check_history().await {
                     return error;
                 }

@@ -163,7 +163,8 @@ impl LockRequest {
             return Err(LockError::Held);
         }
         let seat = Seat::take(&self.session, &self.names).await?.ok_or(LockError::Held)?;
-        let claim = Claim::enter(self.session.clone(), self.names, self.mode, self.value, seat).await?;
+        let claim = Claim::new(self.session.clone(), self.names, self.mode, seat);
+        let claim = claim.enter_if_free(self.value, self.permits).await?.ok_or(LockError::Held)?;
         drop(entrance);
         match claim.is_first().await {
             Ok(true) => Ok(Lock(Arc::new(claim))),
@@ -282,7 +283,7 @@ impl LockRequest {
                 Err(failure) => return Err(failed(failure, &self.session)),
             }
             claim = if claim.lease() == self.session.id() {
-                claim.enter_again(self.value.clone()).await?
+                claim.enter(self.value.clone()).await?
             } else {
                 // The child may have been revoked.
                 drop(claim);
@@ -302,7 +303,7 @@ impl LockRequest {
                 Seat::wait_for_session(session, names).await
             }
         };
-        Ok(Claim::enter(session.clone(), names.clone(), *mode, value.clone(), seat).await?)
+        Ok(Claim::new(session.clone(), names.clone(), *mode, seat).enter(value.clone()).await?)
     }
 
     /// The number is stored in a separate key, which outlives the holders.

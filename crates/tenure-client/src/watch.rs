@@ -148,8 +148,8 @@ impl Watcher {
         self.0.position.next_revision
     }
 
-    pub(crate) fn resume_count(&self) -> u64 {
-        self.0.position.start_count.saturating_sub(1)
+    pub(crate) fn start_count(&self) -> u64 {
+        self.0.position.start_count
     }
 
     /// The reason while the connection is lost; `None` while it works. This is only information for users: the watch continues

@@ -52,24 +52,46 @@ struct Obstacle {
     is_passed_over: bool,
 }
 
+/// When a claim enters its queues.
+#[derive(Clone, Copy)]
+enum Entry {
+    Always,
+    IfFree { permits: usize },
+}
+
+/// The result of an attempt to enter.
+enum Attempt {
+    Entered { token: i64 },
+    Blocked,
+    Again,
+}
+
 impl Claim {
-    /// Joins the queues. If the session has places of this kind from an earlier process or request, it keeps them.
-    pub(crate) async fn enter(
-        session: Session,
-        names: Vec<Bytes>,
-        mode: Mode,
-        value: Bytes,
-        (seat, in_use): (Seat, Use),
-    ) -> Result<Claim, ClientError> {
-        Claim { session, names, mode, token: 0, seat, in_use }.enter_again(value).await
+    /// A claim that is in no queue yet.
+    pub(crate) fn new(session: Session, names: Vec<Bytes>, mode: Mode, (seat, in_use): (Seat, Use)) -> Claim {
+        Claim { session, names, mode, token: 0, seat, in_use }
     }
 
-    /// Moves to the end of the queues.
-    pub(crate) async fn enter_again(mut self, value: Bytes) -> Result<Claim, ClientError> {
+    /// Goes to the end of the queues. If the session has unused places of this kind from an earlier process or request, it keeps them.
+    pub(crate) async fn enter(self, value: Bytes) -> Result<Claim, ClientError> {
+        self.enter_in_task(value, Entry::Always).await
+    }
+
+    /// `None` if it would have to wait. Callers that try again and again would otherwise keep the queue from ever being empty.
+    pub(crate) async fn enter_if_free(
+        self,
+        value: Bytes,
+        permits: usize,
+    ) -> Result<Option<Claim>, ClientError> {
+        let claim = self.enter_in_task(value, Entry::IfFree { permits }).await?;
+        Ok((claim.token != 0).then_some(claim))
+    }
+
+    async fn enter_in_task(mut self, value: Bytes, entry: Entry) -> Result<Claim, ClientError> {
         let in_use = mem::take(&mut self.in_use);
         // In a task, because the keys must be deleted even if the caller gives up before the answer.
         let mut claim =
-            tokio::spawn(self.enter_surely(value)).await.unwrap_or(Err(ClientError::SHUT_DOWN))?;
+            tokio::spawn(self.enter_surely(value, entry)).await.unwrap_or(Err(ClientError::SHUT_DOWN))?;
         claim.in_use = in_use;
         Ok(claim)
     }
@@ -97,14 +119,14 @@ impl Claim {
         }
     }
 
-    async fn enter_surely(mut self, value: Bytes) -> Result<Claim, ClientError> {
+    async fn enter_surely(mut self, value: Bytes, mut entry: Entry) -> Result<Claim, ClientError> {
         let value = match self.mode {
             Mode::Exclusive => value,
             Mode::Shared => SHARED.into(),
             Mode::Permits => PERMITTED.into(),
         };
         loop {
-            let entered = self.try_enter(&value).await;
+            let entered = self.try_enter(&value, entry).await;
             if entered.as_ref().is_err_and(ClientError::is_permission_denied) {
                 crate::error::denial::remember_for_locks(&self.names);
             }
@@ -113,11 +135,12 @@ impl Claim {
                 self.session.expect_strays(&self.names);
             }
             match entered {
-                Ok(Some(token)) => {
+                Ok(Attempt::Entered { token }) => {
                     self.token = token;
                     return Ok(self);
                 }
-                Ok(None) => {}
+                Ok(Attempt::Blocked) => return Ok(self),
+                Ok(Attempt::Again) => entry = Entry::Always,
                 // If the request was applied anyway, the next attempt finds the keys.
                 Err(error) if error.is_transient() && !self.session.remaining().is_zero() => {
                     time::sleep(PAUSE).await;
@@ -127,24 +150,41 @@ impl Claim {
         }
     }
 
-    /// Returns the token, or `None` after deleting places that cannot be kept: those of another kind, behind which others may hold the
+    /// Creates or adopts the keys. It deletes places that cannot be kept: those of another kind, behind which others may hold the
     /// lock, those that the session has used before, and those of different ages, which could have another order in another queue.
-    async fn try_enter(&self, value: &Bytes) -> Result<Option<i64>, ClientError> {
+    async fn try_enter(&self, value: &Bytes, entry: Entry) -> Result<Attempt, ClientError> {
         let client = self.session.client();
         let put = |key| Put::new(key, value.clone()).lease(self.lease());
         // A late copy of this request must not change a key that exists.
-        let txn = self.keys().fold(Txn::new(), |txn, key| {
+        let mut txn = self.keys().fold(Txn::new(), |txn, key| {
             txn.when(Compare::create_revision(key.clone()).equal(0))
                 .then(put(key.clone()))
                 .otherwise(Get::key(key))
         });
+        if let Entry::IfFree { permits } = entry {
+            for name in &self.names {
+                let KeyRange { key, range_end } = KeyRange::prefix(below(name));
+                let latest = by_age(name, SortOrder::Descend).limit(i64::try_from(permits).unwrap_or(0));
+                txn = txn.when(Compare::create_revision(key).equal(0).up_to(range_end)).otherwise(latest);
+            }
+        }
         let response = client.txn(txn).await?;
         if response.succeeded {
             self.session.used_tokens().created(revision(&response));
-            return Ok(Some(revision(&response)));
+            return Ok(Attempt::Entered { token: revision(&response) });
         }
         let existing: Vec<_> =
             (0..self.names.len()).filter_map(|at| records(&response, at).first()).collect();
+        if let Entry::IfFree { permits } = entry
+            && existing.is_empty()
+        {
+            let is_blocked = self
+                .names
+                .iter()
+                .zip(self.names.len()..)
+                .any(|(name, at)| self.is_blocked_by(name, records(&response, at), permits));
+            return Ok(if is_blocked { Attempt::Blocked } else { Attempt::Again });
+        }
         let token = existing.first().map_or(0, |kv| kv.create_revision);
         if existing.len() == self.names.len()
             && existing.iter().all(|kv| kv.create_revision == token && Mode::of(kv) == self.mode)
@@ -153,11 +193,19 @@ impl Claim {
             let update = self.keys().fold(Txn::new(), |txn, key| {
                 txn.when(Compare::create_revision(key.clone()).equal(token)).then(put(key))
             });
-            return Ok(client.txn(update).await?.succeeded.then_some(token));
+            let is_kept = client.txn(update).await?.succeeded;
+            return Ok(if is_kept { Attempt::Entered { token } } else { Attempt::Again });
         }
         let deletions = existing.iter().map(|kv| deletion(kv.key.clone(), kv.create_revision));
         client.txn(deletions.fold(Txn::new(), Txn::then)).await?;
-        Ok(None)
+        Ok(Attempt::Again)
+    }
+
+    /// Whether this claim would have to wait behind these keys. Those of `RWMutex` cause an error later.
+    fn is_blocked_by(&self, name: &[u8], ahead: &[KeyValue], permits: usize) -> bool {
+        let mut claims = ahead.iter().filter(|key| is_in_queue(name, key) && !is_of_rw_mutex(name, &key.key));
+        (self.mode == Mode::Permits && claims.clone().count() >= permits)
+            || claims.any(|other| self.is_exclusive() || Mode::of(other) != self.mode)
     }
 
     fn keys(&self) -> impl Iterator<Item = Bytes> {

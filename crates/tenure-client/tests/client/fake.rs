@@ -52,6 +52,8 @@ pub struct Script {
     /// The error for all KV requests, if set.
     pub kv_refusal: Option<Status>,
     pub kv_requests: usize,
+    /// The keys that the next read finds. Later reads find none.
+    pub next_read: Vec<tenure_client::mvccpb::KeyValue>,
     /// The delay before a read is answered.
     pub kv_delay: Duration,
     /// The `grpc-timeout` of the last put.
@@ -115,7 +117,8 @@ impl kv_server::Kv for Member {
     async fn range(&self, _: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let delay = self.script().kv_delay;
         tokio::time::sleep(delay).await;
-        self.kv_answer(pb::RangeResponse::default())
+        let kvs = std::mem::take(&mut self.script().next_read);
+        self.kv_answer(pb::RangeResponse { kvs, ..Default::default() })
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {

@@ -158,3 +158,15 @@ async fn a_watch_that_cannot_start_returns_the_servers_error() {
     assert_eq!(error.code(), Some(Code::Unauthenticated));
     assert_eq!(member.script().streams, 1, "a refusal is not retried");
 }
+
+#[tokio::test]
+async fn a_cache_notices_data_that_is_replaced_before_its_first_watch() {
+    let old = KeyValue { key: "k".into(), mod_revision: 2, ..Default::default() };
+    let fake = Fake::start(Script { next_read: vec![old], ..Script::default() });
+    let cache =
+        client(&[&fake]).cache("k").max_stale(Duration::from_secs(3600)).open().await.expect("loaded");
+    let mut follower = cache.follow();
+    while !follower.take().written.is_empty() {
+        within(follower.changed()).await;
+    }
+}

@@ -163,7 +163,7 @@ class Mirror:
 
     async def _follow(self) -> None:
         """Ends if all keys must be read again."""
-        start_count = 1
+        start_count = 0
         while True:
             changes = {event.kv.key: None if event.deleted else event.kv for event in await self._watch.advance()}
             if self._watch.start_count > start_count:

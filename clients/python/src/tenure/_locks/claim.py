@@ -70,21 +70,31 @@ class Claim(Hold):
         self.end(Loss(Cause.UNCLAIMED))
         return self.error(self.ended or Loss(Cause.UNCLAIMED))
 
-    async def enter(self) -> None:
+    async def enter(self, *, only_if_free: bool) -> None:
         """Creates the key. This goes on after a cancellation, so that its outcome is known."""
-        self._entering = self._cluster.runner.try_later(self._enter())
+        self._entering = self._cluster.runner.try_later(self._enter(only_if_free))
         self._is_first = await outcome(self._entering)
 
-    async def _enter(self) -> bool:
+    async def _enter(self, only_if_free: bool) -> bool:
         """Returns whether the key is known to be the first one."""
         put = kv.Put(self.key, self.request.value, lease=self.lease.id)
         txn = kv.txn([kv.Compare.create_revision(self.key, "==", 0)], [put], [kv.Get(self.key)])
         txn.success.add(request_range=queue.by_age(self.request.name, "ASCEND", 1))
+        name, permits = self.request.name, self.request.permits
+        if only_if_free:
+            # Callers that try again and again would otherwise keep the queue from ever being empty.
+            txn.compare[0].key, txn.compare[0].range_end = queue.below(name)
+            txn.failure.add(request_range=queue.by_age(name, "DESCEND", permits or 1))
         while True:
             response = await self._send(txn, self.entries)
             if response.succeeded:
                 self.token = response.header.revision
                 return response.responses[1].response_range.kvs[0].key == self.key
+            if not response.responses[0].response_range.kvs:
+                ahead = [claim for claim in response.responses[1].response_range.kvs if queue.is_in_queue(name, claim)]
+                if queue.obstacles(self.request, ahead, permits):
+                    raise timed_out(self.request)
+                return await self._enter(only_if_free=False)
             (existing,) = response.responses[0].response_range.kvs
             if existing.value == self.request.value and existing.lease == self.lease.id:
                 self.token = existing.create_revision

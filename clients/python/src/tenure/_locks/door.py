@@ -1,7 +1,7 @@
 """The callers of one session who want the same lock.
 
 They enter the queue one after another, in the order of their calls. The session has only one key for the lock. If that
-is in use, a caller enters with the key of a child lease.
+is in use, a caller enters with the key of a child lease. If the session gets no children, the callers take turns.
 """
 
 import asyncio
@@ -27,6 +27,8 @@ class Door:
         self._is_left_behind = False
         self._sweeper: asyncio.Task[None] | None = None
         self._is_sweeping = False
+        self._key_waiters = Gate(1)
+        self._key_returned = asyncio.Event()
 
     def take_key(self) -> bool:
         """Returns whether the key of the session was free."""
@@ -36,6 +38,13 @@ class Door:
             self._sweeper.cancel()
         self.is_key_used = True
         return True
+
+    async def wait_for_key(self) -> None:
+        """Takes the key of the session as soon as it is free."""
+        async with self._key_waiters:
+            while not self.take_key():
+                self._key_returned.clear()
+                await self._key_returned.wait()
 
     async def return_key(self, claim: Claim) -> bool:
         """Deletes it. Returns false if someone else has done that."""
@@ -48,6 +57,7 @@ class Door:
             raise
         finally:
             self.is_key_used = False
+            self._key_returned.set()
             if self._strays or self._is_left_behind:
                 self._sweeper = self._watches.cluster.runner.spawn(self._sweep(claim))
                 claim.lease.bind(self._sweeper)
@@ -62,6 +72,7 @@ class Door:
                     revision = await claim.sweep()
                 finally:
                     self._is_sweeping = False
+                    self._key_returned.set()
                 self._is_left_behind = False
                 # One that will never be answered stands for all.
                 self._strays = [stray for stray in strays if stray.done() and is_open(stray)][:1] or strays

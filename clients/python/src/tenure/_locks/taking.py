@@ -22,7 +22,18 @@ from .._runtime.runner import Work
 from .._watch import Watches
 from .._wire import etcd
 from .._wire import leases as wire
-from ..errors import Cause, LeaseLost, LeaseNotFound, LockLost, LockTimeout, Loss, StoreFull, TenureError, Unavailable
+from ..errors import (
+    Cause,
+    LeaseLost,
+    LeaseNotFound,
+    LockLost,
+    LockTimeout,
+    Loss,
+    PermissionDenied,
+    StoreFull,
+    TenureError,
+    Unavailable,
+)
 from . import queue
 from .claim import Claim, PassedOver, timed_out, timeout_at
 from .door import Door
@@ -203,8 +214,10 @@ class Locks:
                 if request.permits:
                     await queue.check_permits(self._cluster, request)
                 lease = acquisition.session if acquisition.door.take_key() else await self._child(acquisition.session)
+                if lease is None:
+                    return
                 acquisition.claim = Claim(self._watches, lease, request)
-            await acquisition.claim.enter()
+            await acquisition.claim.enter(only_if_free=now() >= end)
 
         gate = acquisition.door.gate
         # A shared request that does not want to wait may still be granted after those before it have entered.
@@ -214,14 +227,22 @@ class Locks:
             await insist(enter)
         finally:
             gate.leave()
+        if not acquisition.claim:
+            async with timeout_at(request, end):
+                await acquisition.door.wait_for_key()
+                acquisition.claim = Claim(self._watches, acquisition.session, request)
+            await insist(enter)
         claim = acquisition.claim
-        assert claim
         await insist(lambda: claim.wait(end))
         return claim
 
-    async def _child(self, session: Lease) -> Lease:
+    async def _child(self, session: Lease) -> Lease | None:
+        """A session from before `auth enable` belongs to no user, so it gets no children."""
         new = wire.NewLease(holder=session.holder, forget=True, reserved=session.is_reserved)
-        return await self._leases.hold(Wish(new, session, is_watched=True))
+        try:
+            return await self._leases.hold(Wish(new, session, is_watched=True))
+        except PermissionDenied:
+            return None
 
     def _leave(self, acquisition: Acquisition, queueing: asyncio.Task[Claim] | None = None) -> asyncio.Task[bool]:
         """Starts to delete the key. The task returns false if someone else has deleted it."""

@@ -168,3 +168,27 @@ fn a_claim_that_arrives_after_its_release_is_deleted() {
         assert!(client.txn(Txn::new().held(&held)).await.expect("an answer").succeeded);
     });
 }
+
+/// Callers that try again and again would otherwise keep the queue from ever being empty.
+#[test]
+fn a_try_that_fails_does_not_queue() {
+    let server = Server::start_any();
+    block_on(async {
+        let client = server.client();
+        let [one, two, other] = [open(&client).await, open(&client).await, open(&client).await];
+        let mut held = Vec::new();
+        for request in [one.lock("b"), one.lock("s").permits(2), two.lock("s").permits(2)] {
+            held.push(request.try_acquire().await.expect("it is free"));
+        }
+        for request in [
+            other.lock("b"),
+            other.lock("a").and(["b"]),
+            other.lock("b").shared(),
+            other.lock("s").permits(2),
+        ] {
+            assert!(matches!(request.try_acquire().await, Err(LockError::Held)));
+        }
+        let next = other.lock("a").try_acquire().await.expect("it is free");
+        assert_eq!(next.token(), held[2].token() + 1, "nothing was written in between");
+    });
+}
