@@ -112,6 +112,19 @@ class ErrorsTest extends ServerFixture {
     }
 
     @Test
+    void callersTakeTurnsOnALeaseThatIsOlderThanAuthentication() throws Exception {
+        try (TenureServer secured = TenureServer.start(); Tenure user = Auth.user(secured).build()) {
+            DistributedLock lock = user.grant(LeaseSpec.ttl(LONG)).lock("app/lock");
+            HeldLock first = lock.acquire();
+            Auth.enable(secured, "app/");
+            CompletableFuture<HeldLock> second = lock.acquireAsync();
+            assertThat(lock.shared().tryAcquire()).isNull();
+            first.close();
+            resultOf(second).close();
+        }
+    }
+
+    @Test
     void reservedLeasesAndRefusedRenewals() throws Exception {
         try (TenureServer secured = TenureServer.start();
                 Tenure user = Auth.user(secured).build();

@@ -30,6 +30,15 @@ class RenewalTest extends ServerFixture {
     }
 
     @Test
+    void withOneEndpointRenewalsLeaveNoTimeForAnElection() {
+        long start = System.nanoTime();
+        tenure.grant(LeaseSpec.ttl(ofSeconds(5)));
+        awaitRenewals(tenure, 2);
+        // A third of the TTL, minus 15 %. With several endpoints, the interval is 933 ms.
+        assertThat(System.nanoTime() - start).isGreaterThan(ofMillis(2 * 1400).toNanos());
+    }
+
+    @Test
     void aNewLockIsRenewedAfterALoss() throws Exception {
         Tenure client = client(settings().sessionTtl(SHORT));
         HeldLock first = client.lock(name).acquire();

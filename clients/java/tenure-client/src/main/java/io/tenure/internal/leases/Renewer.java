@@ -53,11 +53,12 @@ public final class Renewer {
     }
 
     /** Returns the longest time from a request to the next renewal. */
-    public static long interval(long remaining) {
+    private long interval(long remaining) {
         long third = remaining / 3;
         // It takes 1.5 to 2.4 s to replace a leader that hangs. If possible, that ends before the lease is at risk.
         long beforeElection = Math.max(2 * third - 2400 * MILLISECOND, 200 * MILLISECOND);
-        return Math.max(2 * third >= 1500 * MILLISECOND ? Math.min(third, beforeElection) : third, PAUSE_MIN);
+        boolean outlastsElection = cluster.hasSeveralEndpoints() && 2 * third >= 1500 * MILLISECOND;
+        return Math.max(outlastsElection ? Math.min(third, beforeElection) : third, PAUSE_MIN);
     }
 
     /** The shorter the remaining time in the last answer, the earlier the other members are asked. */

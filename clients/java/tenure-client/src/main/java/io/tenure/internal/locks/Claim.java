@@ -26,6 +26,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.IntToLongFunction;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
@@ -64,9 +65,9 @@ final class Claim {
     CompletableFuture<Standing> enter(boolean onlyIfEmpty) {
         TxnRequest.Builder txn = TxnRequest.newBuilder();
         for (int i = 0; i < keys.size(); i++) {
-            RequestOp latest = Queues.readLatest(spec.names.get(i), 0, 1);
-            txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.span(spec.names.get(i)) : Span.of(keys.get(i)), 0));
-            txn.addSuccess(latest).addFailure(latest);
+            ByteString name = spec.names.get(i);
+            txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.span(name) : Span.of(keys.get(i)), 0));
+            txn.addSuccess(Queues.readLatest(name, 0, 1)).addFailure(Queues.readLatest(name, 0, Math.max(spec.permits, 1)));
         }
         keys.forEach(key -> txn.addSuccess(Ops.put(key, spec.value, owner.id)).addFailure(Ops.read(key)));
         return Futures.recover(core.cluster.call(entries.track(attempt(txn.build()))), NotFoundException.class, error -> {
@@ -95,7 +96,10 @@ final class Claim {
             return deleteAll(own).thenCompose(deleted -> enter(false));
         }
         Standing blocked = firstObstacle(response);
-        if (blocked == null) {
+        if (blocked == null && spec.permits > 0) {
+            blocked = standingAmongPermits(response, i -> spec.permits);
+        }
+        if (blocked == null || blocked.obstacles.isEmpty()) {
             return enter(false);
         }
         wasTurnedAway = entries.sentCount() == 1;
@@ -128,7 +132,8 @@ final class Claim {
         }
         return ifThere(reads).thenApply(response -> {
             Standing blocked = firstObstacle(response);
-            return blocked != null ? blocked : spec.permits > 0 ? standingAmongPermits(response) : holding(response);
+            IntToLongFunction stored = i -> Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
+            return blocked != null ? blocked : spec.permits > 0 ? standingAmongPermits(response, stored) : holding(response);
         });
     }
 
@@ -148,10 +153,10 @@ final class Claim {
     }
 
     /** The nearest claims may take all permits, until one of them leaves or the number changes. */
-    private Standing standingAmongPermits(TxnResponse response) {
+    private Standing standingAmongPermits(TxnResponse response, IntToLongFunction permitsOfName) {
         for (int i = 0; i < keys.size(); i++) {
             ByteString name = spec.names.get(i);
-            long permits = Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
+            long permits = permitsOfName.applyAsLong(i);
             List<KeyValue> nearest =
                     Ops.found(response, i).stream().filter(kv -> Queues.isClaim(name, kv)).limit(permits).collect(Collectors.toList());
             if (nearest.size() == permits) {

@@ -32,9 +32,15 @@ final class Lines {
     private final Core core;
     /** Has only the names that are in use. */
     private final Map<ByteString, Line> lines = new HashMap<>();
+    private boolean takesTurns;
 
     Lines(Core core) {
         this.core = core;
+    }
+
+    /** Applies to later callers. Earlier ones are refused a child, and join again in their order. */
+    void stopUsingChildren() {
+        takesTurns = true;
     }
 
     Seat join(List<ByteString> names) {
@@ -70,6 +76,9 @@ final class Lines {
 
     /** One caller, from its call until its claim is deleted. */
     final class Seat {
+        /** Without child leases, as on etcd, callers take turns with the keys of the session. */
+        final boolean mayUseChild = !takesTurns && !core.calls.isEtcd();
+
         private final List<Line> own;
         private final CompletableFuture<Void> admitted = new CompletableFuture<>();
         private boolean usesKeys;
@@ -103,8 +112,7 @@ final class Lines {
             if (areKeysFree()) {
                 useKeys(true);
             }
-            // etcd has no child leases.
-            if (usesKeys || !core.calls.isEtcd()) {
+            if (usesKeys || mayUseChild) {
                 admitted.complete(null);
             }
         }

@@ -55,7 +55,11 @@ final class LockCall {
     private boolean queuesAgain(RuntimeException error) {
         if (error instanceof PermissionException && !wasDenied && !session.isCompletedExceptionally()) {
             wasDenied = true;
-            return session.join().refusesChildren && sessions.replacesLost();
+            Session denied = session.join();
+            if (denied.refusesChildren && !sessions.replacesLost()) {
+                denied.lines.stopUsingChildren();
+            }
+            return denied.refusesChildren;
         }
         return error instanceof Wait.PassedOver || (error instanceof LeaseLostException && sessions.replacesLost());
     }

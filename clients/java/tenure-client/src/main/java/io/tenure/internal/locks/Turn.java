@@ -71,7 +71,7 @@ final class Turn {
 
     private void noteRivals(Patience patience) {
         ByteString contested = seat.contestedName();
-        if (contested != null && (spec.isExclusive() || core.calls.isEtcd())) {
+        if (contested != null && (spec.isExclusive() || !seat.mayUseChild)) {
             patience.blocked(() -> Errors.heldBy("someone else", contested));
         }
     }
