@@ -19,10 +19,10 @@ import java.util.function.BooleanSupplier;
 
 /** A TCP proxy on 127.0.0.1 that puts the faults of a network between a client and a server. */
 public final class Proxy implements AutoCloseable {
-    private final URI target;
     private final ServerSocket listener;
     private final Set<Socket> sockets = ConcurrentHashMap.newKeySet();
     private final AtomicInteger connectionCount = new AtomicInteger();
+    private volatile URI target;
     private volatile boolean holdsRequests;
     private volatile boolean holdsResponses;
     private volatile boolean isDown;
@@ -75,6 +75,12 @@ public final class Proxy implements AutoCloseable {
     /** Closes the current connections, and drops the data that was held back. */
     public void cut() {
         sockets.forEach(this::discard);
+    }
+
+    /** Closes the current connections, and forwards new ones to another URL. */
+    public void redirect(String endpoint) {
+        target = URI.create(endpoint);
+        cut();
     }
 
     /** Delays data in each direction by this time, and by up to twice as much on a busy connection. */

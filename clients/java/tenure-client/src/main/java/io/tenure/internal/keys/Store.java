@@ -9,6 +9,7 @@ import io.tenure.etcd.ResponseHeader;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
 import io.tenure.internal.net.Cluster;
+import io.tenure.internal.net.Errors;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Futures;
 import java.util.concurrent.CompletableFuture;
@@ -20,6 +21,11 @@ public final class Store {
     private static final long PAGE_BYTES = 2 << 20;
     private static final long FIRST_PAGE_KEYS = 100;
     private static final long PAGE_KEYS_MAX = 5000;
+    /** A request can limit only the number of keys. A page of large values would time out, or exhaust the memory for buffers. */
+    private static final Rpc<RangeRequest, RangeResponse> PAGE = Rpc.RANGE.withResponseLimit(4 << 20);
+    /** How much fewer keys are requested after a page was too large, and how much more at most after one that fit. */
+    private static final long SHRINK_FACTOR = 16;
+    private static final long GROWTH_FACTOR = 4;
 
     private final Cluster cluster;
 
@@ -50,7 +56,7 @@ public final class Store {
     }
 
     private void loadPage(RangeRequest.Builder range, RangeResponse.Builder all, CompletableFuture<RangeResponse> result) {
-        Futures.when(read(range), page -> {
+        Futures.when(cluster.call(range.getLimit() == 1 ? Rpc.RANGE : PAGE, range.build()), page -> {
             if (!all.hasHeader()) {
                 all.setHeader(page.getHeader()).setCount(page.getCount());
             }
@@ -58,11 +64,18 @@ public final class Store {
             if (page.getMore()) {
                 int count = page.getKvsCount();
                 range.setKey(Span.after(page.getKvs(count - 1).getKey())).setRevision(all.getHeader().getRevision());
-                loadPage(range.setLimit(Math.min(1 + PAGE_BYTES * count / page.getSerializedSize(), PAGE_KEYS_MAX)), all, result);
+                long fitting = 1 + PAGE_BYTES * count / page.getSerializedSize();
+                loadPage(range.setLimit(Math.min(fitting, Math.min(GROWTH_FACTOR * count, PAGE_KEYS_MAX))), all, result);
             } else {
                 result.complete(all.build());
             }
-        }, result::completeExceptionally);
+        }, error -> {
+            if (Errors.isResponseTooLarge(error)) {
+                loadPage(range.setLimit(Math.max(range.getLimit() / SHRINK_FACTOR, 1)), all, result);
+            } else {
+                result.completeExceptionally(error);
+            }
+        });
     }
 
     /** Sends a transaction once, unless it only reads. */

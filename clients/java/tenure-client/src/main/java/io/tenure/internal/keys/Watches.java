@@ -79,11 +79,13 @@ public final class Watches implements Subscription {
             tickLater();
         }
         sendUnsent();
-        return () -> {
-            if (entries.remove(entry.id) != null && !unsent.remove(entry) && stream != null) {
-                stream.send(WatchRequest.newBuilder().setCancelRequest(WatchCancelRequest.newBuilder().setWatchId(entry.id)).build());
-            }
-        };
+        return () -> cancel(entry);
+    }
+
+    private void cancel(Entry entry) {
+        if (entries.remove(entry.id) != null && !unsent.remove(entry) && stream != null) {
+            stream.send(WatchRequest.newBuilder().setCancelRequest(WatchCancelRequest.newBuilder().setWatchId(entry.id)).build());
+        }
     }
 
     /** Completes a future at the first change that matters, or if the history is compacted. The watch ends with the future. */
@@ -189,6 +191,9 @@ public final class Watches implements Subscription {
                 }
             } else if (response.getCreated()) {
                 entry.isCreated = true;
+                if (response.getHeader().getRevision() < entry.reached) {
+                    checkRevision(entry);
+                }
                 entry.listener.created();
             } else {
                 List<Event> events = response.getEventsList();
@@ -199,8 +204,19 @@ public final class Watches implements Subscription {
             }
         }
 
+        /** Tells a member that lags behind from a cluster that has lost data. The latter would silently wait for the old revision. */
+        private void checkRevision(Entry entry) {
+            long reached = entry.reached;
+            Predicate<RuntimeException> repeats = error -> error instanceof UnavailableException && entries.containsKey(entry.id);
+            cluster.loop.retry(() -> new Store(cluster).revision(entry.span), repeats).thenAccept(now -> {
+                if (now.getRevision() < reached && entries.containsKey(entry.id)) {
+                    fail(entry, new CompactedException("the cluster has lost revision " + reached + "; read the keys again"));
+                }
+            });
+        }
+
         private void fail(Entry entry, TenureException error) {
-            entries.remove(entry.id);
+            cancel(entry);
             entry.listener.failed(error);
         }
 

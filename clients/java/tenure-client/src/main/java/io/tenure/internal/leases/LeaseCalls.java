@@ -112,7 +112,8 @@ public final class LeaseCalls {
     public CompletableFuture<Answer<GrantResponse>> grantDetached(NewLease.Builder lease) {
         List<NewLease> one = Collections.singletonList((lease.getId() == 0 ? lease.setId(newId()) : lease).build());
         boolean isEmpty = lease.getTtlMs() > 0 && lease.getKeysCount() == 0 && lease.getResource().isEmpty();
-        return (isEmpty ? grant(one, new Doubt()) : cluster.once(grantAttempt(one))).thenApply(answer -> {
+        int bytes = one.get(0).getSerializedSize();
+        return (isEmpty ? grant(one, new Doubt()) : cluster.once(bytes, grantAttempt(one))).thenApply(answer -> {
             granted(one.get(0), answer.response.getResults(0));
             return answer;
         });

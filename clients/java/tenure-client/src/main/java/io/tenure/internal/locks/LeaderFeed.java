@@ -16,10 +16,12 @@ import io.tenure.internal.runtime.Feed;
 import io.tenure.internal.runtime.Futures;
 import java.util.Collection;
 import java.util.Comparator;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
@@ -92,6 +94,18 @@ final class LeaderFeed implements Watches.Listener {
         }
     }
 
+    /** A server that has restarted without its data can have other claims at the same revision. */
+    @Override
+    public void created() {
+        Subscription checked = watch;
+        Set<KeyValue> known = new HashSet<>(claims.values());
+        core.store.read(Queues.span(name).range().setRevision(reached)).whenComplete((queue, error) -> {
+            if (Objects.equals(watch, checked) && (error != null || !known.equals(new HashSet<>(claimsIn(name, queue))))) {
+                reload();
+            }
+        });
+    }
+
     @Override
     public void changed(List<Event> events, long revision) {
         for (Event event : events) {
@@ -122,12 +136,21 @@ final class LeaderFeed implements Watches.Listener {
 
     @Override
     public void failed(TenureException error) {
-        if (!(error instanceof CompactedException)) {
+        if (error instanceof CompactedException) {
+            reload();
+        } else {
             feed.fail(error);
+        }
+    }
+
+    private void reload() {
+        Subscription outdated = watch;
+        if (outdated == null) {
             return;
         }
+        outdated.close();
         Futures.when(core.loop.retry(() -> load(core, name), e -> e instanceof UnavailableException && watch != null), queue -> {
-            if (watch != null) {
+            if (outdated.equals(watch)) {
                 replace(queue);
                 watch();
                 reportChange();

@@ -2,6 +2,7 @@ package io.tenure.internal.net;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 
+import com.google.protobuf.MessageLite;
 import io.tenure.UnavailableException;
 import io.tenure.UnknownOutcomeException;
 import io.tenure.etcd.AuthenticateRequest;
@@ -16,6 +17,10 @@ import java.util.concurrent.CompletableFuture;
 public final class Cluster {
     /** How often a client with streams checks that their member answers. */
     private static final long PROBE_INTERVAL = 500 * MILLISECOND;
+    private static final int CALLS_MAX = 64;
+    /** Large writes have their own queue. Many of them at once would delay renewals for seconds. */
+    private static final int LARGE_WRITES_MAX = 2;
+    private static final int LARGE_WRITE_BYTES = 96 << 10;
 
     public final Loop loop;
     public final long timeout;
@@ -24,6 +29,7 @@ public final class Cluster {
 
     private final Login login;
     private final Gate gate;
+    private final Gate largeWrites;
     private CompletableFuture<?> check = Futures.done();
     private boolean isMonitoring;
 
@@ -32,7 +38,8 @@ public final class Cluster {
         this.login = login;
         this.timeout = timeout;
         members = new Members(loop, login, endpoints);
-        gate = new Gate(loop, timeout);
+        gate = new Gate(loop, timeout, CALLS_MAX);
+        largeWrites = new Gate(loop, timeout, LARGE_WRITES_MAX);
         loop.execute(() -> members.all.forEach(member -> member.calls.connect()));
     }
 
@@ -66,12 +73,13 @@ public final class Cluster {
     }
 
     /** Sends a write, and repeats it only if it was certainly not applied. */
-    public <Q, R> CompletableFuture<R> once(Rpc<Q, R> rpc, Q request) {
-        return once(connection -> connection.send(rpc, request, timeout));
+    public <Q extends MessageLite, R> CompletableFuture<R> once(Rpc<Q, R> rpc, Q request) {
+        return once(request.getSerializedSize(), connection -> connection.send(rpc, request, timeout));
     }
 
-    public <T> CompletableFuture<T> once(Attempt<T> attempt) {
-        return gate.pass(left -> {
+    public <T> CompletableFuture<T> once(int bytes, Attempt<T> attempt) {
+        Gate queue = bytes > LARGE_WRITE_BYTES ? largeWrites : gate;
+        return queue.pass(left -> {
             long end = Clock.now() + left;
             return loop.retry(() -> connectionForWrite(end - Clock.now()).thenCompose(connection -> write(connection, attempt)),
                     error -> error instanceof Errors.Declined && Clock.now() < end);

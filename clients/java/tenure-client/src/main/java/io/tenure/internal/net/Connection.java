@@ -1,7 +1,6 @@
 package io.tenure.internal.net;
 
 import com.google.protobuf.ByteString;
-import io.grpc.CallOptions;
 import io.grpc.ManagedChannel;
 import io.grpc.netty.NettyChannelBuilder;
 import io.netty.channel.socket.nio.NioSocketChannel;
@@ -60,7 +59,7 @@ public final class Connection {
     }
 
     public <Q, R> Stream<Q, R> open(Rpc<Q, R> rpc, Stream.Listener<R> listener) {
-        return new Stream<>(loop, login, rpc, channel.newCall(rpc.method, CallOptions.DEFAULT), listener);
+        return new Stream<>(loop, login, rpc, channel.newCall(rpc.method, rpc.options), listener);
     }
 
     /** Returns the response to a request. For a method that answers each message of a stream, it uses an idle stream or a new one. */

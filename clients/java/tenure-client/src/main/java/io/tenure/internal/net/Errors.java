@@ -30,10 +30,19 @@ public final class Errors {
     private static final Pattern DECLINED = Pattern.compile("etcdserver: (too many requests|rpc not supported for learner)");
 
     /** The member has certainly not executed the request, so even a write may be repeated. */
-    static final class Declined extends UnavailableException {
+    static class Declined extends UnavailableException {
         private static final long serialVersionUID = 1L;
 
         Declined(String message) {
+            super(message);
+        }
+    }
+
+    /** The member works, but the client must log in again. */
+    static final class TokenRefused extends Declined {
+        private static final long serialVersionUID = 1L;
+
+        TokenRefused(String message) {
             super(message);
         }
     }
@@ -49,8 +58,17 @@ public final class Errors {
         return NEEDS_LOGIN.matcher(String.valueOf(status.getDescription())).lookingAt();
     }
 
+    static boolean isOverload(RuntimeException error) {
+        return String.valueOf(error.getMessage()).startsWith("etcdserver: too many requests");
+    }
+
     static boolean isAuthDisabled(RuntimeException error) {
         return "etcdserver: authentication is not enabled".equals(error.getMessage());
+    }
+
+    /** Says whether a response has exceeded the limit of {@link Rpc#withResponseLimit}. */
+    public static boolean isResponseTooLarge(RuntimeException error) {
+        return String.valueOf(error.getMessage()).startsWith("gRPC message exceeds maximum size");
     }
 
     public static boolean isLeaseInUse(RuntimeException error) {

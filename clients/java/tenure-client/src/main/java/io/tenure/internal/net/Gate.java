@@ -13,25 +13,26 @@ import org.jspecify.annotations.Nullable;
 
 /** Limits the calls in progress. With little CPU time, thousands would keep the loop from renewing leases in time. */
 final class Gate {
-    private static final int RUNNING_MAX = 64;
     /** Limits the memory of a program that starts calls faster than the cluster answers. */
     private static final int WAITING_MAX = 200_000;
 
     private final Loop loop;
     private final long timeout;
+    private final int runningMax;
     private final Deque<Runnable> waiting = new ArrayDeque<>();
     private int runningCount;
     private long answeredAt;
     private @Nullable RuntimeException lastFailure;
 
-    Gate(Loop loop, long timeout) {
+    Gate(Loop loop, long timeout, int runningMax) {
         this.loop = loop;
         this.timeout = timeout;
+        this.runningMax = runningMax;
     }
 
     /** Starts a call in its turn, and passes its timeout. The wait counts only while the cluster answers no other call. */
     <T> CompletableFuture<T> pass(LongFunction<CompletableFuture<T>> call) {
-        if (runningCount < RUNNING_MAX) {
+        if (runningCount < runningMax) {
             runningCount++;
             return run(call, timeout);
         } else if (waiting.size() >= WAITING_MAX) {

@@ -45,6 +45,10 @@ final class Members {
             RuntimeException error = errors.get(member);
             causes.add(member.endpoint + ": " + (error == null ? "no answer in time" : error.getMessage()));
         }
+        if (errors.values().stream().anyMatch(Errors::isOverload)) {
+            return new UnavailableException("the cluster has refused the call (" + String.join("; ", causes)
+                    + "); send fewer requests, or check --max-client-request-rate");
+        }
         return new UnavailableException("the cluster did not answer (" + String.join("; ", causes)
                 + "); check the endpoints, the TLS settings, and that a majority of the members runs");
     }

@@ -50,7 +50,11 @@ final class Race<T> {
             if (result.isDone()) {
                 return;
             }
-            if (error instanceof UnavailableException) {
+            if (error instanceof Errors.TokenRefused && !errors.containsKey(member)) {
+                // Asking the others would move the client and all its streams whenever a token expires.
+                errors.put(member, error);
+                ask(member, pause);
+            } else if (error instanceof UnavailableException) {
                 errors.put(member, error);
                 member.suspect();
                 loop.unless(result, Math.min(pause, pace.headStart), () -> ask(member, Math.min(2 * pause, pace.headStart)));

@@ -1,6 +1,7 @@
 package io.tenure.internal.net;
 
 import com.google.protobuf.MessageLite;
+import io.grpc.CallOptions;
 import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.lite.ProtoLiteUtils;
 import io.tenure.etcd.RangeRequest;
@@ -20,9 +21,16 @@ public final class Rpc<Q, R> {
             unary("tenure.v1.Leases/List", ListRequest.getDefaultInstance(), ListResponse.getDefaultInstance());
 
     final MethodDescriptor<Q, R> method;
+    final CallOptions options;
 
-    private Rpc(MethodDescriptor<Q, R> method) {
+    private Rpc(MethodDescriptor<Q, R> method, CallOptions options) {
         this.method = method;
+        this.options = options;
+    }
+
+    /** Makes calls fail at the start of a larger response. Keep the result in a constant. */
+    public Rpc<Q, R> withResponseLimit(int bytes) {
+        return new Rpc<>(method, options.withMaxInboundMessageSize(bytes));
     }
 
     public static <Q extends MessageLite, R extends MessageLite> Rpc<Q, R> unary(String name, Q request, R response) {
@@ -43,6 +51,6 @@ public final class Rpc<Q, R> {
         return new Rpc<>(MethodDescriptor.newBuilder(ProtoLiteUtils.marshaller(request), ProtoLiteUtils.marshaller(response))
                 .setType(type)
                 .setFullMethodName(name)
-                .build());
+                .build(), CallOptions.DEFAULT);
     }
 }

@@ -85,7 +85,7 @@ public final class Stream<Q, R> implements Subscription {
         // A client with a certificate has no token, but must also open its streams again when authentication is enabled.
         if (Errors.needsLogin(status) && (login.hasPassword() || status.getCode() == Status.Code.UNAVAILABLE)) {
             login.expire(token);
-            return new Errors.Declined(String.valueOf(status.getDescription()));
+            return new Errors.TokenRefused(String.valueOf(status.getDescription()));
         }
         return Errors.of(status, trailers);
     }
