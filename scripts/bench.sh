@@ -14,6 +14,9 @@
 # - expire: leases that expire together or one by one (--apart), while another client puts keys.
 # - watch: many watchers of a prefix, with a constant rate of events.
 # - cache: one put at a time, in turn below 100 strict caches, below 100 watchers, and elsewhere. Each has its own connection.
+# - far-*, slow-*: three members with a round trip of 20 ms between them, or with 5 ms more for each fsync.
+# - connections: 15,000 clients on one member, one server after the other. `ulimit -Hn` must be at least 20,000.
+# - store-*: 100,000 values of 4 KiB.
 #
 # Method:
 # - CPU time is the server's user and system time, divided by completed operations. It depends less on other load than throughput does. It
@@ -28,6 +31,10 @@
 #   whole folio when one block changes.
 # - Memory is resident memory, as the mean of 10 s in hold. Memory per lease is the difference between 100,000 keys with and without
 #   leases. It needs a new server, because an old one first reuses freed memory.
+# - Memory per client is the growth of resident memory, divided by the clients. Each has a connection, a stream and a lease.
+# - Distance comes from a proxy in front of each peer port, which holds all data for 10 ms in each direction (scripts/slow.py, in Python 3).
+# - The slow disk is a seccomp filter that holds each fsync and fdatasync for 5 ms before it runs (also slow.py). No other system call
+#   stops. Writes with O_DSYNC are not delayed: Tenure has one per checkpoint, and neither server uses them for its log.
 # - Delay is the time from the end of the TTL, counted from the last renewal's response, until a watcher sees the deletion. "Early" means
 #   less than a TTL after this renewal was sent.
 # - Restart runs from the start of the process after `kill -9` to the first linearizable read.
@@ -60,7 +67,7 @@ usage() {
 		  --out       file for the Markdown tables with all figures and goals (default: standard output)
 		  --docs      also rewrite the results in docs/reference/benchmarks.md, and its chart
 
-		The default run takes a quarter of an hour. The exit code is 1 if a workload failed or missed a goal.
+		The default run takes 20 minutes. The exit code is 1 if a workload failed or missed a goal.
 
 		environment:
 		  TENURE_BIN            use this tenure binary instead of building one
@@ -151,13 +158,16 @@ is_taken() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 # The URL scheme for clients, and the TLS flags of servers and clients. Only run_tls changes them.
 scheme=http server_tls=() client_tls=()
 
+# The round trip between members, and the added time of an fsync. Only run_far and run_slow set them.
+round_trip_ms="" fsync_ms=""
+
 # start NAME DIR PORT PEER_PORT: starts a server, sets $pid and waits until it serves.
 start() {
 	launch "$1" "$2" "$3" "$4" n1 "n1=http://127.0.0.1:$4"
 	serving "$1" "$2" "$3" "$pid"
 }
 
-# launch tenure|old|etcd DIR PORT PEER_PORT MEMBER CLUSTER: starts a server and sets $pid.
+# launch tenure|old|etcd DIR PORT PEER_PORT MEMBER CLUSTER [PROXY_PORT]: starts a server and sets $pid.
 launch() {
 	local client="$scheme://127.0.0.1:$3" peer="http://127.0.0.1:$4" command
 	case "$1" in
@@ -165,10 +175,11 @@ launch() {
 	old) command=("$old" serve) ;;
 	etcd) command=("$etcd") ;;
 	esac
-	# nice replaces itself with the server, so $pid is the measured process.
+	[ -z "$fsync_ms" ] || command=("$root/scripts/slow.py" disk "$fsync_ms" "${command[@]}")
+	# nice and slow.py replace themselves with the server, so $pid is the measured process.
 	command=(nice -n "${BENCH_NICE:-0}" "${command[@]}")
 	"${command[@]}" --name "$5" --data-dir "$2" --listen-client-urls "$client" --advertise-client-urls "$client" \
-		--listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer" --initial-cluster "$6" \
+		--listen-peer-urls "$peer" --initial-advertise-peer-urls "http://127.0.0.1:${7:-$4}" --initial-cluster "$6" \
 		--quota-backend-bytes 8589934592 --log-level error ${server_tls[@]+"${server_tls[@]}"} >>"$2.log" 2>&1 &
 	pid=$!
 	running+=("$pid")
@@ -253,22 +264,33 @@ run_alone() {
 	measure "$@" --endpoints "127.0.0.1:$port"
 }
 
-# three KIND: starts a new cluster of three, and sets $all (the endpoints), $follower (the endpoint of a follower) and
-# $pids (an array).
-three() {
-	local member kind ports=() peers=() list=()
+# launch_three KIND: starts a new cluster of three, and sets the arrays $ports and $pids.
+launch_three() {
+	local member kind peers=() advertised=() routes=() list=()
+	ports=() pids=()
 	for member in 1 2 3; do
 		free_ports
-		ports+=("$port") peers+=("$peer") list+=("n$member=http://127.0.0.1:$peer")
+		ports+=("$port") peers+=("$peer")
+		[ -z "$round_trip_ms" ] || { free_ports && routes+=("$peer:${peers[member - 1]}"); }
+		advertised+=("$peer") list+=("n$member=http://127.0.0.1:$peer")
 	done
-	pids=()
+	if [ -n "$round_trip_ms" ]; then
+		nice -n "${BENCH_NICE:-0}" "$root/scripts/slow.py" network "$round_trip_ms" "${routes[@]}" &
+		running+=("$!")
+	fi
 	for member in 1 2 3; do
 		kind="$1"
 		[ "$1-$member" != tenure-1 ] || [ -z "$old" ] || kind=old
 		launch "$kind" "$work/$1-$number-$member" "${ports[member - 1]}" "${peers[member - 1]}" "n$member" \
-			"$(IFS=, && echo "${list[*]}")"
+			"$(IFS=, && echo "${list[*]}")" "${advertised[member - 1]}"
 		pids+=("$pid")
 	done
+}
+
+# serving_three KIND PORT PORT PORT PID PID PID: waits for a cluster, and sets $all (the endpoints) and $follower (the
+# endpoint of a follower).
+serving_three() {
+	local member ports=("${@:2:3}") pids=("${@:5:3}")
 	for member in 1 2 3; do
 		serving "$1" "$work/$1-$number-$member" "${ports[member - 1]}" "${pids[member - 1]}"
 	done
@@ -297,33 +319,44 @@ give_old_member_its_role() {
 # run_three NAME all|follower ARGUMENTS…: runs one workload on two new clusters of three, through all members or through
 # one follower. The CPU time is that of all members.
 run_three() {
-	local name="$1" through="$2" ours ours_pids
+	local name="$1" through="$2" ours ours_ports ours_pids
 	shift 2
 	chosen "$name" || return 0
-	three tenure
-	ours="${!through}" ours_pids=("${pids[@]/#/--pid=}")
-	three etcd
-	measure "$name" "$@" --endpoints "$ours" "${ours_pids[@]}" \
+	# Both clusters elect their leaders at the same time.
+	launch_three tenure
+	ours_ports=("${ports[@]}") ours_pids=("${pids[@]}")
+	launch_three etcd
+	serving_three tenure "${ours_ports[@]}" "${ours_pids[@]}"
+	ours="${!through}"
+	serving_three etcd "${ports[@]}" "${pids[@]}"
+	measure "$name" "$@" --endpoints "$ours" "${ours_pids[@]/#/--pid=}" \
 		--against "${!through}" "${pids[@]/#/--against-pid=}"
 }
 
+# run_far and run_slow: the same with distant members, and with slow disks.
+run_far() { round_trip_ms=20 run_three "$@"; }
+run_slow() { fsync_ms=5 run_three "$@"; }
+
 # restart_ms NAME DIR PORT PEER_PORT: measures the time from the start of a filled server to the first linearizable
-# read, in ms, and the CPU time that the process used until then.
+# read, in ms, and the CPU time, memory and disk space that the process uses by then.
 restart_ms() {
 	local begun
 	begun="$(date +%s%N)"
 	start "$1" "$2" "$3" "$4"
 	echo $((($(date +%s%N) - begun) / 1000000)) >"$work/restart-$1"
 	awk -v ticks="$(getconf CLK_TCK)" '{ print int(($14 + $15) * 1000 / ticks) }' "/proc/$pid/stat" >"$work/restart-cpu-$1"
+	awk -v data="$(du -sm "$2" | cut -f1)" '{ mib[$1] = $2 / 1024 }
+		END { printf "\"rss_mib\": %d, \"anon_mib\": %d, \"data_mib\": %d", mib["VmRSS:"], mib["RssAnon:"], data }' \
+		"/proc/$pid/status" >"$work/restart-sizes-$1"
 }
 
-# restart NAME KEYS LEASES: fills a pair of servers, kills them, and measures each restart.
+# restart NAME KEYS LEASES [VALUE_BYTES]: fills a pair of servers, kills them, and measures each restart.
 restart() {
 	chosen "$1" || return 0
-	local keys="$2" leases="$3" filled
+	local keys="$2" leases="$3" bytes="${4:-256}" filled
 	pair
 	for filled in "$tenure_port" "$etcd_port"; do
-		"$load" bench put --total "$keys" --keys "$keys" --in-flight 256 --rounds 1 --duration 10m --keep \
+		"$load" bench put --total "$keys" --keys "$keys" --value-size "$bytes" --in-flight 256 --rounds 1 --duration 10m --keep \
 			--endpoints "127.0.0.1:$filled" >/dev/null
 		"$load" bench grant --total "$leases" --ttl 1h --in-flight 256 --rounds 1 --duration 10m --keep \
 			--endpoints "127.0.0.1:$filled" >/dev/null
@@ -342,7 +375,7 @@ restart() {
 	[ $((ours * 10)) -le $((theirs * 4)) ] || is_shorter=false
 	$is_short && $is_shorter || missed+=("$1")
 	cat >"$document" <<-END
-		{"command": "serve # restart after kill -9, with $keys keys and $leases leases", "unix_s": $(date +%s),
+		{"command": "serve # restart after kill -9, with $keys values of $bytes bytes and $leases leases", "unix_s": $(date +%s),
 		 "servers": [$(restarted tenure), $(restarted etcd)], "ratios": {"restart_ms": $ratio},
 		 "goals": [{"goal": "restart_ms<=3000", "value": $ours, "met": $is_short},
 		           {"goal": "restart_ms.ratio<=0.4", "value": $ratio, "met": $is_shorter}]}
@@ -352,8 +385,8 @@ restart() {
 
 # restarted NAME: the figures of restart_ms, as a server in the JSON of tenure bench.
 restarted() {
-	printf '{"name": "%s", "endpoint": "", "version": "", "pids": [], "figures": {"restart_ms": %s, "restart_cpu_ms": %s}}' \
-		"$1" "$(cat "$work/restart-$1")" "$(cat "$work/restart-cpu-$1")"
+	printf '{"name": "%s", "endpoint": "", "version": "", "pids": [], "figures": {"restart_ms": %s, "restart_cpu_ms": %s, %s}}' \
+		"$1" "$(cat "$work/restart-$1")" "$(cat "$work/restart-cpu-$1")" "$(cat "$work/restart-sizes-$1")"
 }
 
 # as_fast_as NAME: sets $as_fast to a goal for the median latency: at most that of Tenure in this earlier workload.
@@ -374,24 +407,24 @@ cpu='--goal=cpu_us_per_op.ratio<='
 # The clients send 300 renewals a second. If fewer are answered, the machine is too busy for a result.
 holding=(--goal 'lost<=0' --goal 'errors<=0' --goal 'throughput_per_s>=270')
 evenly=(--connections 3 --in-flight 63)
-run clients clients --duration $clients_time "${cpu}0.6" --goal 'disk_gb_per_day<=10' "${holding[@]}"
-run_three three-clients all clients --duration $clients_time "${cpu}0.5" --goal 'disk_gb_per_day<=10' "${holding[@]}"
+run clients clients --duration $clients_time "${cpu}0.33" --goal 'disk_gb_per_day<=10' "${holding[@]}"
+run_three three-clients all clients --duration $clients_time "${cpu}0.3" --goal 'disk_gb_per_day<=10' "${holding[@]}"
 run_tls tls-clients clients --duration $rate_time "${holding[@]}"
 run clients-once clients --stream-per-renewal --duration $rate_time "${holding[@]}"
-cheap=(--duration "$clients_time" --goal 'disk_gb_per_day<=10' "${holding[@]}")
+cheap=(--duration "$rate_time" --goal 'disk_gb_per_day<=10' "${holding[@]}")
 run_three three-clients-once all clients --stream-per-renewal "${cheap[@]}" "${cpu}0.6"
 run_three three-clients-http all clients --http "${cheap[@]}" "${cpu}0.5"
 run_three three-clients-connect all clients --http --connection-per-renewal "${cheap[@]}" "${cpu}0.6"
-run put-rate put --rate 50 --duration $rate_time "${cpu}0.45"
-run_three three-put-rate all put --rate 50 "${evenly[@]}" --duration $rate_time "${cpu}0.55"
-run get-rate get --rate 200 --keys 1000 --duration $rate_time "${cpu}0.4"
-run_three three-get-rate all get --rate 200 --keys 1000 "${evenly[@]}" --duration $rate_time "${cpu}0.55"
+run put-rate put --rate 50 --duration $rate_time "${cpu}0.33"
+run_three three-put-rate all put --rate 50 "${evenly[@]}" --duration $rate_time "${cpu}0.4"
+run get-rate get --rate 200 --keys 1000 --duration $rate_time "${cpu}0.33"
+run_three three-get-rate all get --rate 200 --keys 1000 "${evenly[@]}" --duration $rate_time "${cpu}0.45"
 
 # One request at a time.
 lone=(--in-flight 1 --duration "$lone_time")
 run lone-put put "${lone[@]}"
 as_fast_as lone-put
-run lone-keepalive keepalive --streams 1 --leases 1 "${lone[@]}" ${as_fast:+"$as_fast"}
+run lone-keepalive keepalive --streams 1 --leases 1 "${lone[@]}" "${cpu}1.8" ${as_fast:+"$as_fast"}
 run lone-keepalive-many keepalive --streams 1 --leases 1000 "${lone[@]}" ${as_fast:+"$as_fast"}
 run lone-keepalive-once keepalive --stream-per-renewal --leases 1 "${lone[@]}"
 run_three three-lone-put follower put "${lone[@]}"
@@ -402,12 +435,13 @@ run_three three-lone-keepalive follower keepalive --streams 1 --leases 1 "${lone
 run put put --duration $time "${cpu}0.3"
 run put-8k put --value-size 8192 --duration $time "${cpu}0.5" --goal 'latency_p99_ms.ratio<=1'
 run txn txn --duration $time "${cpu}0.3"
-run get get --duration $time "${cpu}0.32"
+run get get --duration $time "${cpu}0.3"
 run range range --duration $time "${cpu}0.25"
 run grant grant --duration $time "${cpu}0.3"
 run revoke revoke --duration $time "${cpu}0.06"
 run revoke-key revoke --attached-keys 1 --duration $time "${cpu}0.15"
-run keepalive-64 keepalive --streams 64 --connections 64 --leases 64 --duration $time --goal 'throughput_per_s.ratio>=0.8'
+run keepalive-64 keepalive --streams 64 --connections 64 --leases 64 --duration $time --goal 'throughput_per_s.ratio>=0.8' \
+	--goal 'latency_p50_ms.ratio<=1.2'
 run keepalive keepalive --duration $time
 run keepalive-1024 keepalive --in-flight 1024 --duration $time "${cpu}0.3"
 run lock lock --duration $time "${cpu}0.35"
@@ -431,6 +465,28 @@ run expire-10000 expire --leases $((10000 / scale)) --ttl 5s --goal 'last_late_m
 run_alone leases-renew leases --only renew
 run history put --total $((50000 / scale)) --rounds 1 --duration 1m
 restart restart-small $((200000 / scale)) $((20000 / scale))
+
+# Distant members and slow disks. The delay determines the latency, so one short round is enough.
+brief=(--rounds 1 --duration 2s --goal 'errors<=0')
+no_slower='--goal=latency_p50_ms.ratio<=1.1'
+run_far far-lone-put follower put --in-flight 1 "${brief[@]}" "$no_slower"
+run_far far-lone-get follower get --in-flight 1 --keys 1 "${brief[@]}" "$no_slower"
+run_far far-lone-keepalive follower keepalive --in-flight 1 --streams 1 --leases 1 "${brief[@]}"
+run_far far-put all put --connections 3 "${brief[@]}" "$no_slower"
+run_far far-get all get --connections 3 --keys 64 "${brief[@]}" "$no_slower"
+run_far far-clients all clients --duration $rate_time "${holding[@]}"
+run_slow slow-lone-put follower put --in-flight 1 "${brief[@]}" "$no_slower"
+run_slow slow-lone-keepalive follower keepalive --in-flight 1 --streams 1 --leases 1 "${brief[@]}"
+run_slow slow-put all put --connections 3 "${brief[@]}" "$no_slower"
+run_slow slow-clients all clients --duration $rate_time "${holding[@]}"
+
+# Many connections, and a large store.
+run connections clients --clients $((15000 / scale)) --duration $rate_time "${holding[@]}" --goal 'kib_per_client.ratio<=0.33'
+values=$((100000 / scale))
+store=(--keys "$values" --value-size 4096 --goal 'errors<=0')
+run store-put put "${store[@]}" --total $values --duration 5m
+run store-get get "${store[@]}" --duration $lone_time
+restart store-restart $values 1 4096
 
 if [ -n "$long$only" ]; then
 	run expire-100000 expire --leases $leases --ttl 30s --goal 'last_late_ms<=1500' --goal 'early<=0' \

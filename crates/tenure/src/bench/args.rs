@@ -255,7 +255,7 @@ pub struct Login {
 ///
 /// This is the everyday load of a cluster. Each client has its own connection and stream, and starts at a random time. The clients are
 /// spread over all endpoints. The measurement starts after one TTL, when each client has renewed its lease three times. With --against,
-/// both servers are measured at the same time.
+/// both servers are measured at the same time, unless there are more than 5,000 clients.
 ///
 /// Tenure delays such renewals by up to 2 % of the TTL, so that they share an fsync. This shows in their latency. `tenure bench keepalive`
 /// measures clients that wait for each response.

@@ -1,5 +1,5 @@
 //! `bench clients`: the everyday load of a cluster. Many clients each renew their own lease after a third of its TTL, and wait for the
-//! response. The load is light, so both servers are measured at the same time.
+//! response. If the load is light, both servers are measured at the same time.
 
 use std::{
     cell::{Cell, RefCell},
@@ -13,7 +13,7 @@ use tenure_client::{ClientChannel, whole_seconds};
 use tenure_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, lease_client::LeaseClient,
 };
-use tokio::task::JoinSet;
+use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
     args, clock,
@@ -28,6 +28,13 @@ use super::{
 
 /// For the runtime, the standard streams and the files that show what servers use.
 const DESCRIPTORS_RESERVED: u64 = 64;
+
+/// With more clients, the servers are measured one after the other. They would compete for the CPU, and this process would need a file
+/// descriptor for each client of both.
+const CLIENTS_TOGETHER_MAX: u32 = 5_000;
+
+/// A server that is thousands of writes behind refuses further ones.
+const GRANTS_IN_FLIGHT_MAX: usize = 1_000;
 
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
@@ -54,11 +61,30 @@ pub async fn run(
     targets: &[Rc<Target>],
     progress: &Rc<Progress>,
 ) -> Result<Vec<Figures>> {
+    let mut all = Vec::new();
+    for group in groups(targets, bench.clients) {
+        all.extend(run_together(bench, group, progress).await?);
+    }
+    Ok(all)
+}
+
+/// The servers of each group are measured at the same time.
+fn groups<T>(servers: &[T], client_count: u32) -> impl Iterator<Item = &[T]> {
+    servers.chunks(if client_count > CLIENTS_TOGETHER_MAX { 1 } else { servers.len() })
+}
+
+async fn run_together(
+    bench: &args::Clients,
+    targets: &[Rc<Target>],
+    progress: &Rc<Progress>,
+) -> Result<Vec<Figures>> {
     if !bench.share_connections {
         allow_connections(
             (u64::from(bench.clients) + u64::from(bench.shared.connections)) * targets.len() as u64,
         )?;
     }
+    let usages = || targets.iter().map(|target| target.usage()).collect::<Result<Vec<_>>>();
+    let without_clients = usages()?;
     let (mut clients, mut seen) = (Vec::new(), Vec::new());
     for target in targets {
         progress.say(format!("connecting {} clients to {}", bench.clients, target.name));
@@ -73,10 +99,11 @@ pub async fn run(
 
     let (begun, period_ns) = (clock::now_ns(), clock::nanos(bench.ttl / 3).max(1));
     let (mut running, mut dues_ns) = (JoinSet::new(), Vec::new());
+    let grants = Rc::new(Semaphore::new(GRANTS_IN_FLIGHT_MAX));
     for (number, client) in clients.into_iter().enumerate() {
         let due_ns = Rc::new(Cell::new(begun + scattered(number as u64) % period_ns));
         dues_ns.push(Rc::clone(&due_ns));
-        running.spawn_local(client.hold(due_ns, period_ns));
+        running.spawn_local(client.hold(due_ns, period_ns, Rc::clone(&grants)));
     }
     let mut observe = async |duration: Duration| {
         let end = period(duration, &dues_ns, bench.ttl);
@@ -94,14 +121,19 @@ pub async fn run(
     targets.iter().zip(&warm_up).try_for_each(|(target, tally)| tally.ensure_answered(target))?;
     progress.say(format!("renewing for {} s", bench.duration.as_secs()));
     let measured = together(targets, observe(bench.duration)).await?;
+    let with_clients = usages()?;
     running.shutdown().await;
 
     let mut all = Vec::new();
-    for ((target, measured), seen) in targets.iter().zip(&measured).zip(&seen) {
+    for (side, (target, measured)) in targets.iter().zip(&measured).enumerate() {
         measured.tally.warn_of_errors(target);
         let mut figures = measured.figures(target)?;
         figures.set("leases", f64::from(bench.clients) * f64::from(bench.leases_per_client));
-        figures.set("lost", seen.lost.get() as f64);
+        figures.set("lost", seen[side].lost.get() as f64);
+        if target.has_processes() {
+            let grown_bytes = with_clients[side].rss_bytes.saturating_sub(without_clients[side].rss_bytes);
+            figures.set("kib_per_client", grown_bytes as f64 / 1024.0 / f64::from(bench.clients));
+        }
         all.push(figures);
     }
     if !bench.shared.keep {
@@ -169,10 +201,11 @@ impl Client {
     }
 
     /// Grants the leases at `due_ns`, and renews them until all are lost. Like etcd's client, it sends the first renewal at once.
-    async fn hold(mut self, due_ns: Rc<Cell<u64>>, period_ns: u64) -> Result<()> {
+    async fn hold(mut self, due_ns: Rc<Cell<u64>>, period_ns: u64, grants: Rc<Semaphore>) -> Result<()> {
         clock::sleep_until(due_ns.get()).await;
         let mut held: Vec<i64> = self.ids.clone().collect();
         for &id in &held {
+            let _permit = grants.acquire().await?;
             let request = LeaseGrantRequest { ttl: whole_seconds(self.ttl), id };
             self.lease.lease_grant(request).await.context("cannot grant a lease")?;
         }
@@ -231,6 +264,12 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     use super::*;
+
+    #[test]
+    fn servers_with_many_clients_are_measured_one_after_the_other() {
+        assert_eq!(groups(&["tenure", "etcd"], 1_000).count(), 1);
+        assert_eq!(groups(&["tenure", "etcd"], 15_000).count(), 2);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_period_waits_up_to_one_ttl_for_renewals_that_are_due() {

@@ -264,7 +264,7 @@ mod tests {
         let (page, chart) =
             written(&[("put", json!({"cpu_us_per_op": 30.04}), json!({"cpu_us_per_op": 120.2}))]);
         assert!(page.starts_with("head\n") && page.ends_with("tail\n") && !page.contains("stale"), "{page}");
-        assert!(page.contains("| put | 30.0 / 120 | 0.25 | - / - | - / - |\n"), "{page}");
+        assert!(page.contains("| put | 30.0 / 120 | 0.25 | - / - | - / - | - / - |\n"), "{page}");
         assert!(page.contains("](page.svg)") && page.contains("were not measured: `clients`, "), "{page}");
         assert!(page.contains("No request failed") && page.contains("in any of these figures"), "{page}");
         assert!(chart.contains(">0.25</text>") && !chart.contains("Everyday load"), "{chart}");

@@ -55,6 +55,8 @@ pub const THROUGHPUT: Column = Column { metric: "throughput_per_s", name: "throu
 const MEDIAN: Column = Column { metric: "latency_p50_ms", name: "median latency", unit: "ms" };
 const P99: Column = Column { metric: "latency_p99_ms", name: "p99 latency", unit: "ms" };
 const DISK: Column = Column { metric: "disk_gb_per_day", name: "writes per member", unit: "GB a day" };
+const RESIDENT: Column = Column { metric: "rss_mib", name: "memory", unit: "MiB" };
+const UNMAPPED: Column = Column { metric: "anon_mib", name: "memory without mapped files", unit: "MiB" };
 
 const EVERYDAY: &[Load] = &[
     charted("clients", "1,000 clients"),
@@ -102,6 +104,43 @@ const FULL: &[Load] = &[
     load("three-keepalive-1024", "renewal through a follower, 1,024 in flight"),
 ];
 
+const FAR: &[Load] = &[
+    load("far-lone-put", "one put at a time, through a follower"),
+    load("far-lone-get", "one get at a time, through a follower"),
+    load("far-lone-keepalive", "one renewal at a time, through a follower"),
+    load("far-put", "64 puts in flight, three members"),
+    load("far-get", "64 gets in flight, three members"),
+    load("far-clients", "1,000 clients, three members"),
+];
+
+const SLOW_DISK: &[Load] = &[
+    load("slow-lone-put", "one put at a time, through a follower"),
+    load("slow-lone-keepalive", "one renewal at a time, through a follower"),
+    load("slow-put", "64 puts in flight, three members"),
+    load("slow-clients", "1,000 clients, three members"),
+];
+
+const CONNECTIONS: &[Figure] = &[
+    figure("connections", "cpu_us_per_op", "CPU time per renewal", "µs"),
+    figure("connections", "cores", "CPU in use", "cores"),
+    figure("connections", "throughput_per_s", "renewals", "a second"),
+    figure("connections", "latency_p50_ms", "median latency", "ms"),
+    figure("connections", "latency_p99_ms", "p99 latency", "ms"),
+    figure("connections", "rss_mib", "memory", "MiB"),
+    figure("connections", "kib_per_client", "memory per connected client", "KiB"),
+    figure("connections", "disk_gb_per_day", "disk writes", "GB a day"),
+];
+
+const STORE: &[Load] = &[load("store-put", "puts that fill it"), load("store-get", "gets of random keys")];
+
+const STORE_RESTART: &[Figure] = &[
+    figure("store-restart", "restart_ms", "time until the first read", "ms"),
+    figure("store-restart", "restart_cpu_ms", "CPU time", "ms"),
+    figure("store-restart", "rss_mib", "memory", "MiB"),
+    figure("store-restart", "anon_mib", "memory without mapped files", "MiB"),
+    figure("store-restart", "data_mib", "size of the data directory", "MiB"),
+];
+
 const LEASES: &[Figure] = &[
     figure("hold", "cpu_us_per_op", "CPU time per renewal, 100,000 leases with a TTL of 10 s", "µs"),
     figure("leases-renew", "cpu_us_per_op", "CPU time per renewal, in lists of 1,000 (`tenure.v1`)", "µs"),
@@ -125,6 +164,7 @@ const MEMORY: &[Figure] = &[
     figure("hold", "bytes_per_lease", "memory per lease", "bytes"),
     figure("hold", "bytes_per_key", "memory per key with a value of 16 bytes", "bytes"),
     figure("clients", "rss_mib", "memory with 1,000 clients", "MiB"),
+    figure("clients", "kib_per_client", "memory per connected client, with 1,000 clients", "KiB"),
     figure("history", "rss_mib", "memory after 50,000 puts", "MiB"),
     figure("history", "anon_mib", "memory after 50,000 puts, without mapped files", "MiB"),
     figure("restart-small", "restart_ms", "restart with 200,000 keys and 20,000 leases", "ms"),
@@ -151,8 +191,29 @@ pub const SECTIONS: &[Section] = &[
     Section {
         title: "Full load",
         text: "64 requests are in flight, unless the row says otherwise. Watch events have a constant rate.",
-        table: Table::Loads { columns: &[CPU, THROUGHPUT, P99], loads: FULL },
+        table: Table::Loads { columns: &[CPU, THROUGHPUT, MEDIAN, P99], loads: FULL },
     },
+    Section {
+        title: "20 ms between members",
+        text: "A round trip between any two of the three members takes 20 ms. Clients reach each member without a delay.",
+        table: Table::Loads { columns: &[CPU, THROUGHPUT, MEDIAN, P99], loads: FAR },
+    },
+    Section {
+        title: "Slow disk",
+        text: "Each fsync takes 5 ms longer.",
+        table: Table::Loads { columns: &[CPU, THROUGHPUT, MEDIAN, P99], loads: SLOW_DISK },
+    },
+    Section {
+        title: "15,000 connections",
+        text: "Each client has its own connection, and renews one lease with a TTL of 10 s.",
+        table: Table::Figures(CONNECTIONS),
+    },
+    Section {
+        title: "Large store",
+        text: "The store has 100,000 values of 4 KiB, which are 391 MiB. 64 requests are in flight.",
+        table: Table::Loads { columns: &[CPU, THROUGHPUT, P99, RESIDENT, UNMAPPED], loads: STORE },
+    },
+    Section { title: "Restart with the large store", text: "", table: Table::Figures(STORE_RESTART) },
     Section { title: "Leases", text: "", table: Table::Figures(LEASES) },
     Section {
         title: "Memory and restart",
