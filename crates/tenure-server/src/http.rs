@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -233,6 +233,8 @@ impl Http {
         B::Error: Send,
     {
         let cors = self.cors_headers(&request);
+        // With HTTP/1.1, hyper adds it.
+        let lacks_date = request.version() == Version::HTTP_2;
         let mut response = match self.refused(&request) {
             Some(refused) => refused,
             // Browsers ask this before a request, and HAProxy uses it as its default health check.
@@ -241,6 +243,10 @@ impl Http {
         };
         for (name, value) in cors {
             response.headers_mut().insert(name, value);
+        }
+        if lacks_date {
+            let date = httpdate::fmt_http_date(SystemTime::now());
+            response.headers_mut().insert(header::DATE, date.try_into().expect("a date is ASCII"));
         }
         response
     }

@@ -254,6 +254,8 @@ fn settings(config: &Config) -> Builder<TokioExecutor> {
     let keepalive = Some(config.keepalive_interval).filter(|interval| !interval.is_zero());
     http.http2()
         .timer(TokioTimer::new())
+        // gRPC needs no date, and each new one would take room in the connection's table of headers. `Front` adds it to pages.
+        .auto_date_header(false)
         // Without this setting, hyper allows only 200. etcd has no limit.
         .max_concurrent_streams(config.max_concurrent_streams)
         .keep_alive_interval(keepalive)

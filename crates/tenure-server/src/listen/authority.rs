@@ -243,8 +243,7 @@ fn repaired(block: &[u8]) -> Option<Vec<u8>> {
             }
         }
     }
-    out.extend_from_slice(&block[copied..]);
-    (copied > 0).then_some(out)
+    (copied > 0).then(|| [&out[..], &block[copied..]].concat())
 }
 
 /// RFC 7541, section 5.1.

@@ -291,6 +291,20 @@ async fn call(client: Client, method: &str) -> Result<String, h2::Error> {
 }
 
 #[tokio::test]
+async fn pages_have_a_date_and_grpc_responses_do_not() {
+    let running = start(&[URL]);
+    let (client, _connection) = connect(&running.urls[0]).await;
+    let page = Request::get("http://x/version");
+    let grpc = Request::post("http://x/etcdserverpb.KV/Range").header("content-type", "application/grpc");
+    for (request, has_date) in [(page, true), (grpc, false)] {
+        let mut client = client.clone().ready().await.expect("a connection");
+        let (response, _body) =
+            client.send_request(request.body(()).expect("a request"), true).expect("sent");
+        assert_eq!(within(response).await.expect("an answer").headers().contains_key("date"), has_date);
+    }
+}
+
+#[tokio::test]
 async fn calls_of_one_connection_and_headers_of_one_call_are_bounded() {
     let running = start(&["--listen-client-urls=http://127.0.0.1:0", "--max-concurrent-streams=3"]);
     let (client, _connection) = connect(&running.urls[0]).await;

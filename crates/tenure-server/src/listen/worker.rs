@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -179,11 +178,12 @@ impl Worker {
         let (stream, guard) = Guarded::new(stream, self.waits);
         let front = front.on(guard.reading(), client, name);
         let metrics = self.metrics.clone();
-        let serving = self.http.serve_connection(TokioIo::new(stream), front).into_owned();
+        // With `pin!`, the task would have room for the connection twice: before and after it is moved.
+        let mut serving = Box::pin(self.http.serve_connection(TokioIo::new(stream), front).into_owned());
+        let connection_bytes = size_of_val(&*serving);
         let mut stopping = self.stopping.clone();
-        tokio::spawn(async move {
+        let task = async move {
             let _held = held;
-            let mut serving = pin!(serving);
             let ended = tokio::select! {
                 // The connection is polled first, so that the guard sees what it has just read.
                 biased;
@@ -211,7 +211,9 @@ impl Worker {
                 // Usually, the client has disconnected during a call.
                 tracing::debug!(%error, "a connection ended early");
             }
-        });
+        };
+        assert!(size_of_val(&task) < connection_bytes, "the task has no copy of the connection");
+        tokio::spawn(task);
     }
 }
 

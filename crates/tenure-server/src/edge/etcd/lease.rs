@@ -4,6 +4,7 @@ mod keep_alive;
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 
 use tenure_proto::etcdserverpb::{self as pb, lease_server};
 use tenure_replica::effect::{Failure, Header, Listed, TimeToLive};
@@ -25,12 +26,13 @@ use crate::edge::{Context, draw_lease_id, encoded_body, errors};
 const KEY_BYTES: usize = 64;
 
 pub(crate) struct Lease {
-    ctx: Context,
+    /// Shared with the streams of renewals.
+    ctx: Arc<Context>,
 }
 
 impl Lease {
     pub(crate) fn new(ctx: Context) -> Lease {
-        Lease { ctx }
+        Lease { ctx: Arc::new(ctx) }
     }
 
     /// Grants a lease with the requested ID. If there is none, it tries random IDs until one is free.
@@ -62,7 +64,7 @@ impl Lease {
 
     /// This API cannot say that the holder releases its lease. It is taken to do so if the same connection has renewed the lease.
     async fn revoke(&self, id: LeaseId, client: Option<SocketAddr>) -> Result<Header, Failure> {
-        let Context { handle, renewers, .. } = &self.ctx;
+        let Context { handle, renewers, .. } = &*self.ctx;
         let is_holder =
             client.zip(renewers.of(id)).is_some_and(|(client, renewer)| renewer.address == client);
         let (header, ()) = if is_holder { handle.release_one(id).await? } else { handle.revoke(id).await? };
@@ -102,7 +104,7 @@ impl lease_server::Lease for Lease {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<BoxStream<pb::LeaseKeepAliveResponse>>, Status> {
         let observers = self.ctx.observe_renewals(&request);
-        let responses = KeepAlive::new(self.ctx.clone(), request.into_inner(), observers);
+        let responses = KeepAlive::new(Arc::clone(&self.ctx), request.into_inner(), observers);
         Ok(encoded_body::respond(Body::new(responses)))
     }
 

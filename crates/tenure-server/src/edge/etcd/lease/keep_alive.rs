@@ -9,6 +9,7 @@ mod response;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use crate::edge::gate::Wording;
 use crate::edge::pacer::Pacer;
 use crate::edge::renewers::{Renewing, log_refused};
 use crate::edge::{Context, errors};
-use crate::handle::{Handle, Renewals};
+use crate::handle::Renewals;
 use crate::to_loop::Answered;
 
 /// Maximum number of renewals in a batch. It also limits the requests that one poll reads.
@@ -43,8 +44,8 @@ type Next = Poll<Option<Result<Frame<Bytes>, Status>>>;
 type Batch = Pin<Box<dyn Future<Output = Answered<Renewals>> + Send>>;
 
 /// This API cannot say that less than a second is left. So the renewal of a shorter lease lasts for a second.
-async fn renew(handle: Handle, ids: Vec<LeaseId>, pace: Pace) -> Answered<Renewals> {
-    let (header, Renewals { mut renewed, refused }) = handle.renew(ids, pace).await?;
+async fn renew(ctx: Arc<Context>, ids: Vec<LeaseId>, pace: Pace) -> Answered<Renewals> {
+    let (header, Renewals { mut renewed, refused }) = ctx.handle.renew(ids, pace).await?;
     let is_short = |renewed: &Renewed| renewed.remaining.is_some_and(|remaining| remaining < SECOND);
     let ids: Vec<LeaseId> =
         renewed.iter().filter(|renewed| is_short(renewed)).map(|renewed| renewed.id).collect();
@@ -52,7 +53,7 @@ async fn renew(handle: Handle, ids: Vec<LeaseId>, pace: Pace) -> Answered<Renewa
         return Ok((header, Renewals { renewed, refused }));
     }
     let renewal = Renewal { ids, ttl: None, at_least: SECOND }.validate().expect("it has no new TTL");
-    let (header, longer) = handle.renew_as(renewal).await?;
+    let (header, longer) = ctx.handle.renew_as(renewal).await?;
     for (short, longer) in renewed.iter_mut().filter(|renewed| is_short(renewed)).zip(longer.renewed) {
         *short = longer;
     }
@@ -64,7 +65,7 @@ async fn renew(handle: Handle, ids: Vec<LeaseId>, pace: Pace) -> Answered<Renewa
 /// A refused renewal gets a TTL of 0, because a response cannot carry an error. But if it is the only request so far, the call fails as on
 /// etcd: `KeepAliveOnce` of etcd's clients looks like that, and would report that the lease does not exist.
 pub(super) struct KeepAlive<R> {
-    ctx: Context,
+    ctx: Arc<Context>,
     requests: R,
     renewing: Renewing,
     /// The status for the trailers once the requests have ended; `None` while the client can send more.
@@ -84,7 +85,7 @@ impl<R> KeepAlive<R>
 where
     R: Stream<Item = Result<pb::LeaseKeepAliveRequest, Status>> + Unpin,
 {
-    pub(super) fn new(ctx: Context, requests: R, (renewing, pacer): (Renewing, Pacer)) -> KeepAlive<R> {
+    pub(super) fn new(ctx: Arc<Context>, requests: R, (renewing, pacer): (Renewing, Pacer)) -> KeepAlive<R> {
         let stopped = ctx.stopped();
         KeepAlive {
             ctx,
@@ -128,7 +129,7 @@ where
         if count > 0 && (self.batches.is_empty() || self.pacer.is_in_burst()) {
             let ids: Vec<LeaseId> = self.waiting.drain(..count).collect();
             let pace = self.pacer.batch(count, self.renewing.renews(&ids));
-            self.batches.push_back(Box::pin(renew(self.ctx.handle.clone(), ids, pace)));
+            self.batches.push_back(Box::pin(renew(Arc::clone(&self.ctx), ids, pace)));
         }
     }
 

@@ -16,12 +16,15 @@ const TTL_KEY: u8 = 3 << 3;
 const PREFIX: [u8; 5] = [0; 5];
 const LENGTH_AT: usize = 4;
 
+/// Maximum size of the prefix and the header, which has four varints.
+const START_BYTES_MAX: usize = 51;
 /// Maximum size of `ID` and `TTL`. A varint has up to 10 bytes.
 const FIELDS_BYTES_MAX: usize = 22;
 
 /// The gRPC messages of a [`pb::LeaseKeepAliveResponse`] for each lease.
 pub(super) fn encode(header: pb::ResponseHeader, renewed: &[Renewed]) -> Bytes {
-    let mut start = PREFIX.to_vec();
+    let mut start = Vec::with_capacity(START_BYTES_MAX);
+    start.extend_from_slice(&PREFIX);
     pb::LeaseKeepAliveResponse { header: Some(header), id: 0, ttl: 0 }.encode_raw(&mut start);
     let mut messages = Vec::with_capacity(renewed.len() * (start.len() + FIELDS_BYTES_MAX));
     for renewed in renewed {

@@ -40,7 +40,8 @@ type Responses = Streaming<pb::LeaseKeepAliveResponse>;
 
 /// The responses as a client reads them.
 fn stream(fake: &Fake, requests: impl Stream<Item = Request> + Unpin + Send + 'static) -> Responses {
-    let body = KeepAlive::new(fake.ctx.clone(), requests, (fake.ctx.renewers.stream(None), Pacer::new(None)));
+    let body =
+        KeepAlive::new(fake.ctx.clone().into(), requests, (fake.ctx.renewers.stream(None), Pacer::new(None)));
     let decoder = SmallCodec::<pb::LeaseKeepAliveRequest, pb::LeaseKeepAliveResponse>::default().decoder();
     Streaming::new_response(decoder, body, http::StatusCode::OK, None, None)
 }
