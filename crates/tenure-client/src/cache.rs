@@ -429,7 +429,7 @@ impl Mirror {
             };
             if watcher.start_count() > start_count {
                 start_count = watcher.start_count();
-                if let Err(error) = self.check_history().await {
+                if let Err(error) = self.check_history(start_count > 1).await {
                     return error;
                 }
             }
@@ -446,10 +446,14 @@ impl Mirror {
     }
 
     /// A server that starts again without its data has the same cluster ID, and may soon have a higher revision. A strict cache loses its
-    /// lease then, and a partial one has nothing to compare.
-    async fn check_history(&self) -> Result<(), ClientError> {
-        if self.is_strict || self.copy.borrow().is_partial {
+    /// lease then, and a partial one has nothing to compare, so it starts again.
+    async fn check_history(&self, has_resumed: bool) -> Result<(), ClientError> {
+        let is_partial = self.copy.borrow().is_partial;
+        if self.is_strict || (is_partial && !has_resumed) {
             return Ok(());
+        }
+        if is_partial {
+            return Err(ClientError::WatchEnded { reason: "the data may have been replaced".to_owned() });
         }
         let all = Get::prefix(self.prefix.clone()).revision(self.copy.borrow().revision);
         let found = self.client.get(all.sort(SortTarget::Mod, SortOrder::Descend).limit(1)).await?;

@@ -170,3 +170,21 @@ async fn a_cache_notices_data_that_is_replaced_before_its_first_watch() {
         within(follower.changed()).await;
     }
 }
+
+#[tokio::test]
+async fn a_partial_cache_forgets_its_keys_when_its_watch_resumes() {
+    let fake = Fake::start(Script { watch_ends: true, ..Script::default() });
+    let options = client(&[&fake]).cache("k").max_stale(Duration::from_secs(3600));
+    let cache = options.open_partial(1 << 20).await.expect("opened");
+    within(async {
+        while cache.key_count() == 0 {
+            fake.script().next_read =
+                vec![KeyValue { key: "k".into(), mod_revision: 2, ..Default::default() }];
+            cache.get("k").await.expect("read");
+        }
+        while cache.key_count() > 0 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+}
