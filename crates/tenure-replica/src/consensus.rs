@@ -5,6 +5,8 @@
 
 mod convert;
 mod log;
+mod logging;
+mod notices;
 
 use std::collections::VecDeque;
 
@@ -129,7 +131,7 @@ impl Consensus {
             ..raft::Config::default()
         };
         let log = Log::new(start.hard_state, start.membership, index, term, start.entries);
-        let logger = slog::Logger::root(ToTracing, slog::o!());
+        let logger = slog::Logger::root(logging::ToTracing, slog::o!());
         let node = RawNode::new(&config, log, &logger)
             .expect("the configuration is constant, and recovery checked what the log says");
         let mut consensus = Consensus {
@@ -159,6 +161,10 @@ impl Consensus {
     pub(crate) fn is_sole_voter(&self) -> bool {
         let membership = self.membership();
         membership.voters == [self.node.raft.id] && membership.voters_outgoing.is_empty()
+    }
+
+    pub(crate) fn is_quorum_with(&self, other: MemberId) -> bool {
+        self.node.raft.prs().has_quorum(&[self.node.raft.id, other.0].into_iter().collect())
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -241,8 +247,12 @@ impl Consensus {
             self.called = Some(message);
             return true;
         }
+        let (notice_term, earlier_count) = (notices::term_of(&message), self.node.raft.msgs.len());
         // Fails only if the sender is not a member. Then the message is dropped.
         let _ = self.node.step(message);
+        if let Some(term) = notice_term.filter(|_| self.node.raft.msgs.len() > earlier_count) {
+            self.node.raft.msgs.pop_if(|response| notices::is_needless(response, term));
+        }
         self.settle_election_draw();
         true
     }
@@ -451,6 +461,7 @@ impl Consensus {
             self.restored = Some(index);
         }
         let entries = ready.take_entries();
+        let commits = self.committed() > self.node.store().hard_state.commit;
         let mut votes = false;
         if let Some(hs) = ready.hs() {
             let store = self.node.mut_store();
@@ -484,7 +495,11 @@ impl Consensus {
             })
             .collect();
         // A leader's messages do not depend on its own disk.
-        self.messages.extend(ready.take_messages());
+        let mut of_leader = ready.take_messages();
+        if commits {
+            notices::mark(&mut of_leader, self.node.raft.prs());
+        }
+        self.messages.extend(of_leader);
         let mut messages = ready.take_persisted_messages();
         if !votes && !self.unpersisted.iter().any(|before| before.votes) {
             // Once the term is durable, heartbeat responses do not depend on the disk either. So a slow disk does not make a live follower
@@ -569,24 +584,5 @@ impl Consensus {
         draw ^= draw >> 31;
         let ticks = TICKS_PER_ELECTION + (draw % (TICKS_PER_ELECTION as u64 / 2)) as usize;
         self.node.raft.set_randomized_election_timeout(ticks);
-    }
-}
-
-/// Passes Raft's log messages to `tracing`.
-struct ToTracing;
-
-impl slog::Drain for ToTracing {
-    type Ok = ();
-    type Err = slog::Never;
-
-    fn log(&self, record: &slog::Record<'_>, _values: &slog::OwnedKVList) -> Result<(), slog::Never> {
-        match record.level() {
-            slog::Level::Critical | slog::Level::Error => tracing::error!(target: "raft", "{}", record.msg()),
-            slog::Level::Warning => tracing::warn!(target: "raft", "{}", record.msg()),
-            // Raft logs each of its steps. This crate logs the important ones.
-            slog::Level::Info | slog::Level::Debug => tracing::debug!(target: "raft", "{}", record.msg()),
-            slog::Level::Trace => tracing::trace!(target: "raft", "{}", record.msg()),
-        }
-        Ok(())
     }
 }

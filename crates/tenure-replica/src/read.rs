@@ -293,8 +293,16 @@ impl Reads {
             // checkpoint.
             read.clock = read.clock.max(clock);
         }
+        // A member asks only the leader of its term, after its reads have begun. So its request proves what its response to a
+        // heartbeat would.
+        let is_confirmed = self.open.iter().all(|read| match read.asker {
+            Asker::Member { member, .. } => {
+                consensus.is_quorum_with(member) || self.bugs.has(Bug::ReadConfirmedByMinority)
+            }
+            Asker::Client { .. } | Asker::Ahead { .. } => consensus.is_sole_voter(),
+        });
         let context = self.batch_up(now, due.then_some(steps));
-        if self.bugs.has(Bug::ReadUnconfirmed) {
+        if is_confirmed || self.bugs.has(Bug::ReadUnconfirmed) {
             return self.confirmed(context, consensus.committed());
         }
         consensus.read_index(context);

@@ -182,6 +182,11 @@ fn finds_a_read_that_an_earlier_answer_confirms() {
 }
 
 #[test]
+fn finds_a_read_that_a_minority_has_confirmed() {
+    finds(Bug::ReadConfirmedByMinority, 14, &["K1", "K5", "L15"]);
+}
+
+#[test]
 fn finds_a_read_of_a_leader_that_is_deposed() {
     finds(Bug::ReadUnconfirmed, 14, &["K1", "K5", "L15"]);
 }

@@ -46,6 +46,8 @@ pub enum Bug {
     ReadContextAgain,
     /// K1, L15: a leader serves reads without confirming that it still leads.
     ReadUnconfirmed,
+    /// K1, L15: the request of any member for a read index confirms the leader, even if the two are no quorum.
+    ReadConfirmedByMinority,
     /// L4, L1: a deposed leader acknowledges renewals that it did not commit.
     RenewalByDeposed,
     /// L1: a follower answers renewals from its own lease table.
@@ -116,7 +118,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    pub const ALL: [Bug; 52] = [
+    pub const ALL: [Bug; 53] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -136,6 +138,7 @@ impl Bug {
         Bug::CountInterregnum,
         Bug::ReadContextAgain,
         Bug::ReadUnconfirmed,
+        Bug::ReadConfirmedByMinority,
         Bug::RenewalByDeposed,
         Bug::RenewalByFollower,
         Bug::TakeOverRefills,

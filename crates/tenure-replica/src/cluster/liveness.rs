@@ -70,7 +70,11 @@ impl Liveness {
 
     /// Whether no leader was heard for an election timeout.
     pub(crate) fn is_leader_silent(&self, now: Nanos) -> bool {
-        self.leader_heard + self.election_timeout <= now
+        self.leader_silent_at() <= now
+    }
+
+    pub(crate) fn leader_silent_at(&self) -> Nanos {
+        self.leader_heard + self.election_timeout
     }
 
     /// The voter to hand the leadership to: of those that are reachable and `suitable`, the one with the longest log.

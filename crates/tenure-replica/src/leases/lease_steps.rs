@@ -304,11 +304,6 @@ impl LeaseSteps {
         self.take_over_proposed = true;
     }
 
-    /// Until when the step in flight usually takes. If it takes longer, a turn is useful anyway, to record since when a renewal waits.
-    pub(crate) fn busy_until(&self) -> Option<Nanos> {
-        self.in_flight_since().map(|since| since + FLIGHT_USUAL)
-    }
-
     /// When the next turn for leases is needed.
     pub(crate) fn next_deadline(&self, now: Nanos, state: &State, renewals: &Renewals) -> Option<Nanos> {
         let clock = self.clock.as_ref()?;

@@ -42,7 +42,7 @@ impl Replica {
             now + self.config.election_timeout
         } else if requests.iter().any(Option::is_some) {
             // They fail at the first turn after the leader has become silent.
-            self.next_tick
+            self.liveness.leader_silent_at().clamp(self.next_tick, self.after_quiet_ticks())
         } else {
             self.after_quiet_ticks()
         };
@@ -78,9 +78,6 @@ impl Replica {
 
     /// `None` if each renewal needs a turn at once.
     pub fn doze(&self, now: Nanos) -> Option<Doze> {
-        if let Some(until) = self.lease_steps.busy_until().filter(|until| *until > now) {
-            return Some(Doze { until, delay: Nanos::ZERO });
-        }
         let due = if self.role.is_leader { self.renewals.propose_at() } else { self.renewals.send_at() };
         let until = due.filter(|due| *due > now)?.min(now + DOZE_MAX);
         Some(Doze { until, delay: until - now })

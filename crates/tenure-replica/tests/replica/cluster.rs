@@ -10,6 +10,7 @@ mod leaders;
 mod lease_changes;
 mod leases;
 mod membership;
+mod messages;
 mod reads_ahead;
 mod renewals;
 mod restored;
