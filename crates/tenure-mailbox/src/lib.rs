@@ -4,12 +4,18 @@
 //! - A sender wakes the receiver only if it sleeps.
 //! - The receiver does not spin before it sleeps. Channels that are made for speed do, which costs a server that is mostly
 //!   idle more than its work.
+//! - A sender can [do the work itself](Sender::offer) instead of waking the receiver.
 //!
 //! A mailbox has no bound of its own. The code that creates one says what bounds it.
 
+mod turns;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use self::turns::Loop;
+pub use self::turns::{Pause, Turns};
 
 /// Nobody will ever receive it.
 #[derive(Debug)]
@@ -24,8 +30,15 @@ pub enum Nothing {
 }
 
 pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
-    let letters =
-        Letters { messages: VecDeque::new(), sleep: Sleep::Awake, has_senders: true, has_receiver: true };
+    let letters = Letters {
+        messages: VecDeque::new(),
+        sleep: Sleep::Awake,
+        has_senders: true,
+        has_receiver: true,
+        idle: None,
+        alarm: None,
+        needs_receiver: false,
+    };
     let shared = Arc::new(Shared { letters: Mutex::new(letters), came: Condvar::new() });
     let sender = Sender(Arc::new(Senders(Arc::clone(&shared))));
     (sender, Receiver { shared, taken: VecDeque::new() })
@@ -41,6 +54,12 @@ struct Letters<T> {
     sleep: Sleep,
     has_senders: bool,
     has_receiver: bool,
+    /// The receiver's loop, between its turns.
+    idle: Option<Loop<T>>,
+    /// When the receiver of a loop wakes up by itself.
+    alarm: Option<Instant>,
+    /// One of the messages was not offered, so only the receiver may take them.
+    needs_receiver: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,9 +70,9 @@ enum Sleep {
 }
 
 impl Sleep {
-    /// Whether a message that may be delayed for this long must wake the receiver.
-    fn is_longer(self, delay_max: Duration) -> bool {
-        matches!(self, Sleep::Asleep(delay) if delay > delay_max)
+    /// Whether a message that may be delayed for this long, or not at all, must wake the receiver.
+    fn is_longer(self, delay_max: Option<Duration>) -> bool {
+        matches!(self, Sleep::Asleep(delay) if Some(delay) > delay_max)
     }
 }
 
@@ -70,36 +89,27 @@ struct Senders<T>(Arc<Shared<T>>);
 
 impl<T> Sender<T> {
     pub fn send(&self, message: T) -> Result<(), Gone> {
-        self.put(|messages| messages.push_back(message), |sleep| sleep != Sleep::Awake)
-    }
-
-    /// Sends what is in there, in this order, and leaves it empty.
-    pub fn send_all(&self, all: &mut Vec<T>) -> Result<(), Gone> {
-        self.put(|messages| messages.extend(all.drain(..)), |sleep| sleep != Sleep::Awake)
+        self.put(message, None)
     }
 
     /// Sends a message that can wait. It does not wake a receiver whose doze delays it by at most `delay_max`.
     pub fn leave(&self, message: T, delay_max: Duration) -> Result<(), Gone> {
-        self.put(|messages| messages.push_back(message), |sleep| sleep.is_longer(delay_max))
-    }
-
-    /// The same with all that is in there.
-    pub fn leave_all(&self, all: &mut Vec<T>, delay_max: Duration) -> Result<(), Gone> {
-        self.put(|messages| messages.extend(all.drain(..)), |sleep| sleep.is_longer(delay_max))
+        self.put(message, Some(delay_max))
     }
 
     pub fn is_same(&self, other: &Sender<T>) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    fn put(&self, put: impl FnOnce(&mut VecDeque<T>), wakes: impl FnOnce(Sleep) -> bool) -> Result<(), Gone> {
+    fn put(&self, message: T, delay_max: Option<Duration>) -> Result<(), Gone> {
         let Senders(shared) = &*self.0;
         let mut letters = shared.lock();
         if !letters.has_receiver {
             return Err(Gone);
         }
-        put(&mut letters.messages);
-        let wakes = wakes(letters.sleep);
+        letters.messages.push_back(message);
+        letters.needs_receiver = true;
+        let wakes = letters.sleep.is_longer(delay_max);
         if wakes {
             // Once is enough.
             letters.sleep = Sleep::Awake;
@@ -210,7 +220,7 @@ mod tests {
         sender.send(1).expect("it is listened to");
         assert_eq!(receiver.recv(), Some(1));
         sender.leave(2, Duration::ZERO).expect("it is listened to");
-        sender.send_all(&mut vec![3, 4]).expect("it is listened to");
+        sender.offer([3, 4], None).expect("it is listened to");
         assert_eq!(receiver.try_recv(), Some(2));
         sender.send(5).expect("it is listened to");
         assert_eq!([receiver.try_recv(), receiver.recv(), receiver.recv()], [Some(3), Some(4), Some(5)]);
@@ -260,11 +270,11 @@ mod tests {
             back.send((receiver.doze(LONG, Duration::ZERO), receiver.doze(LONG, Duration::ZERO)))
                 .expect("it is listened to");
         });
-        sender.leave_all(&mut vec![1], Duration::ZERO).expect("it is listened to");
+        sender.offer([1], Some(Duration::ZERO)).expect("it is listened to");
         sender.send(2).expect("it is listened to");
         assert_eq!(answers.recv(), Some((Ok(1), Ok(2))));
         sender.leave(3, Duration::ZERO).expect("it is listened to");
-        sender.send_all(&mut vec![4]).expect("it is listened to");
+        sender.offer([4], None).expect("it is listened to");
         assert_eq!(answers.recv_timeout(LONG / 2), Ok((Ok(3), Ok(4))));
         thread.join().expect("it ends");
     }

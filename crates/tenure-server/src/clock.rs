@@ -25,8 +25,7 @@ impl Monotonic {
         Nanos(self.epoch.elapsed().as_nanos() as u64)
     }
 
-    /// Time from now until `at`; zero if `at` has passed.
-    pub(crate) fn until(&self, at: Nanos) -> Duration {
-        Duration::from_nanos(at.saturating_sub(self.now()).0)
+    pub(crate) fn instant(&self, at: Nanos) -> Instant {
+        self.epoch + Duration::from_nanos(at.0)
     }
 }

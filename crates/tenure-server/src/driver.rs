@@ -1,18 +1,18 @@
 //! The main loop: it collects inputs, lets the replica take a turn, and carries out the effects.
 //!
-//! One thread owns the replica. All decisions are made in `tenure-replica`. The loop reads the clock after it has taken the last input of a
-//! turn.
+//! A turn runs on the thread that has an input for it, or on the loop's own thread, but never on two at once. All decisions are made in
+//! `tenure-replica`. The loop reads the clock after it has taken the last input of a turn.
 
 mod last_words;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustc_hash::FxHasher;
-use tenure_mailbox::{Nothing, Receiver};
+use tenure_mailbox::{Pause, Receiver, Turns};
 use tenure_replica::effect::{Answer, CacheWait, Failure, Header, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::WatchInput;
@@ -61,7 +61,6 @@ pub(crate) struct Driver {
     pub(crate) halted: watch::Sender<Option<String>>,
     pub(crate) clock: Monotonic,
     pub(crate) glimpse: Arc<Glimpse>,
-    pub(crate) inbox: Receiver<ToLoop>,
     pub(crate) metrics: Arc<Metrics>,
     /// Turns that apply entries and take longer than this are logged.
     pub(crate) warning_apply: Duration,
@@ -100,76 +99,74 @@ struct Running {
 
 impl Driver {
     /// Starts the loop on a new thread. After [`ToLoop::Stop`], it ends once all decisions are durable and the checkpoint is written.
-    pub(crate) fn spawn(self) -> std::io::Result<thread::JoinHandle<()>> {
-        thread::Builder::new().name("replica".into()).spawn(move || {
-            // A panic means a broken invariant or an entry that cannot be applied. The member must exit, and must not answer anything more.
-            let abort = AbortOnPanic;
-            last_words::prepare(self.replica.applying());
-            Running {
-                driver: self,
-                waiting: HashMap::default(),
-                deliveries: Vec::new(),
-                streams: HashMap::default(),
-                inputs: Vec::new(),
-                lease_log: LeaseLog::default(),
-                lease_owners: LeaseOwners::default(),
-                date_at: Nanos::ZERO,
-                stopping: false,
-                halted: false,
+    pub(crate) fn spawn(self, inbox: Receiver<ToLoop>) -> std::io::Result<thread::JoinHandle<()>> {
+        let running = Box::new(Running {
+            driver: self,
+            waiting: HashMap::default(),
+            deliveries: Vec::new(),
+            streams: HashMap::default(),
+            inputs: Vec::new(),
+            lease_log: LeaseLog::default(),
+            lease_owners: LeaseOwners::default(),
+            date_at: Nanos::ZERO,
+            stopping: false,
+            halted: false,
+        });
+        thread::Builder::new().name("replica".into()).spawn(|| inbox.run(running))
+    }
+}
+
+impl Turns<ToLoop> for Running {
+    fn turn(&mut self, messages: &mut VecDeque<ToLoop>) -> Option<Pause> {
+        last_words::abort_on_panic(self.driver.replica.applying(), || {
+            while self.inputs.len() < TURN_INPUTS_MAX
+                && let Some(message) = messages.pop_front()
+            {
+                self.take(message);
             }
-            .run();
-            std::mem::forget(abort);
+            if !self.halted {
+                self.step();
+            }
+            (!self.stopping).then(|| self.pause())
         })
     }
-}
 
-/// Aborts the process if the loop panics, even if panics unwind.
-struct AbortOnPanic;
-
-impl Drop for AbortOnPanic {
-    fn drop(&mut self) {
-        tracing::error!("the replica's loop panicked; stopping this member");
-        std::process::abort();
-    }
-}
-
-impl Running {
-    fn run(mut self) {
-        while !self.stopping {
-            self.collect();
-            if self.halted {
-                break;
-            }
-            self.look_at_checkpoint();
-            let now = self.driver.clock.now();
-            let started = Instant::now();
-            if self.date_at <= now {
-                self.date_at = now + DATE_EVERY;
-                self.inputs.push(Input::Date { unix_ms: clock::unix_ms() });
-            }
-            let inputs = std::mem::take(&mut self.inputs);
-            self.driver.metrics.loop_inputs.observe(inputs.len() as f64);
-            let applied = self.driver.replica.state().applied();
-            let effects = self.driver.replica.step(now, inputs);
-            let applied = self.driver.replica.state().applied() - applied;
-            self.driver.glimpse.take(&self.driver.replica);
-            self.lease_log.summarize(now);
-            for effect in effects {
-                self.carry_out(effect, now);
-                if self.halted {
-                    break;
-                }
-            }
-            self.deliver();
-            self.count_leases();
-            self.measure(started.elapsed(), applied);
-        }
+    fn finish(mut self: Box<Self>) {
         // Dropping the channels tells all waiting requests that there will be no answer.
         self.waiting.clear();
         self.streams.clear();
         // Before the storage, which may take long: other members should learn at once that this member has stopped.
         self.driver.peers.stop();
         self.driver.storage.stop();
+    }
+}
+
+impl Running {
+    fn step(&mut self) {
+        self.look_at_checkpoint();
+        let now = self.driver.clock.now();
+        let started = Instant::now();
+        if self.date_at <= now {
+            self.date_at = now + DATE_EVERY;
+            self.inputs.push(Input::Date { unix_ms: clock::unix_ms() });
+        }
+        let inputs = std::mem::take(&mut self.inputs);
+        self.driver.metrics.loop_inputs.observe(inputs.len() as f64);
+        let applied = self.driver.replica.state().applied();
+        let effects = self.driver.replica.step(now, inputs);
+        let applied = self.driver.replica.state().applied() - applied;
+        self.driver.glimpse.take(&self.driver.replica);
+        self.lease_log.summarize(now);
+        for effect in effects {
+            self.carry_out(effect, now);
+            if self.halted {
+                break;
+            }
+        }
+        self.driver.peers.flush();
+        self.deliver();
+        self.count_leases();
+        self.measure(started.elapsed(), applied);
     }
 
     /// Tells the replica when the checkpoint falls too far behind or has caught up, before the replica sees the writes of this turn.
@@ -250,26 +247,12 @@ impl Running {
         self.tell_of_space();
     }
 
-    /// Waits for an input or for the replica's next deadline, then takes all other inputs that have arrived.
-    fn collect(&mut self) {
-        let Driver { replica, inbox, clock, .. } = &mut self.driver;
+    fn pause(&self) -> Pause {
+        let Driver { replica, clock, .. } = &self.driver;
         let now = clock.now();
         let deadline = replica.next_deadline(now).min(self.lease_log.deadline());
-        let first = match replica.doze(now) {
-            None => inbox.recv_timeout(clock.until(deadline)),
-            Some(Doze { until, delay }) => {
-                inbox.doze(clock.until(deadline.min(until)), Duration::from_nanos(delay.0))
-            }
-        };
-        match first {
-            Ok(message) => self.take(message),
-            Err(Nothing::Yet) => return,
-            Err(Nothing::Ever) => self.stopping = true,
-        }
-        while self.inputs.len() < TURN_INPUTS_MAX {
-            let Some(message) = self.driver.inbox.try_recv() else { return };
-            self.take(message);
-        }
+        let Doze { until, delay } = replica.doze(now).unwrap_or(Doze { until: deadline, delay: Nanos::MAX });
+        Pause { until: clock.instant(deadline.min(until)), delay: Duration::from_nanos(delay.0) }
     }
 
     fn take(&mut self, message: ToLoop) {
@@ -336,6 +319,7 @@ impl Running {
             }
             // Unlike all other effects, this one waits for the disk. No later decision may reach the disk before it.
             Effect::InstallSnapshot { applied, hard_state } => {
+                self.driver.peers.flush();
                 let started = Instant::now();
                 self.driver.storage.install(applied, hard_state);
                 tracing::info!(applied, took = ?started.elapsed(), "installed the snapshot");

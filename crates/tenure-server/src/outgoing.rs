@@ -1,24 +1,72 @@
 //! The queue of messages to one member. It is bounded by bytes, and the loop never waits for it: messages that do not fit are
 //! dropped, which Raft and all other senders expect.
+//!
+//! While the queue is empty, the loop writes short messages to the socket itself, which saves waking the thread for peers.
 
-use std::sync::Arc;
+use std::io;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker, ready};
 
-use prometheus::IntGauge;
+use prometheus::{IntCounter, IntGauge};
 use tenure_replica::message::Message;
-use tokio::sync::mpsc;
+use tokio::io::AsyncWrite;
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard, mpsc};
 
 /// Maximum size of all queues together. Each member has an equal share, so that one that does not read cannot use up the shares of others.
 const BYTES_MAX: usize = 64 << 20;
 /// The part of each share that is reserved for small messages. So heartbeats and votes can be sent when the rest is full of log entries.
 const RESERVED_BYTES: usize = 1 << 20;
 const SMALL_BYTES: usize = 4 << 10;
+/// How much the loop writes to one socket in a turn. Encoding and encrypting more would make the turn long.
+const DIRECT_BYTES_MAX: usize = 32 << 10;
 
 /// The sending half of one connection. Messages that are added after the connection is lost are dropped.
-#[derive(Debug)]
 pub(crate) struct Outgoing {
     queue: mpsc::UnboundedSender<Queued>,
     depth: Arc<Depth>,
+    /// Weak, so that the socket closes with its task.
+    wire: Weak<Mutex<Wire>>,
+    /// Set from the first direct message of a turn until [`Outgoing::flush`].
+    taken: Option<OwnedMutexGuard<Wire>>,
+}
+
+/// The socket of a connection. Its task and the loop take turns with it.
+pub(crate) struct Wire {
+    pub(crate) stream: Box<dyn AsyncWrite + Send + Unpin>,
+    /// Encoded messages that the socket has not taken yet.
+    pub(crate) unsent: Vec<u8>,
+    /// Set if the task must continue a write of the loop, or report its error.
+    pub(crate) unfinished: Option<io::Result<()>>,
+    pub(crate) needs_task: Arc<Notify>,
+    pub(crate) sent_bytes: IntCounter,
+}
+
+impl Wire {
+    pub(crate) fn new(
+        stream: impl AsyncWrite + Send + Unpin + 'static,
+        sent_bytes: IntCounter,
+    ) -> Arc<Mutex<Wire>> {
+        let stream = Box::new(stream);
+        Arc::new(Mutex::new(Wire {
+            stream,
+            unsent: Vec::new(),
+            unfinished: None,
+            needs_task: Arc::default(),
+            sent_bytes,
+        }))
+    }
+
+    /// Writes what the socket takes at once.
+    fn try_write(&mut self) -> Poll<io::Result<()>> {
+        let mut cx = Context::from_waker(Waker::noop());
+        let bytes = ready!(Pin::new(&mut self.stream).poll_write(&mut cx, &self.unsent))?;
+        self.unsent.drain(..bytes);
+        self.sent_bytes.inc_by(bytes as u64);
+        // TLS may keep the last part.
+        if self.unsent.is_empty() { Pin::new(&mut self.stream).poll_flush(&mut cx) } else { Poll::Pending }
+    }
 }
 
 #[derive(Debug)]
@@ -48,12 +96,39 @@ pub(crate) enum Offered {
 }
 
 /// Creates the queue for a new connection. [`Outgoing::offer`] limits it.
-pub(crate) fn queue(shown: IntGauge) -> (Outgoing, mpsc::UnboundedReceiver<Queued>) {
+pub(crate) fn queue(shown: IntGauge, wire: Weak<Mutex<Wire>>) -> (Outgoing, mpsc::UnboundedReceiver<Queued>) {
     let (queue, waiting) = mpsc::unbounded_channel();
-    (Outgoing { queue, depth: Arc::new(Depth { bytes: AtomicUsize::new(0), shown }) }, waiting)
+    (
+        Outgoing { queue, depth: Arc::new(Depth { bytes: AtomicUsize::new(0), shown }), wire, taken: None },
+        waiting,
+    )
 }
 
 impl Outgoing {
+    /// The buffer for a message that need not be queued. It is sent by [`Outgoing::flush`].
+    pub(crate) fn direct(&mut self, message: &Message) -> Option<&mut Vec<u8>> {
+        let buffered = self.taken.as_ref().map_or(0, |wire| wire.unsent.len());
+        // Queued messages keep their space until they are written, so none is overtaken.
+        if self.depth.bytes.load(Ordering::Relaxed) > 0 || buffered + weight(message) > DIRECT_BYTES_MAX {
+            return None;
+        }
+        if self.taken.is_none() {
+            self.taken = self.wire.upgrade()?.try_lock_owned().ok().filter(|wire| wire.unfinished.is_none());
+        }
+        Some(&mut self.taken.as_mut()?.unsent)
+    }
+
+    /// Never waits. The task of the connection sends what the socket does not take.
+    pub(crate) fn flush(&mut self) {
+        let Some(mut wire) = self.taken.take() else { return };
+        wire.unfinished = match wire.try_write() {
+            Poll::Ready(Ok(())) => return,
+            Poll::Ready(Err(error)) => Some(Err(error)),
+            Poll::Pending => Some(Ok(())),
+        };
+        wire.needs_task.notify_one();
+    }
+
     /// Never waits. The maximum size is divided among `members`.
     pub(crate) fn offer(&self, message: Message, members: usize) -> Offered {
         let bytes = weight(&message);
@@ -84,7 +159,7 @@ fn has_room(queued: usize, bytes: usize, share: usize) -> bool {
     queued == 0 || queued + bytes <= max
 }
 
-/// Approximate size of a message in memory and on the wire. It is encoded later, on another thread.
+/// Approximate size of a message in memory and on the wire.
 fn weight(message: &Message) -> usize {
     const FIXED: usize = 128;
     const NUMBER: usize = 10;
@@ -120,7 +195,7 @@ mod tests {
     #[test]
     fn a_full_queue_still_takes_small_messages_and_then_none() {
         let gauge = gauge();
-        let (outgoing, mut waiting) = queue(gauge.clone());
+        let (outgoing, mut waiting) = queue(gauge.clone(), Weak::new());
         let mut taken = 0;
         while outgoing.offer(large(1 << 20), 2) == Offered::Taken {
             taken += 1;
@@ -137,7 +212,7 @@ mod tests {
 
     #[test]
     fn an_empty_queue_takes_what_is_larger_than_its_share() {
-        let (outgoing, _waiting) = queue(gauge());
+        let (outgoing, _waiting) = queue(gauge(), Weak::new());
         assert_eq!(outgoing.offer(large(40 << 20), 2), Offered::Taken);
         assert_eq!(outgoing.offer(large(5 << 10), 2), Offered::Full);
     }
@@ -145,7 +220,7 @@ mod tests {
     #[test]
     fn a_broken_connection_releases_its_queue_space() {
         let gauge = gauge();
-        let (outgoing, waiting) = queue(gauge.clone());
+        let (outgoing, waiting) = queue(gauge.clone(), Weak::new());
         outgoing.offer(large(1000), 1);
         assert!(gauge.get() > 1000);
         drop(waiting);

@@ -123,12 +123,12 @@ impl Peers {
         self.outgoing.insert(member, outgoing);
     }
 
-    /// Sends a message. Drops it if there is no connection or if its queue is full.
+    /// Sends a message by the next [`Peers::flush`]. Drops it if there is no connection or if its queue is full.
     pub(crate) fn send(&mut self, to: MemberId, message: Message) {
         let is_heartbeat = matches!(&message, Message::Raft(raft) if raft.kind() == RaftKind::Heartbeat);
         let members = self.outgoing.len();
-        let offered = match self.outgoing.get(&to) {
-            Some(outgoing) => outgoing.offer(message, members),
+        let offered = match self.outgoing.get_mut(&to) {
+            Some(outgoing) => pass_on(outgoing, message, members),
             None => Offered::Gone,
         };
         if offered == Offered::Taken {
@@ -146,6 +146,10 @@ impl Peers {
         }
     }
 
+    pub(crate) fn flush(&mut self) {
+        self.outgoing.values_mut().for_each(Outgoing::flush);
+    }
+
     /// Stops listening, sends the queued messages for a short time, and closes all connections.
     pub(crate) fn stop(self) {
         let Peers { commands, thread, outgoing, .. } = self;
@@ -156,6 +160,12 @@ impl Peers {
             tracing::error!("the thread for peer connections panicked");
         }
     }
+}
+
+fn pass_on(outgoing: &mut Outgoing, message: Message, members: usize) -> Offered {
+    let Some(buffer) = outgoing.direct(&message) else { return outgoing.offer(message, members) };
+    frame::put(buffer, &message.encode());
+    Offered::Taken
 }
 
 async fn run(

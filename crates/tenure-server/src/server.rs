@@ -175,7 +175,6 @@ impl Server {
             members: tell_members,
             halted: halt,
             clock,
-            inbox,
             metrics: Arc::clone(&metrics),
             warning_apply: config.warning_apply,
             quota_bytes: config.quota_bytes,
@@ -183,7 +182,7 @@ impl Server {
             is_checkpoint_behind: false,
             is_checkpoint_full: false,
         };
-        let loop_thread = driver.spawn().context("cannot start the thread of the replica")?;
+        let loop_thread = driver.spawn(inbox).context("cannot start the thread of the replica")?;
 
         let (stopping, stopped) = watch::channel(false);
         let compactor = config.auto_compaction.map(|rule| Arc::new(Compactor::new(rule)));

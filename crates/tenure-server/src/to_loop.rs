@@ -1,7 +1,7 @@
 //! Messages to the main loop, and the way of the answers back.
 //!
-//! Waking another thread costs a system call. So a thread that serves clients sends all messages of one of its turns together, and gets all
-//! answers of one turn of the loop together.
+//! A thread that serves clients offers all messages of one of its turns together, and so runs the loop's turn if the loop is idle. It gets
+//! all answers of one turn of the loop together.
 
 use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
@@ -91,20 +91,17 @@ impl Outbox {
     fn go(&mut self) {
         if let Some(to_loop) = self.to_loop.take() {
             // If the loop has ended, the messages are dropped, and the requests fail.
-            let messages = &mut self.messages;
-            let _ = match self.delay_max {
-                None => to_loop.send_all(messages),
-                Some(delay_max) => to_loop.leave_all(messages, delay_max),
-            };
-            messages.clear();
+            let _ = to_loop.offer(self.messages.drain(..), self.delay_max);
         }
     }
 }
 
 impl Drop for Outbox {
-    /// Tasks that end with their thread may have sent messages.
+    /// Tasks that end with their thread may have sent messages. This thread can no longer run a turn.
     fn drop(&mut self) {
-        self.go();
+        if let Some(to_loop) = &self.to_loop {
+            let _ = self.messages.drain(..).try_for_each(|message| to_loop.send(message));
+        }
     }
 }
 
@@ -132,10 +129,13 @@ pub(crate) fn post(to_loop: &Sender<ToLoop>, message: ToLoop) -> Result<(), Gone
             *of_all = delay_max.min(*of_all);
         }
     });
-    match (message, delay_max) {
-        (None, _) => Ok(()),
-        (Some(message), None) => to_loop.send(message),
-        (Some(message), Some(delay_max)) => to_loop.leave(message, delay_max),
+    match message {
+        None => Ok(()),
+        Some(
+            message @ (ToLoop::Ask { .. } | ToLoop::FromPeer { .. } | ToLoop::Tell(Input::Appended { .. })),
+        ) => to_loop.offer([message], delay_max),
+        // These are rare. Their senders may hold locks, and the turn for a snapshot waits for the thread of the log.
+        Some(message) => to_loop.send(message),
     }
 }
 

@@ -212,7 +212,7 @@ impl Worker {
                 tracing::debug!(%error, "a connection ended early");
             }
         };
-        assert!(size_of_val(&task) < connection_bytes, "the task has no copy of the connection");
+        debug_assert!(size_of_val(&task) < connection_bytes, "the task has no copy of the connection");
         tokio::spawn(task);
     }
 }

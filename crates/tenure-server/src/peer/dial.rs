@@ -2,6 +2,7 @@
 
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -9,8 +10,8 @@ use rand::Rng as _;
 use tenure_proto::peer as pb;
 use tenure_replica::Input;
 use tenure_state::ids::MemberId;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::mpsc;
+use tokio::io::AsyncRead;
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::sleep;
 
 use super::connect::{DialError, reach};
@@ -20,7 +21,7 @@ use super::link::{Link, PeerAddress};
 use super::roster::{Roster, Target};
 use super::{accept, round_trip, socket};
 use crate::metrics::peer::label;
-use crate::outgoing::{Queued, queue};
+use crate::outgoing::{Queued, Wire, queue};
 use crate::to_loop::ToLoop;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -128,23 +129,29 @@ async fn send(
     let to = target.member;
     let label = label(to);
     let metrics = &roster.metrics.peers;
-    let (outgoing, waiting) = queue(metrics.queue_bytes.with_label_values(&[&label]));
+    // Otherwise urgent messages would overtake others only here, and then wait in the kernel's buffer.
+    let peer_address =
+        socket::limit_unsent(stream.tcp(), WRITE_BYTES as u32).and_then(|()| stream.peer_address());
+    let (read, write) = tokio::io::split(stream);
+    let wire = Wire::new(write, metrics.sent_bytes.with_label_values(&[&label]));
+    let (outgoing, waiting) = queue(metrics.queue_bytes.with_label_values(&[&label]), Arc::downgrade(&wire));
     let _connected = target.connect(roster);
     tracing::info!(member = %to, "connected to a member");
     let (entry_format, holds_formats) = (entry_format_of(found), found.holds_formats);
     roster.tell(ToLoop::PeerConnected { member: to, entry_format, holds_formats, outgoing });
-    // Otherwise urgent messages would overtake others only here, and then wait in the kernel's buffer.
-    if let Err(error) = socket::limit_unsent(stream.tcp(), WRITE_BYTES as u32) {
-        return ended(error);
-    }
-    let peer_address = match stream.peer_address() {
+    let peer_address = match peer_address {
         Ok(peer_address) => peer_address,
         Err(error) => return ended(error),
     };
-    let (read, write) = tokio::io::split(stream);
+    let too_large = |bytes| {
+        tracing::error!(member = label, bytes, "a message is too large to send");
+        metrics.sent_failures.with_label_values(&[&label]).inc();
+    };
     tokio::select! {
         end = listen(roster, to, peer_address, read, arrived) => end,
-        end = write_out(roster, &label, write, waiting) => end,
+        written = write_out(&wire, waiting, roster.me.election_timeout, too_large) => {
+            written.map_or_else(ended, |()| End::Finished)
+        }
         never = round_trip::measure(roster, to) => match never {},
     }
 }
@@ -183,40 +190,110 @@ async fn listen(
 
 /// Writes all waiting messages together, so that many small ones need only one system call.
 async fn write_out(
-    roster: &Roster,
-    label: &str,
-    mut stream: impl AsyncWrite + Unpin,
+    wire: &Mutex<Wire>,
     mut waiting: mpsc::UnboundedReceiver<Queued>,
-) -> End {
-    let sent_bytes = roster.metrics.peers.sent_bytes.with_label_values(&[label]);
+    stall_max: Duration,
+    too_large: impl Fn(usize),
+) -> io::Result<()> {
+    let needs_task = Arc::clone(&wire.lock().await.needs_task);
     let mut lanes = Lanes::default();
-    let mut out = Vec::new();
-    while let Some(first) = waiting.recv().await {
-        lanes.push(first);
-        while !lanes.is_empty() {
+    loop {
+        tokio::select! {
+            biased;
+            () = needs_task.notified() => {}
+            first = waiting.recv() => match first {
+                Some(first) => lanes.push(first),
+                None => return Ok(()),
+            },
+        }
+        let Wire { stream, unsent, unfinished, sent_bytes, .. } = &mut *wire.lock().await;
+        // If this task fails or is cancelled, the loop must not write after half a message.
+        let mut has_rest = unfinished.replace(Ok(())).transpose()?.is_some();
+        while std::mem::take(&mut has_rest) || !lanes.is_empty() {
             // Urgent messages may have arrived during the last write.
             while let Ok(next) = waiting.try_recv() {
                 lanes.push(next);
             }
-            let filled = lanes.fill(&mut out);
+            let filled = lanes.fill(unsent);
             if let Some(bytes) = filled.too_large {
-                tracing::error!(member = label, bytes, "a message is too large to send");
-                roster.metrics.peers.sent_failures.with_label_values(&[label]).inc();
+                too_large(bytes);
             }
-            if let Err(error) = socket::write_all(&mut stream, &out, roster.me.election_timeout).await {
-                return ended(error);
-            }
-            sent_bytes.inc_by(out.len() as u64);
-            out.clear();
+            socket::write_all(stream, unsent, stall_max).await?;
+            sent_bytes.inc_by(unsent.len() as u64);
+            unsent.clear();
         }
-        out.shrink_to(WRITE_BYTES);
+        *unfinished = None;
+        unsent.shrink_to(WRITE_BYTES);
     }
-    End::Finished
 }
 
 fn ended(error: io::Error) -> End {
     match error.kind() {
         io::ErrorKind::TimedOut => End::Silent(error),
         _ => End::Closed(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus::{IntCounter, IntGauge};
+    use tenure_replica::message::Message;
+    use tokio::io::{AsyncReadExt as _, DuplexStream};
+
+    use super::*;
+    use crate::outgoing::Outgoing;
+    use crate::peer::{frame, pass_on};
+
+    /// A connection whose socket takes this much at once, its task, and its other end.
+    fn connection(bytes: usize) -> (Outgoing, impl Future<Output = io::Result<()>>, DuplexStream) {
+        let (near, far) = tokio::io::duplex(bytes);
+        let wire = Wire::new(near, IntCounter::new("c", "c").unwrap());
+        let (outgoing, waiting) = queue(IntGauge::new("g", "g").unwrap(), Arc::downgrade(&wire));
+        (
+            outgoing,
+            async move { write_out(&wire, waiting, Duration::from_secs(60), |_| panic!("it fits")).await },
+            far,
+        )
+    }
+
+    /// Sends messages of these sizes, and returns what must arrive.
+    fn turn(outgoing: &mut Outgoing, sizes: &[usize]) -> Vec<u8> {
+        let mut expected = Vec::new();
+        for size in sizes {
+            let message = Message::Forward { entries: vec![vec![7; *size].into()] };
+            frame::put(&mut expected, &message.clone().encode());
+            pass_on(outgoing, message, 1);
+        }
+        outgoing.flush();
+        expected
+    }
+
+    #[tokio::test]
+    async fn short_messages_need_no_task() {
+        let (mut outgoing, task, mut far) = connection(1000);
+        let expected = turn(&mut outgoing, &[10, 20]);
+        drop(task);
+        let mut arrived = Vec::new();
+        far.read_to_end(&mut arrived).await.unwrap();
+        assert_eq!(arrived, expected);
+    }
+
+    #[tokio::test]
+    async fn the_task_continues_a_write_and_keeps_the_order() {
+        for turns in [&[&[300][..]][..], &[&[300], &[1]], &[&[1, 40_000, 2], &[3]]] {
+            let (mut outgoing, task, mut far) = connection(100);
+            let expected: Vec<u8> = turns.iter().flat_map(|sizes| turn(&mut outgoing, sizes)).collect();
+            drop(outgoing);
+            let mut arrived = Vec::new();
+            tokio::try_join!(task, far.read_to_end(&mut arrived)).unwrap();
+            assert_eq!(arrived, expected, "{turns:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_task_reports_the_error_of_a_direct_write() {
+        let (mut outgoing, task, _) = connection(100);
+        turn(&mut outgoing, &[1]);
+        assert_eq!(task.await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
     }
 }

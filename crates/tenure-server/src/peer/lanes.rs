@@ -103,7 +103,7 @@ mod tests {
     /// Lanes, and a function that adds messages.
     fn lanes() -> (Lanes, impl FnMut(&mut Lanes, Message), IntGauge) {
         let gauge = IntGauge::new("g", "g").unwrap();
-        let (outgoing, mut waiting): (Outgoing, _) = queue(gauge.clone());
+        let (outgoing, mut waiting): (Outgoing, _) = queue(gauge.clone(), std::sync::Weak::new());
         let push = move |lanes: &mut Lanes, message| {
             outgoing.offer(message, 1);
             lanes.push(waiting.try_recv().unwrap());

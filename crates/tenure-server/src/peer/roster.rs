@@ -23,7 +23,7 @@ use super::link::Link;
 use super::socket;
 use crate::log_limiter::LogLimiter;
 use crate::metrics::Metrics;
-use crate::to_loop::ToLoop;
+use crate::to_loop::{ToLoop, post};
 
 /// Maximum size of one member's messages in the loop's queue. Beyond it, this end stops reading from that member.
 pub(super) const INBOX_BYTES_MAX: usize = 16 << 20;
@@ -174,7 +174,7 @@ impl Roster {
 
     pub(super) fn tell(&self, message: ToLoop) {
         // If the loop has ended, the message is not needed.
-        let _ = self.to_loop.send(message);
+        let _ = post(&self.to_loop, message);
     }
 
     /// Whether another member's refusal means that this member must stop. If so, tells the loop. Refusals from guests do not count.

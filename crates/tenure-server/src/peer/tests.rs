@@ -164,6 +164,7 @@ impl Node {
 
     fn send(&mut self, to: u64, message: Message) {
         self.peers.send(MemberId(to), message);
+        self.peers.flush();
     }
 
     fn metric(&self, name: &str) -> f64 {

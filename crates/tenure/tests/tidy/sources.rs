@@ -12,11 +12,13 @@ const LONGER: &[(&str, usize)] = &[];
 /// Files that may read a clock, and why. The `clock.rs` files of client and server are for leases. All other files only
 /// measure, wait or show times, and make no decisions about leases with them.
 const CLOCKS: &[(&str, &str)] = &[
+    ("crates/tenure-mailbox/src/turns.rs", "when the next turn is due, and how long a sender has run turns"),
     ("crates/tenure-sim/src/main/clock.rs", "how long the simulator has run"),
     ("crates/tenure/src/bench/clock.rs", "how long a server took to answer"),
     ("crates/tenure/src/child.rs", "when to check the deadline of a command again"),
     ("crates/tenure/src/os/linux.rs", "the client's clock, for the supervisor and for pauses of the process"),
     ("crates/tenure/src/os/portable.rs", "the same, and the age of processes"),
+    ("crates/tenure-server/src/http.rs", "the date of a response"),
     ("crates/tenure-server/src/metrics/process.rs", "CPU time"),
     ("crates/tenure/src/child/relay.rs", "when a signal arrived"),
     ("crates/tenure/src/child/witness.rs", "when a signal reached the process group"),

@@ -49,8 +49,11 @@ fn turn(mut replica: Replica, mut peers: Peers, clock: Monotonic, inbox: &mut Re
     let mut waiting = BTreeMap::new();
     let mut inputs = Vec::new();
     loop {
-        let wait =
-            if inputs.is_empty() { clock.until(replica.next_deadline(clock.now())) } else { Duration::ZERO };
+        let wait = if inputs.is_empty() {
+            clock.instant(replica.next_deadline(clock.now())) - clock.instant(clock.now())
+        } else {
+            Duration::ZERO
+        };
         match inbox.recv_timeout(wait) {
             Ok(ToLoop::Ask { ticket: Ticket(ticket), input, answer, .. }) => {
                 waiting.insert(ticket, answer);
@@ -70,7 +73,10 @@ fn turn(mut replica: Replica, mut peers: Peers, clock: Monotonic, inbox: &mut Re
         for effect in replica.step(clock.now(), std::mem::take(&mut inputs)) {
             match effect {
                 Effect::Append(append) => inputs.push(Input::Appended { batch: append.batch }),
-                Effect::Send { to, message } => peers.send(to, message),
+                Effect::Send { to, message } => {
+                    peers.send(to, message);
+                    peers.flush();
+                }
                 Effect::Members(members) => peers.members(members),
                 Effect::Answer { ticket: Ticket(ticket), header, answer } => {
                     if let Some(waiting) = waiting.remove(&ticket) {
