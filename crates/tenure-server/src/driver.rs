@@ -132,12 +132,14 @@ impl Turns<ToLoop> for Running {
     }
 
     fn finish(mut self: Box<Self>) {
-        // Dropping the channels tells all waiting requests that there will be no answer.
-        self.waiting.clear();
-        self.streams.clear();
-        // Before the storage, which may take long: other members should learn at once that this member has stopped.
-        self.driver.peers.stop();
-        self.driver.storage.stop();
+        last_words::abort_on_panic(self.driver.replica.applying(), || {
+            // Dropping the channels tells all waiting requests that there will be no answer.
+            self.waiting.clear();
+            self.streams.clear();
+            // Before the storage, which may take long: other members should learn at once that this member has stopped.
+            self.driver.peers.stop();
+            self.driver.storage.stop();
+        });
     }
 }
 

@@ -183,6 +183,8 @@ async fn a_partial_cache_forgets_its_keys_when_its_watch_resumes() {
             cache.get("k").await.expect("read");
         }
         while cache.key_count() > 0 {
+            // The cache relies on the new watch from its first progress on.
+            fake.script().watch_answers = vec![Default::default()];
             tokio::task::yield_now().await;
         }
     })

@@ -191,6 +191,7 @@ impl Replica {
         self.alarms.refused(cost, now);
         if self.role.is_leader {
             let alarm = self.alarms.quota(&self.state, self.config.member, now);
+            self.turn_again |= alarm.is_some();
             self.propose_own(now, alarm);
         }
     }
@@ -217,6 +218,7 @@ impl Replica {
         if let Some(change) = change {
             self.consensus.apply_change(change);
             self.membership_acks.changed();
+            self.turn_again = true;
         }
         self.tell_members();
         if change == Some(Reconfig::Remove(self.config.member)) {

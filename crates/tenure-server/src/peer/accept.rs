@@ -35,6 +35,8 @@ const STRANGERS_MAX: usize = 16;
 /// How long a refused caller has to read the reason.
 const FAREWELL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
+/// After this much at once, more may be waiting, and this thread may run turn after turn for it. Queued heartbeats go first.
+const YIELD_BYTES: usize = 2 << 10;
 
 /// Accepts connections until it is dropped.
 pub(super) async fn listen(roster: Rc<Roster>, listener: PeerListener) {
@@ -254,7 +256,9 @@ async fn hand_on(
                 return Ok(());
             }
             roster.tell(ToLoop::FromPeer { from: admitted.member, inputs, held });
-            bytes = 0;
+            if std::mem::take(&mut bytes) >= YIELD_BYTES {
+                tokio::task::yield_now().await;
+            }
         }
         if socket::read_some(stream, &mut arrived).await? == 0 {
             return Ok(());

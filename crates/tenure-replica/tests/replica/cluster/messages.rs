@@ -4,7 +4,7 @@ use tenure_replica::input::{Consistency, Input};
 use tenure_replica::message::{Message, RaftKind};
 use tenure_state::ids::MemberId;
 
-use super::hand::{Cluster, LATENCY, ms, put};
+use super::hand::{Cluster, LATENCY, add, ms, put};
 
 /// A cluster in which all members have applied the key `a`, and its leader.
 fn settled(count: u64) -> (Cluster, MemberId) {
@@ -83,4 +83,13 @@ fn a_leader_recovers_from_a_lost_append_and_from_a_lost_response() {
         let status = cluster.status(leader);
         assert!(status.peers.iter().all(|peer| peer.matched == status.committed), "{loses_append}");
     }
+}
+
+#[test]
+fn a_membership_change_is_sealed_without_waiting_for_another_input() {
+    let (mut cluster, leader) = settled(3);
+    pass_heartbeats(&mut cluster);
+    let begun = cluster.now;
+    assert!(cluster.write(leader, add(9, true)).is_ok());
+    assert!(cluster.now < begun + ms(10));
 }
