@@ -103,4 +103,13 @@ class EtcdTest {
         ServerFixture.assertFails(UnsupportedException.class, "Tenure", () -> tenure.leases(LeaseFilter.live()));
         ServerFixture.assertFails(UnsupportedException.class, "Tenure", () -> tenure.watchLeases("", lease -> {}));
     }
+
+    @Test
+    void errorsAllowForAnEarlyTenure() {
+        String server = "etcd or an early version of Tenure";
+        try (Lease lease = tenure.grant(LeaseSpec.ttl(ofMinutes(30)))) {
+            ServerFixture.assertFails(UnsupportedException.class, server, () -> lease.txn().put("early", "").commit());
+            ServerFixture.assertFails(UnsupportedException.class, server, () -> tenure.grant(LeaseSpec.childOf(lease)));
+        }
+    }
 }

@@ -14,7 +14,8 @@ import org.jspecify.annotations.Nullable;
  * What a web session stores. It is immutable. As JSON, it has at most 64 KiB and 127 levels.
  *
  * <p>The data takes null, strings, booleans, finite numbers, collections, and maps with strings as keys. Numbers come back as {@link Long}
- * if they have no fraction and fit, and otherwise as {@link java.math.BigDecimal}. Collections come back as lists.
+ * if they have no fraction and fit, and otherwise as {@link java.math.BigDecimal}. Only -0.0 comes back as a {@link Double}.
+ * Collections come back as lists.
  */
 public final class WebContent {
     private static final WebContent ANONYMOUS = new WebContent("", Duration.ofMinutes(30), Collections.emptyMap());

@@ -1,5 +1,6 @@
 package io.tenure.cache;
 
+import static io.tenure.support.Refusals.assertInvalid;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.nio.charset.StandardCharsets.UTF_8;
@@ -7,44 +8,23 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.ClosedException;
-import io.tenure.InvalidArgumentException;
 import io.tenure.KeyValue;
 import io.tenure.Tenure;
 import io.tenure.Txn;
 import io.tenure.TxnResult;
 import io.tenure.UnavailableException;
 import io.tenure.support.Proxy;
+import io.tenure.support.SharedServer;
 import io.tenure.testing.TenureServer;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
 /** Caches with a maximum age, of whole prefixes and of single keys. */
-class CacheTest {
+class CacheTest extends SharedServer {
     private static final Duration HOUR = Duration.ofHours(1);
-
-    private static TenureServer server;
-    private static Tenure tenure;
-    private static Tenure other;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = server.client();
-        other = server.client();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        other.close();
-        server.close();
-    }
 
     @Test
     void followsChangesUntilItIsClosed() {
@@ -149,26 +129,22 @@ class CacheTest {
     @Test
     void refusesWrongArguments() {
         try (Cache cache = tenure.cache("wrong/", HOUR)) {
-            refuses(() -> cache.get("other"), "begin with \"wrong/\"");
-            refuses(() -> cache.list(""), "begin with");
-            refuses(() -> cache.get(null), "null");
-            refuses(() -> cache.getOrFill("wrong/a", Duration.ZERO, () -> new byte[0]), "100 ms");
-            refuses(() -> cache.getOrFill("wrong/a", HOUR, () -> null), "result of the loader");
-            refuses(() -> cache.getOrFill("wrong/a", HOUR, () -> "\0filling".getBytes(UTF_8)), "reserved");
+            assertInvalid(() -> cache.get("other"), "begin with \"wrong/\"");
+            assertInvalid(() -> cache.list(""), "begin with");
+            assertInvalid(() -> cache.get(null), "null");
+            assertInvalid(() -> cache.getOrFill("wrong/a", Duration.ZERO, () -> new byte[0]), "100 ms");
+            assertInvalid(() -> cache.getOrFill("wrong/a", HOUR, () -> null), "result of the loader");
+            assertInvalid(() -> cache.getOrFill("wrong/a", HOUR, () -> "\0filling".getBytes(UTF_8)), "reserved");
         }
-        refuses(() -> tenure.cache("wrong/", HOUR.negated()), "negative");
-        refuses(() -> tenure.strictCache(""), "not empty");
-        refuses(() -> tenure.strictCache("wrong/"), "allowCaches");
-        refuses(() -> tenure.allowCaches(""), "prefix");
-        refuses(() -> CacheOptions.strict(HOUR), "4 s");
-        refuses(() -> CacheOptions.strict().limit(0), "positive");
-        refuses(() -> tenure.map("", Codec.text()), "empty");
-        refuses(() -> tenure.map("wrong/", null), "codec");
-        refuses(() -> tenure.map("wrong/", Codec.text()).put("a", null), "value");
-        refuses(() -> tenure.map("wrong/", Codec.text()).put("a", "", Duration.ZERO), "100 ms");
-    }
-
-    private static void refuses(ThrowingCallable call, String message) {
-        assertThatThrownBy(call).isInstanceOf(InvalidArgumentException.class).hasMessageContaining(message);
+        assertInvalid(() -> tenure.cache("wrong/", HOUR.negated()), "negative");
+        assertInvalid(() -> tenure.strictCache(""), "not empty");
+        assertInvalid(() -> tenure.strictCache("wrong/"), "allowCaches");
+        assertInvalid(() -> tenure.allowCaches(""), "prefix");
+        assertInvalid(() -> CacheOptions.strict(HOUR), "4 s");
+        assertInvalid(() -> CacheOptions.strict().limit(0), "positive");
+        assertInvalid(() -> tenure.map("", Codec.text()), "empty");
+        assertInvalid(() -> tenure.map("wrong/", null), "codec");
+        assertInvalid(() -> tenure.map("wrong/", Codec.text()).put("a", null), "value");
+        assertInvalid(() -> tenure.map("wrong/", Codec.text()).put("a", "", Duration.ZERO), "100 ms");
     }
 }

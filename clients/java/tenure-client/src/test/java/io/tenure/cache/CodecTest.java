@@ -21,8 +21,11 @@ import java.util.Date;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.zip.CRC32;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledForJreRange;
+import org.junit.jupiter.api.condition.JRE;
 import org.junit.jupiter.api.io.TempDir;
 
 /** The formats of the codecs, and that only the caller chooses the class of a value. */
@@ -76,6 +79,16 @@ class CodecTest {
                 assertThat(codec.encode(cart)).isEqualTo(json("{'count':3}"));
             }
         }
+    }
+
+    @Test
+    @EnabledForJreRange(min = JRE.JAVA_17)
+    void theErrorNamesAMissingOpens() {
+        Order order = new Order();
+        order.extra = new CRC32();
+        String[] advice = {"opens PACKAGE to io.tenure", "java.util.zip"};
+        assertThatThrownBy(() -> Codec.json(CRC32.class)).isInstanceOf(CodecException.class).hasMessageContainingAll(advice);
+        assertThatThrownBy(() -> Codec.json(Order.class).encode(order)).isInstanceOf(CodecException.class).hasMessageContainingAll(advice);
     }
 
     @Test

@@ -14,6 +14,7 @@ import io.tenure.Tenure;
 import io.tenure.Watch;
 import io.tenure.support.Auth;
 import io.tenure.support.Background;
+import io.tenure.support.SharedServer;
 import io.tenure.testing.TenureServer;
 import java.time.Duration;
 import java.util.Arrays;
@@ -22,31 +23,11 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.IntStream;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
 /** Maps, the leases of their entries, and their caches. */
-class ExpiringMapTest {
+class ExpiringMapTest extends SharedServer {
     private static final Duration HOUR = Duration.ofHours(1);
-
-    private static TenureServer server;
-    private static Tenure tenure;
-    private static Tenure other;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = server.client();
-        other = server.client();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        other.close();
-        server.close();
-    }
 
     @Test
     void writesOnlyIfTheConditionHolds() {

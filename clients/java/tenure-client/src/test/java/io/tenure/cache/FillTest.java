@@ -7,9 +7,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.ClosedException;
-import io.tenure.Tenure;
 import io.tenure.support.Background;
-import io.tenure.testing.TenureServer;
+import io.tenure.support.SharedServer;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -18,31 +17,11 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
 /** Values that one caller in the cluster computes. */
-class FillTest {
+class FillTest extends SharedServer {
     private static final Duration HOUR = Duration.ofHours(1);
-
-    private static TenureServer server;
-    private static Tenure tenure;
-    private static Tenure other;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = server.client();
-        other = server.client();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        other.close();
-        server.close();
-    }
 
     @Test
     void oneOfManyCallersComputesTheValue() throws Exception {

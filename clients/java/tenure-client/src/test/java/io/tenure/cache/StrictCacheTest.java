@@ -10,33 +10,14 @@ import io.tenure.StoreFullException;
 import io.tenure.Tenure;
 import io.tenure.UnavailableException;
 import io.tenure.support.Proxy;
+import io.tenure.support.SharedServer;
 import io.tenure.testing.TenureServer;
 import java.time.Duration;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
 /** Strict caches return no older value once a write is acknowledged. */
-class StrictCacheTest {
+class StrictCacheTest extends SharedServer {
     private static final Duration HOUR = Duration.ofHours(1);
-
-    private static TenureServer server;
-    private static Tenure tenure;
-    private static Tenure other;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = server.client();
-        other = server.client();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        other.close();
-        server.close();
-    }
 
     @Test
     void seesEachAcknowledgedWriteOverASlowNetwork() {

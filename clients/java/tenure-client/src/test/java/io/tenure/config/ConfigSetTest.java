@@ -1,13 +1,12 @@
 package io.tenure.config;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Refusals.assertInvalid;
 import static io.tenure.support.Waiting.eventually;
 import static java.time.Duration.ofSeconds;
 import static java.util.Collections.singletonMap;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import io.tenure.InvalidArgumentException;
 import io.tenure.NotFoundException;
 import io.tenure.PermissionException;
 import io.tenure.Tenure;
@@ -15,6 +14,7 @@ import io.tenure.Txn;
 import io.tenure.UnavailableException;
 import io.tenure.support.Auth;
 import io.tenure.support.Proxy;
+import io.tenure.support.SharedServer;
 import io.tenure.support.Waiting;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
@@ -28,30 +28,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.jspecify.annotations.Nullable;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Reads what the program {@code tenure} publishes, and the reverse. */
-class ConfigSetTest {
-    private static TenureServer server;
-    private static Tenure tenure;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = Tenure.builder().endpoints(server.endpoint()).requestTimeout(PATIENCE).build();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        server.close();
-    }
-
+class ConfigSetTest extends SharedServer {
     @Test
     void readsInheritedItemsAndOverridesOfTheProgram() {
         tenure.put("/config/base", "{\"log\":{\"level\":\"info\",\"format\":\"json\"},\"port\":\"8080\",\"on\":\"true\"}");
@@ -215,15 +197,11 @@ class ConfigSetTest {
         }
     }
 
-    private static String exported(String set) {
+    private String exported(String set) {
         return server.run("config", "export", set, "--format", "json").replaceAll("\\s", "");
     }
 
     private static String repeat(String text, int count) {
         return String.join("", Collections.nCopies(count, text));
-    }
-
-    private static void assertInvalid(ThrowingCallable call, String advice) {
-        assertThatThrownBy(call).isInstanceOf(InvalidArgumentException.class).hasMessageContaining(advice);
     }
 }

@@ -1,17 +1,15 @@
 package io.tenure.services;
 
+import static io.tenure.support.Refusals.assertInvalid;
 import static io.tenure.support.Waiting.PATIENCE;
 import static io.tenure.support.Waiting.eventually;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.sun.net.httpserver.HttpServer;
-import io.tenure.InvalidArgumentException;
-import io.tenure.Tenure;
-import io.tenure.testing.TenureServer;
+import io.tenure.support.SharedServer;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
@@ -22,29 +20,11 @@ import java.time.Duration;
 import java.util.Collections;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SynchronousQueue;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Runs each kind of check against servers and commands of the test. */
-class CheckTest {
-    private static TenureServer server;
-    private static Tenure tenure;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = Tenure.builder().endpoints(server.endpoint()).requestTimeout(PATIENCE).build();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        server.close();
-    }
-
+class CheckTest extends SharedServer {
     @Test
     void httpAndTcpChecksReachTheInstance() throws Exception {
         HttpServer http = HttpServer.create(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0), 0);
@@ -133,18 +113,14 @@ class CheckTest {
         return Service.of("checked", "127.0.0.1").ttl(ofMinutes(5));
     }
 
-    private static Health firstResult(Service service, Check check) throws InterruptedException {
+    private Health firstResult(Service service, Check check) throws InterruptedException {
         try (Registration registration = tenure.services().register(service.check(check.timeout(PATIENCE)))) {
             return healthOf(registration);
         }
     }
 
-    private static Health healthOf(Registration registration) throws InterruptedException {
+    private Health healthOf(Registration registration) throws InterruptedException {
         registration.awaitListed(PATIENCE);
         return tenure.services().list("checked").stream().filter(found -> found.id().equals(registration.id())).findAny().get().health();
-    }
-
-    private static void assertInvalid(ThrowingCallable call, String advice) {
-        assertThatThrownBy(call).isInstanceOf(InvalidArgumentException.class).hasMessageContaining(advice);
     }
 }

@@ -1,5 +1,6 @@
 package io.tenure.services;
 
+import static io.tenure.support.Refusals.assertInvalid;
 import static io.tenure.support.Waiting.PATIENCE;
 import static io.tenure.support.Waiting.eventually;
 import static java.time.Duration.ofMillis;
@@ -10,7 +11,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.ClosedException;
-import io.tenure.InvalidArgumentException;
 import io.tenure.KeyValue;
 import io.tenure.LeaseSpec;
 import io.tenure.PermissionException;
@@ -19,6 +19,7 @@ import io.tenure.Tenure;
 import io.tenure.UnavailableException;
 import io.tenure.support.Auth;
 import io.tenure.support.Proxy;
+import io.tenure.support.SharedServer;
 import io.tenure.support.Waiting;
 import io.tenure.testing.TenureServer;
 import java.nio.file.Files;
@@ -28,29 +29,11 @@ import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Registers and follows instances beside the program {@code tenure}. */
-class ServicesTest {
-    private static TenureServer server;
-    private static Tenure tenure;
-
-    @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = Tenure.builder().endpoints(server.endpoint()).requestTimeout(PATIENCE).build();
-    }
-
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        server.close();
-    }
-
+class ServicesTest extends SharedServer {
     @Test
     void theProgramSeesMaintainsAndDeregistersAnInstance() throws InterruptedException {
         try (InstanceList list = tenure.services().follow("web");
@@ -229,15 +212,11 @@ class ServicesTest {
         return registration;
     }
 
-    private static KeyValue key(String service) {
+    private KeyValue key(String service) {
         return requireNonNull(tenure.get("/services/" + service + "/a"));
     }
 
     private static void awaitState(InstanceList list, Instance.State state) {
         eventually(() -> assertThat(list.all()).extracting(Instance::state).containsExactly(state));
-    }
-
-    private static void assertInvalid(ThrowingCallable call, String advice) {
-        assertThatThrownBy(call).isInstanceOf(InvalidArgumentException.class).hasMessageContaining(advice);
     }
 }

@@ -1,19 +1,20 @@
 package io.tenure.web;
 
+import static io.tenure.support.Refusals.assertInvalid;
+import static io.tenure.support.Waiting.PATIENCE;
 import static java.util.Collections.singletonMap;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
-import io.tenure.InvalidArgumentException;
 import io.tenure.LeaseFilter;
 import io.tenure.LeaseInfo;
 import io.tenure.LeaseSpec;
 import io.tenure.PermissionException;
 import io.tenure.Tenure;
-import io.tenure.TenureBuilder;
 import io.tenure.TenureException;
 import io.tenure.UnavailableException;
+import io.tenure.support.SharedServer;
 import io.tenure.testing.TenureServer;
 import java.time.Duration;
 import java.time.Instant;
@@ -23,44 +24,24 @@ import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Predicate;
-import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
 /** Web sessions on a real server, and their format as the program {@code tenure} sees it. */
-class WebSessionsTest {
-    private static final Duration PATIENCE = Duration.ofSeconds(60);
-    private static TenureServer server;
-    private static Tenure tenure;
-    private static WebSessions sessions;
+class WebSessionsTest extends SharedServer {
+    private WebSessions sessions;
 
     @BeforeAll
-    static void start() {
-        server = TenureServer.start();
-        tenure = builder(server).build();
+    void openSessions() {
         sessions = tenure.webSessions();
     }
 
-    @AfterAll
-    static void stop() {
-        tenure.close();
-        server.close();
-    }
-
-    private static TenureBuilder builder(TenureServer target) {
-        return Tenure.builder().endpoints(target.endpoint()).requestTimeout(PATIENCE);
-    }
-
-    private static WebSession create(String user) {
+    private WebSession create(String user) {
         return sessions.create(WebToken.random(), WebContent.of(user));
     }
 
-    private static LeaseInfo leaseOf(WebSession session) {
+    private LeaseInfo leaseOf(WebSession session) {
         return tenure.leases(LeaseFilter.live().ids(session.leaseId())).get(0);
-    }
-
-    private static void assertRefused(Runnable call, String advice) {
-        assertThatThrownBy(call::run).isInstanceOf(InvalidArgumentException.class).hasMessageContaining(advice);
     }
 
     @Test
@@ -81,6 +62,14 @@ class WebSessionsTest {
         assertThat(sessions.ofUser("a/b%")).hasSize(2);
         assertThat(sessions.ofUser("a")).isEmpty();
         assertThat(sessions.resume(Collections.singletonList(own.id().toString()))).isNull();
+    }
+
+    @Test
+    void zeroKeepsItsSign() {
+        WebToken token = WebToken.random();
+        WebSession session = sessions.create(token, WebContent.anonymous().with("n", Arrays.asList(-0.0, -0.0f, 0.0, 0)));
+        assertThat(tenure.get("/sessions/" + session.id()).text()).contains("[-0.0,-0.0,0.0,0]");
+        assertThat(sessions.resume(Collections.singletonList(token.secret())).content()).isEqualTo(session.content());
     }
 
     @Test
@@ -120,8 +109,8 @@ class WebSessionsTest {
         assertThatThrownBy(() -> sessions.change(token.id(), content -> content.with("ended", sessions.end(token.id()))))
                 .isInstanceOf(WebSessionEndedException.class);
         assertThatThrownBy(() -> sessions.rotate(token.id(), WebToken.random())).isInstanceOf(WebSessionEndedException.class);
-        assertRefused(() -> sessions.create(token, session.content()), "WebToken.random()");
-        assertRefused(() -> sessions.create(WebToken.tryParse(token.secret()), session.content()), "WebToken.random()");
+        assertInvalid(() -> sessions.create(token, session.content()), "WebToken.random()");
+        assertInvalid(() -> sessions.create(WebToken.tryParse(token.secret()), session.content()), "WebToken.random()");
         sessions.touch(session);
         assertThat(sessions.end(token.id())).isFalse();
         assertThat(tenure.list("/sessions-by-user/ended/")).isEmpty();
@@ -196,7 +185,7 @@ class WebSessionsTest {
         await().atMost(PATIENCE).until(() -> timed, isRenewed);
     }
 
-    private static Duration unusedFor(WebSession session) {
+    private Duration unusedFor(WebSession session) {
         return session.content().idle().minus(leaseOf(session).remaining());
     }
 
@@ -207,29 +196,29 @@ class WebSessionsTest {
             nested = Collections.singletonList(nested);
         }
         WebContent deep = WebContent.of("limits").with("deep", nested).with("text", "");
-        assertRefused(() -> deep.with("deeper", deep.data()), "127 levels");
+        assertInvalid(() -> deep.with("deeper", deep.data()), "127 levels");
         WebSessionId id = sessions.create(WebToken.random(), deep).id();
         String text = String.join("", Collections.nCopies(65_536 - tenure.get("/sessions/" + id).value().length, "x"));
         sessions.change(id, content -> content.with("text", text));
-        assertRefused(() -> sessions.change(id, content -> content.with("text", text + "x")), "the limit is 65536");
+        assertInvalid(() -> sessions.change(id, content -> content.with("text", text + "x")), "the limit is 65536");
         assertThat(server.run("session", "ls", "limits")).contains(id.toString());
     }
 
     @Test
     void badArgumentsAreRefused() {
         WebContent content = WebContent.anonymous();
-        assertRefused(() -> content.withIdle(Duration.ofMillis(999)), "1 s");
-        assertRefused(() -> tenure.webSessions(Duration.ZERO), "lifetime");
-        assertRefused(() -> content.withUser(String.join("", Collections.nCopies(129, "é"))), "256 bytes");
-        assertRefused(() -> content.with("x", Double.NaN), "finite");
-        assertRefused(() -> content.with("x", "\ud800"), "Unicode");
-        assertRefused(() -> content.with("x", Instant.EPOCH), "java.time.Instant");
-        assertRefused(() -> content.with("x", singletonMap(1, 2)), "strings");
-        assertRefused(() -> content.with("x", Collections.nCopies(Integer.MAX_VALUE, 1)), "limit");
-        assertRefused(() -> WebSessionId.parse("x"), "32 hex digits");
-        assertRefused(() -> sessions.endAll(""), "empty");
-        assertRefused(() -> sessions.signIn(null, WebToken.random(), content), "no user");
-        assertRefused(() -> sessions.change(create("").id(), old -> null), "null");
+        assertInvalid(() -> content.withIdle(Duration.ofMillis(999)), "1 s");
+        assertInvalid(() -> tenure.webSessions(Duration.ZERO), "lifetime");
+        assertInvalid(() -> content.withUser(String.join("", Collections.nCopies(129, "é"))), "256 bytes");
+        assertInvalid(() -> content.with("x", Double.NaN), "finite");
+        assertInvalid(() -> content.with("x", "\ud800"), "Unicode");
+        assertInvalid(() -> content.with("x", Instant.EPOCH), "java.time.Instant");
+        assertInvalid(() -> content.with("x", singletonMap(1, 2)), "strings");
+        assertInvalid(() -> content.with("x", Collections.nCopies(Integer.MAX_VALUE, 1)), "limit");
+        assertInvalid(() -> WebSessionId.parse("x"), "32 hex digits");
+        assertInvalid(() -> sessions.endAll(""), "empty");
+        assertInvalid(() -> sessions.signIn(null, WebToken.random(), content), "no user");
+        assertInvalid(() -> sessions.change(create("").id(), old -> null), "null");
     }
 
     @Test

@@ -33,7 +33,8 @@ public final class JsonCodec<V> implements Codec<V> {
             type = arguments.length == 0 ? base : TypeToken.getParameterized(base, arguments).getType();
             gson.getAdapter(TypeToken.get(type));
         } catch (IllegalArgumentException | JsonParseException e) {
-            throw new CodecException("cannot store " + base.getTypeName() + " as JSON; correct the type, or use Codec.of", e);
+            throw new CodecException(
+                    "cannot store " + base.getTypeName() + " as JSON; " + advice(e, "correct the type, or use Codec.of"), e);
         }
     }
 
@@ -52,7 +53,8 @@ public final class JsonCodec<V> implements Codec<V> {
         try {
             return Arguments.utf8(gson.toJson(value, type));
         } catch (RuntimeException | StackOverflowError e) {
-            throw new CodecException("cannot write this " + type.getTypeName() + " as JSON; check it for cycles, NaN and classes", e);
+            throw new CodecException(
+                    "cannot write this " + type.getTypeName() + " as JSON; " + advice(e, "check it for cycles, NaN and classes"), e);
         }
     }
 
@@ -68,6 +70,15 @@ public final class JsonCodec<V> implements Codec<V> {
             throw mismatch(null);
         }
         return value;
+    }
+
+    /** Compares the name of the exception, because Java 8 lacks its class. */
+    private static String advice(Throwable error, String otherwise) {
+        Throwable cause = error.getCause();
+        if (cause != null && cause.getClass().getName().equals("java.lang.reflect.InaccessibleObjectException")) {
+            return "add `opens PACKAGE to io.tenure` to module-info.java, or use Codec.of: " + cause.getMessage();
+        }
+        return otherwise;
     }
 
     private CodecException mismatch(@Nullable Throwable cause) {

@@ -41,6 +41,9 @@ public final class Json {
         BigDecimal number = new BigDecimal(text);
         if (number.scale() == 0 && number.unscaledValue().bitLength() < Long.SIZE) {
             return number.longValue();
+        } else if (number.signum() == 0 && text.startsWith("-")) {
+            // BigDecimal has no negative zero.
+            return -0.0;
         }
         return number;
     }
