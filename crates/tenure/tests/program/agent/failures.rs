@@ -101,6 +101,11 @@ fn a_ttl_that_ends_while_the_agent_is_suspended_reaches_the_cluster_before_a_ren
     let agent = Agent::start(&server, &["--ttl=2s", "--grace=1h"]);
     let other = Agent::start(&server, &["--node=b"]);
     (0..20).for_each(|id| register(&agent, with_ttl(&id.to_string())));
+    // The agent cannot take back a renewal that it has begun to send. So the suspension under test starts right after one.
+    agent.process.signal(Signal::STOP);
+    wait_for("all are late", || ids(&other, "web?passing&consistent").is_empty());
+    agent.process.signal(Signal::CONT);
+    wait_for("all are renewed", || ids(&other, "web?passing&consistent").len() == 20);
     let check = json!({"Name": "disk", "TTL": "2s", "Status": "passing"});
     agent.put("/v1/agent/check/register", check.clone()).ok();
     agent.process.signal(Signal::STOP);
