@@ -327,6 +327,8 @@ pub struct History {
     pub leaders: Vec<(u64, u64)>,
     /// Members that were disconnected from all others: (member, start, end).
     pub isolated: Vec<(u64, u64, u64)>,
+    /// Members that could reach one other member, but no quorum: (member, start, end).
+    pub outnumbered: Vec<(u64, u64, u64)>,
     /// Members whose process was paused: (member, start, end).
     pub paused: Vec<(u64, u64, u64)>,
     /// When members had a CPU limit: (member, from, until). Its pauses are in `paused` too.

@@ -87,7 +87,7 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 
 #[test]
 fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
-    finds(Bug::ForecastNotCapped, 47, &["L1"]);
+    finds(Bug::ForecastNotCapped, 183, &["L1"]);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn finds_a_write_that_a_slow_disk_fails_early() {
 
 #[test]
 fn finds_a_progress_notification_before_its_events() {
-    finds(Bug::NoteBeforeEvents, 9, &["W6", "W7"]);
+    finds(Bug::NoteBeforeEvents, 1, &["W6", "W7"]);
 }
 
 #[test]
@@ -183,17 +183,17 @@ fn finds_a_read_that_an_earlier_answer_confirms() {
 
 #[test]
 fn finds_a_read_that_a_minority_has_confirmed() {
-    finds(Bug::ReadConfirmedByMinority, 14, &["K1", "K5", "L15"]);
+    finds_in(Workload::Pairs, Bug::ReadConfirmedByMinority, 394, &["K1", "K5", "L15"]);
 }
 
 #[test]
 fn finds_a_read_of_a_leader_that_is_deposed() {
-    finds(Bug::ReadUnconfirmed, 14, &["K1", "K5", "L15"]);
+    finds(Bug::ReadUnconfirmed, 1, &["K1", "K5", "L15"]);
 }
 
 #[test]
 fn finds_a_renewal_that_a_deposed_leader_answers() {
-    finds(Bug::RenewalByDeposed, 10, &["L1", "L4", "L15"]);
+    finds(Bug::RenewalByDeposed, 1, &["L1", "L4", "L15"]);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn finds_members_that_differ_and_go_on() {
 
 #[test]
 fn finds_a_member_that_forgets_who_the_members_are() {
-    finds(Bug::CommitForgotten, 248, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
+    finds(Bug::CommitForgotten, 23, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
 }
 
 #[test]
@@ -260,13 +260,13 @@ fn finds_a_watch_of_leases_that_leaves_out_the_next_holder() {
 
 #[test]
 fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
-    finds_in(Workload::Locks, Bug::DeadlineFromResponse, 6, &["L7"]);
+    finds_in(Workload::Locks, Bug::DeadlineFromResponse, 22, &["L7"]);
 }
 
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 15, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 20, &["L5"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 5, &["L24"]);
 }
 
 #[test]

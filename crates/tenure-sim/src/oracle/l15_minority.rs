@@ -10,14 +10,21 @@ const SLACK: u64 = 500 * MS;
 pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     let history = evidence.history;
     let patience = 2 * history.election_timeout + SLACK;
+    let asked = |member: u64, from: u64| {
+        history.ops.iter().filter(move |op| op.member == member && op.send >= from && !op.ask.is_local())
+    };
+    for (member, from, until) in history.isolated.iter().chain(&history.outnumbered) {
+        for op in
+            asked(*member, *from).filter(|op| op.ok().is_some() && op.recv.is_some_and(|recv| recv < *until))
+        {
+            let what =
+                format!("member {member:x} without a quorum from {from} to {until} acknowledged {op:?}");
+            broken(report, PROMISE, what);
+        }
+    }
     for (member, from, until) in &history.isolated {
-        let asked = history.ops.iter().filter(|op| op.member == *member && op.send >= *from);
-        for op in asked.filter(|op| !op.ask.is_local()) {
+        for op in asked(*member, *from) {
             let recv = op.recv.unwrap_or(u64::MAX);
-            if op.ok().is_some() && recv < *until {
-                let what = format!("member {member:x} alone from {from} to {until} acknowledged {op:?}");
-                broken(report, PROMISE, what);
-            }
             let due = op.send + patience;
             let is_long = op.send >= from + patience && due < *until;
             let ran = !history.paused.iter().any(|(paused, start, end)| {

@@ -227,6 +227,11 @@ impl World {
 
     /// Disconnects two groups from each other.
     fn partition(&mut self, here: &[u64], there: &[u64], until: u64) {
+        // Two of five voters are no quorum, even if a removal is on its way.
+        if here.len() + there.len() == self.members.len() && self.voters().len() >= 5 {
+            let pairs = [here, there].into_iter().filter(|side| side.len() == 2);
+            self.history.outnumbered.extend(pairs.flatten().map(|id| (*id, self.h, until)));
+        }
         for a in here {
             for b in there {
                 self.block(*a, *b, until);

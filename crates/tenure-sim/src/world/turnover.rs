@@ -24,6 +24,10 @@ impl World {
                 self.block(id, alone, until);
             }
         }
+        // Both sides of a partition reach the new one.
+        for (_, _, until) in &mut self.history.outnumbered {
+            *until = self.h.min(*until);
+        }
         let at = self.h + self.rng.between(MS, 300 * MS);
         self.push(at, Event::Start(id));
     }
