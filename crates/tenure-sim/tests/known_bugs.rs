@@ -183,7 +183,7 @@ fn finds_a_read_that_an_earlier_answer_confirms() {
 
 #[test]
 fn finds_a_read_that_a_minority_has_confirmed() {
-    finds_in(Workload::Pairs, Bug::ReadConfirmedByMinority, 394, &["K1", "K5", "L15"]);
+    finds_in(Workload::Pairs, Bug::ReadConfirmedByMinority, 20544, &["K1", "K5", "L15"]);
 }
 
 #[test]
