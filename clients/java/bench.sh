@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the locks of Tenure, Curator on ZooKeeper, and Redisson on Redis, and prints a Markdown table. It takes about 4 minutes, and
+# Compares the locks of Tenure, Curator on ZooKeeper, and Redisson on Redis, and prints a Markdown table. It takes about 9 minutes, and
 # needs JDK 17, Maven and micromamba.
 #
 #   clients/java/bench.sh [OPTION…]
@@ -12,7 +12,7 @@
 #                         held         threads and CPU time of a client with 1 and with 10,000 held locks
 #   --rounds N          rounds for each rate (default: 7)
 #   --seconds N         length of a round (default: 1)
-#   --warm-up N         seconds for each system before the rounds of each workload (default: 8)
+#   --warm-up N         seconds for each system before the rounds of each workload (default: 20)
 #   --hold N            seconds for each measurement of `held` (default: 20). Redisson renews every 10 s, so use a multiple of 10.
 #
 # TENURE_BIN is the server to measure, instead of a release build. The data goes to TMPDIR, which must be on a real disk.

@@ -22,6 +22,7 @@ const FILES: &[&str] = &[
     "tenure/peer.proto",
     "tenure/v1/clients.proto",
     "tenure/v1/leases.proto",
+    "tenure/v1/transactions.proto",
     "tenure/v1/upgrades.proto",
 ];
 

@@ -61,7 +61,7 @@
           </sourceDirectories>
           <includes>
             <include>etcd/{auth,authpb,header,kv,lease,mvccpb,watch}.proto</include>
-            <include>tenure/v1/leases.proto</include>
+            <include>tenure/v1/{leases,transactions}.proto</include>
           </includes>
         </configuration>
         <executions>

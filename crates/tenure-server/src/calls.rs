@@ -41,43 +41,52 @@ pub(crate) fn over_limit() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
-/// Calls one of `services`. The call is counted if the method is known.
-pub(crate) fn call<B>(
-    services: &Services,
-    metrics: &Arc<Metrics>,
-    request_memory: &Arc<RequestMemory>,
-    reading: &Arc<Reading>,
-    connection: &Arc<Connection>,
-    mut request: Request<B>,
-) -> Calling
-where
-    B: Body<Data = Bytes> + Unpin + Send + 'static,
-    B::Error: Into<tonic::codegen::StdError>,
-{
-    let Some(method) = metrics.grpc.find(request.uri().path()) else {
-        return Calling {
-            future: services.call(request.map(GrpcBody::new)),
-            call: None,
-            reading: reading.clone(),
+/// Makes the calls of one connection.
+#[derive(Clone)]
+pub(crate) struct Dispatcher {
+    pub(crate) services: Services,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) request_memory: Arc<RequestMemory>,
+    /// Whether the client reads its responses.
+    pub(crate) reading: Arc<Reading>,
+    pub(crate) connection: Arc<Connection>,
+}
+
+impl Dispatcher {
+    /// Calls one of the services. The call is counted if the method is in [`METHODS`].
+    pub(crate) fn call<B>(&self, mut request: Request<B>) -> Calling
+    where
+        B: Body<Data = Bytes> + Unpin + Send + 'static,
+        B::Error: Into<tonic::codegen::StdError>,
+    {
+        let Dispatcher { services, metrics, request_memory, reading, connection } = self;
+        let Some(method) = metrics.grpc.find(request.uri().path()) else {
+            // A stream of transactions makes a call for each message.
+            request.extensions_mut().insert(self.clone());
+            return Calling {
+                future: services.call(request.map(GrpcBody::new)),
+                call: None,
+                reading: reading.clone(),
+            };
         };
-    };
-    metrics.grpc.started(method, request.headers().get(CLIENT_VERSION).map(|version| version.as_bytes()));
-    let caller = Arc::new(Caller::new(Arc::clone(connection), method));
-    request.extensions_mut().insert(Arc::clone(&caller));
-    let call = Call {
-        metrics: metrics.clone(),
-        method,
-        caller: Arc::clone(&caller),
-        started: Instant::now(),
-        is_read_only: false,
-        over: false,
-    };
-    let metrics = metrics.clone();
-    let share = Share::new(request_memory.clone());
-    let request = request.map(|inner| {
-        GrpcBody::new(Received { inner, metrics, method, caller, frames: Frames::default(), share })
-    });
-    Calling { future: services.call(request), call: Some(call), reading: reading.clone() }
+        metrics.grpc.started(method, request.headers().get(CLIENT_VERSION).map(|version| version.as_bytes()));
+        let caller = Arc::new(Caller::new(Arc::clone(connection), method));
+        request.extensions_mut().insert(Arc::clone(&caller));
+        let call = Call {
+            metrics: metrics.clone(),
+            method,
+            caller: Arc::clone(&caller),
+            started: Instant::now(),
+            is_read_only: false,
+            over: false,
+        };
+        let metrics = metrics.clone();
+        let share = Share::new(request_memory.clone());
+        let request = request.map(|inner| {
+            GrpcBody::new(Received { inner, metrics, method, caller, frames: Frames::default(), share })
+        });
+        Calling { future: services.call(request), call: Some(call), reading: reading.clone() }
+    }
 }
 
 /// One call. It is counted as finished once: with its status code, or as cancelled if it is dropped before that.

@@ -288,6 +288,7 @@ pub(crate) fn services(ctx: Context) -> Services {
         named(Gate::new(etcd::watch::WatchServer::new, ctx.clone())),
         checked!(pb::lease_server::LeaseServer<_>, etcd::lease::Lease::new),
         checked!(tenure_proto::leases::leases_server::LeasesServer<_>, tenure::Leases::new),
+        named(Gate::new(tenure::Transactions::server, ctx.clone())),
         checked!(tenure_proto::leases::caches_server::CachesServer<_>, tenure::Caches::new),
         checked!(tenure_proto::leases::clients_server::ClientsServer<_>, tenure::Clients::new),
         checked!(tenure_proto::leases::upgrades_server::UpgradesServer<_>, tenure::Upgrades::new),

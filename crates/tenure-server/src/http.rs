@@ -24,7 +24,7 @@ use crate::calls::caller::Connection;
 use crate::calls::request_memory::RequestMemory;
 use crate::calls::response_memory::Reading;
 use crate::calls::services::Services;
-use crate::calls::{self, Sent};
+use crate::calls::{self, Dispatcher, Sent};
 use crate::edge::idleness::ConnectionAnswered;
 use crate::edge::renewers::ClientAddress;
 use crate::handle::Handle;
@@ -59,13 +59,10 @@ pub(crate) struct Front {
 }
 
 /// The API, as one connection uses it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Api {
-    services: Services,
+    dispatcher: Dispatcher,
     gateway: Option<Gateway>,
-    /// Whether the client reads its responses.
-    reading: Arc<Reading>,
-    connection: Arc<Connection>,
     answered: ConnectionAnswered,
     /// Who the client is, if its certificate says so.
     name: Option<CertifiedName>,
@@ -73,7 +70,7 @@ struct Api {
 
 impl Front {
     pub(crate) fn new(services: Services, gateway: Option<Gateway>, http: Arc<Http>) -> Front {
-        Front { api: Some(Api { services, gateway, ..Api::default() }), http }
+        Front { api: Some(Api::new(services, gateway, &http)), http }
     }
 
     /// For `--listen-metrics-urls`.
@@ -88,9 +85,9 @@ impl Front {
         client: Option<SocketAddr>,
         name: Option<CertifiedName>,
     ) -> Front {
+        let connection = Arc::new(Connection::new(client, Arc::clone(&self.http.audit)));
         let api = self.api.clone().map(|api| Api {
-            reading,
-            connection: Arc::new(Connection::new(client, Arc::clone(&self.http.audit))),
+            dispatcher: Dispatcher { reading, connection, ..api.dispatcher },
             answered: ConnectionAnswered::default(),
             name,
             ..api
@@ -110,7 +107,7 @@ impl hyper::service::Service<Request<Incoming>> for Front {
             && is_grpc(&request)
             && self.http.foreign_origin(&request).is_none()
         {
-            return Answering::Grpc(api.call(&self.http, request));
+            return Answering::Grpc(api.call(request));
         }
         let Front { api, http } = self.clone();
         Answering::Http(Box::pin(async move { http.answer(api, request).await }))
@@ -118,8 +115,19 @@ impl hyper::service::Service<Request<Incoming>> for Front {
 }
 
 impl Api {
+    fn new(services: Services, gateway: Option<Gateway>, http: &Http) -> Api {
+        let dispatcher = Dispatcher {
+            services,
+            metrics: Arc::clone(&http.metrics),
+            request_memory: Arc::clone(&http.request_memory),
+            reading: Arc::default(),
+            connection: Arc::default(),
+        };
+        Api { dispatcher, gateway, answered: ConnectionAnswered::default(), name: None }
+    }
+
     /// Makes a gRPC call on behalf of the client.
-    fn call<B>(&self, http: &Http, mut request: Request<B>) -> calls::Calling
+    fn call<B>(&self, mut request: Request<B>) -> calls::Calling
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<tonic::codegen::StdError>,
@@ -127,21 +135,14 @@ impl Api {
         // Other calls do not need these, and an extension costs an allocation.
         if request.uri().path().ends_with("KeepAlive") {
             request.extensions_mut().insert(self.answered.clone());
-            if let Some(address) = self.connection.address() {
+            if let Some(address) = self.dispatcher.connection.address() {
                 request.extensions_mut().insert(ClientAddress(address));
             }
         }
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());
         }
-        calls::call(
-            &self.services,
-            &http.metrics,
-            &http.request_memory,
-            &self.reading,
-            &self.connection,
-            request,
-        )
+        self.dispatcher.call(request)
     }
 }
 

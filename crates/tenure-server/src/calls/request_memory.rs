@@ -18,7 +18,7 @@ use crate::metrics::Metrics;
 
 /// Smaller parts of messages do not count, so that small messages in several frames are accepted even when the limit is reached. This is
 /// the default maximum size of an HTTP/2 frame.
-const FREE_BYTES: u64 = 16 * 1024;
+pub(crate) const FREE_BYTES: u64 = 16 * 1024;
 /// How long a request may take to arrive: enough for etcd's default maximum request size at 25 KB/s.
 const WAIT: Duration = Duration::from_secs(60);
 

@@ -9,6 +9,7 @@ mod keep_alive;
 mod old_client;
 mod secret;
 mod to_proto;
+mod transactions;
 mod upgrades;
 mod watch;
 
@@ -36,6 +37,7 @@ pub(crate) use self::clients::Clients;
 use self::from_proto::{Asked, Revocation};
 use self::old_client::OldClient;
 use self::to_proto::Describer;
+pub(crate) use self::transactions::Transactions;
 pub(crate) use self::upgrades::Upgrades;
 use crate::audit::{Access, Subject};
 use crate::calls::caller::Caller;

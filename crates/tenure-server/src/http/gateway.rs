@@ -83,8 +83,8 @@ impl Gateway {
         parts.uri = route.method.clone();
         add_metadata(&mut parts.headers);
         let deadline = Deadline::of(&parts.headers).map_err(|why| Status::invalid_argument(why.message()))?;
-        let Ok(response) = api.call(http, Request::from_parts(parts, Full::new(messages))).await;
-        let messages = Messages::of(response, route, api.reading.clone())?;
+        let Ok(response) = api.call(Request::from_parts(parts, Full::new(messages))).await;
+        let messages = Messages::of(response, route, api.dispatcher.reading.clone())?;
         if route.has_response_stream { messages.stream(deadline).await } else { messages.unary().await }
     }
 }

@@ -58,7 +58,7 @@ fn leader() -> Script {
 }
 
 fn api() -> Option<Api> {
-    Some(Api::default())
+    Some(Api::new(Services::default(), None, &http(leader())))
 }
 
 fn request(method: &str, path: &str) -> Request<Empty<Bytes>> {

@@ -8,3 +8,4 @@ mod limits;
 mod logged;
 mod reflection;
 mod served;
+mod transactions;

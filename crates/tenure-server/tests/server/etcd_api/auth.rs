@@ -24,6 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::served::{Served, check, op_put, op_range, put, put_of, then, within};
+use crate::transactions::{Run, WAIT_COUNT, change};
 
 const EMPTY: &str = "etcdserver: user name is empty";
 const DENIED: &str = "etcdserver: permission denied";
@@ -480,4 +481,28 @@ async fn calls_of_web_pages_are_refused() {
     };
     call("https://ours").await.expect("it is allowed");
     assert_eq!(call("https://theirs").await.expect_err("it is not").code(), Code::PermissionDenied);
+}
+
+#[tokio::test]
+async fn each_transaction_on_a_stream_is_checked() {
+    let served = with_users().await;
+    let (ann, root) = (User::log_in(&served, "ann").await, User::log_in(&served, "root").await);
+    let open = async || Run::open(&served, Some(ann.token.0.clone())).await;
+    let anonymous = Run::open(&served, None).await.ask(op_range("a"), Some(change("a", 1))).await;
+    check(anonymous, Code::InvalidArgument, EMPTY);
+    let denied = open().await.ask(op_put("b", ""), None).await.expect_err("ann has only `a`");
+    assert_eq!(denied.message(), DENIED);
+    assert!(denied.metadata().contains_key("tenure-missing-permission-bin"));
+
+    // A wait would tell her when `b` changes.
+    let mut run = open().await;
+    within(async {
+        for _ in 0..WAIT_COUNT {
+            run.ask(op_put("a", ""), Some(change("b", 1))).await.expect("a put");
+        }
+    })
+    .await;
+    let revoke = pb::AuthUserRevokeRoleRequest { name: "ann".into(), role: "ann".into() };
+    root.auth().user_revoke_role(revoke).await.expect("root may");
+    check(run.ask(op_range("a"), None).await, Code::PermissionDenied, DENIED);
 }

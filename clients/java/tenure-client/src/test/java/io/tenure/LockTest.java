@@ -165,7 +165,7 @@ class LockTest extends ServerFixture {
 
     @Test
     void fiveThousandAcquisitionsCauseNoReconnect() throws Exception {
-        // Two callers for each name, so that most acquisitions need a watch.
+        // Two callers for each name, so that most acquisitions wait. Those for a semaphore use a watch.
         CompletableFuture<?>[] callers = new CompletableFuture<?>[20];
         Arrays.setAll(callers, i -> takeTurns(other.lock(name + i / 2), 250));
         for (CompletableFuture<?> caller : callers) {

@@ -12,7 +12,7 @@ final class Options {
 
     int roundCount = 7;
     Duration roundTime = Duration.ofSeconds(1);
-    Duration warmUpTime = Duration.ofSeconds(8);
+    Duration warmUpTime = Duration.ofSeconds(20);
     Duration holdTime = Duration.ofSeconds(20);
     List<Workload> workloads = List.of(Workload.values());
     List<Library> libraries = List.of(Library.values());

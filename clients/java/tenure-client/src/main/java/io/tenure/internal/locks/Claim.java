@@ -20,8 +20,8 @@ import io.tenure.internal.leases.Hold;
 import io.tenure.internal.net.Attempt;
 import io.tenure.internal.net.Doubt;
 import io.tenure.internal.net.Errors;
-import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Futures;
+import io.tenure.v1.KeyChange;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -35,6 +35,8 @@ final class Claim {
     /** Most claims are released before they are watched. The watch misses nothing, because it starts in the past. */
     private static final long GUARD_DELAY = 50 * MILLISECOND;
     private static final long GUARD_PAUSE = 500 * MILLISECOND;
+    /** Longer waits use a watch, which needs no stream of its own, and moves off a hung member. */
+    private static final int SHORT_WAIT_MS = 100;
 
     final Core core;
     /** The lease of the keys: the session, or a child of it. */
@@ -67,7 +69,10 @@ final class Claim {
         for (int i = 0; i < keys.size(); i++) {
             ByteString name = spec.names.get(i);
             txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.span(name) : Span.of(keys.get(i)), 0));
-            txn.addSuccess(Queues.readLatest(name, 0, 1)).addFailure(Queues.readLatest(name, 0, Math.max(spec.permits, 1)));
+            txn.addSuccess(Queues.readLatest(name, 0, 1));
+            if (onlyIfEmpty) {
+                txn.addFailure(Queues.readLatest(name, 0, Math.max(spec.permits, 1)));
+            }
         }
         keys.forEach(key -> txn.addSuccess(Ops.put(key, spec.value, owner.id)).addFailure(Ops.read(key)));
         return Futures.recover(core.cluster.call(entries.track(attempt(txn.build()))), NotFoundException.class, error -> {
@@ -85,7 +90,7 @@ final class Claim {
     private CompletableFuture<Standing> enterAfterRefusal(TxnResponse response) {
         List<KeyValue> own = new ArrayList<>();
         for (int i = 0; i < keys.size(); i++) {
-            own.addAll(Ops.found(response, keys.size() + i));
+            own.addAll(Ops.found(response, response.getResponsesCount() - keys.size() + i));
         }
         if (own.size() == keys.size() && own.stream().allMatch(kv -> isAsEntered(kv, own.get(0).getCreateRevision()))) {
             // An earlier attempt has created the keys.
@@ -113,6 +118,16 @@ final class Claim {
     /** Reads what is ahead now. */
     CompletableFuture<Standing> look() {
         return spec.isExclusive() ? ifThere(readAhead(1)).thenCompose(this::standingFromLatest) : lookAtAll();
+    }
+
+    /** Reads what is ahead of an exclusive claim when its obstacle changes, or after a short time. It can return the same standing. */
+    CompletableFuture<Standing> lookSoon(Standing known) {
+        KeyChange change = KeyChange.newBuilder()
+                .setKey(known.obstacles.get(0).getKey()).setRevision(known.revision).setTimeoutMs(SHORT_WAIT_MS).build();
+        return core.cluster.tryReadAfter(change, ifThere().addAllSuccess(readAhead(1)).build()).thenCompose(read -> read
+                .filter(response -> response.getHeader().getClusterId() == owner.clusterId)
+                .map(response -> standingFromLatest(unlessGone(response)))
+                .orElse(completedFuture(known)));
     }
 
     /** The nearest key of each queue is enough, unless it belongs to another lock, or can hold the lock together with this claim. */
@@ -263,7 +278,7 @@ final class Claim {
     }
 
     private Attempt<TxnResponse> attempt(TxnRequest txn) {
-        return connection -> connection.send(Rpc.TXN, txn, core.cluster.timeout).thenApply(response -> {
+        return connection -> connection.transactions.send(txn, core.cluster.timeout).thenApply(response -> {
             // After a restore into a new cluster, the deletion of a lost claim must still come to an end.
             if (owner.hold.isHeld()) {
                 Errors.checkCluster(owner.clusterId, response.getHeader().getClusterId());

@@ -56,11 +56,17 @@ final class Wait {
                 take();
                 return;
             }
-            hasWaited = true;
             patience.blocked(() -> Queues.blockedBy(standing.name, standing.obstacles.get(0)));
             claim.hold.check();
-            proceed(yieldToSuccessor(standing).thenCompose(stays -> change(standing)).thenCompose(changed -> look()));
+            proceed(yieldToSuccessor(standing).thenCompose(stays -> lookAgain(standing)));
         }, holds::completeExceptionally);
+    }
+
+    /** Most waits for a busy lock are short. These need one request, instead of a watch and a read. */
+    private CompletableFuture<Standing> lookAgain(Standing standing) {
+        boolean isShort = !hasWaited && claim.spec.isExclusive();
+        hasWaited = true;
+        return isShort ? patience.persist(claim.hold::check, () -> claim.lookSoon(standing)) : change(standing).thenCompose(done -> look());
     }
 
     private void take() {

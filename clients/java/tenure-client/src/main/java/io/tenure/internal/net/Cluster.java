@@ -7,10 +7,15 @@ import io.tenure.UnavailableException;
 import io.tenure.UnknownOutcomeException;
 import io.tenure.etcd.AuthenticateRequest;
 import io.tenure.etcd.AuthenticateResponse;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.etcd.TxnResponse;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
+import io.tenure.v1.KeyChange;
+import io.tenure.v1.RunRequest;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /** Sends requests to a member that answers. */
@@ -70,6 +75,19 @@ public final class Cluster {
     private CompletableFuture<AuthenticateResponse> authenticate(AuthenticateRequest request) {
         return new Race<>(loop, members, usualPace(), Futures::done,
                 connection -> connection.send(Login.AUTHENTICATE, request, timeout)).run();
+    }
+
+    /** Lets the current member wait before a read. The result is empty if it cannot do that, fails, or does not answer soon. */
+    public CompletableFuture<Optional<TxnResponse>> tryReadAfter(KeyChange change, TxnRequest read) {
+        RunRequest request = RunRequest.newBuilder().setTxn(read).setWaitFor(change).build();
+        Connection connection = members.current().calls.established();
+        if (connection == null || !connection.transactions.mayWait(request)) {
+            return CompletableFuture.completedFuture(Optional.empty());
+        }
+        CompletableFuture<Optional<TxnResponse>> result =
+                connection.transactions.run(request, timeout).handle((response, error) -> Optional.ofNullable(response));
+        loop.unless(result, Pace.HEAD_START, () -> result.complete(Optional.empty()));
+        return result;
     }
 
     /** Sends a write, and repeats it only if it was certainly not applied. */

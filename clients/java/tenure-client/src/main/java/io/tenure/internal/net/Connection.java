@@ -23,10 +23,13 @@ import java.util.concurrent.TimeUnit;
 
 /** One connection to a member. It is never used again after it breaks, so the pauses of gRPC between attempts do not apply. */
 public final class Connection {
-    /** Each different TTL may need a stream at the same time, because the server delays a renewal by a part of its TTL. */
-    private static final int IDLE_STREAMS_MAX = 16;
+    /** For each method. Each caller of a lock may need a stream, and so may each TTL, because the server delays renewals by their TTLs. */
+    static final int IDLE_STREAMS_MAX = 32;
+
     private static final ListRequest PROBE = ListRequest.newBuilder().addIds(Long.MAX_VALUE).build();
     private static final RangeRequest ETCD_PROBE = RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8("health")).build();
+
+    public final TxnStreams transactions;
 
     final Endpoint endpoint;
     final ManagedChannel channel;
@@ -42,6 +45,7 @@ public final class Connection {
         this.loop = loop;
         this.login = login;
         this.endpoint = endpoint;
+        transactions = new TxnStreams(loop, this);
         NettyChannelBuilder builder = NettyChannelBuilder.forAddress(endpoint.resolve(attempt))
                 .overrideAuthority(endpoint.toString())
                 .eventLoopGroup(loop.netty)
@@ -64,7 +68,7 @@ public final class Connection {
 
     /** Returns the response to a request. For a method that answers each message of a stream, it uses an idle stream or a new one. */
     public <Q, R> CompletableFuture<R> send(Rpc<Q, R> rpc, Q request, long timeout) {
-        Deque<Exchange<?, ?>> pool = idle.computeIfAbsent(rpc, key -> new ArrayDeque<>());
+        Deque<Exchange<?, ?>> pool = poolOf(rpc);
         @SuppressWarnings("unchecked") // Each pool has the streams of one method.
         Exchange<Q, R> exchange = pool.isEmpty() ? new Exchange<>(rpc, pool) : (Exchange<Q, R>) pool.pop();
         return exchange.send(request, timeout);
@@ -81,10 +85,17 @@ public final class Connection {
 
     /** Makes later messages use new streams, which have the current token. */
     public void closeIdleStreams() {
-        for (Deque<Exchange<?, ?>> pool : idle.values()) {
-            pool.forEach(exchange -> exchange.stream.close());
-            pool.clear();
-        }
+        idle.keySet().forEach(this::closeIdleStreams);
+    }
+
+    void closeIdleStreams(Rpc<?, ?> rpc) {
+        Deque<Exchange<?, ?>> pool = poolOf(rpc);
+        pool.forEach(exchange -> exchange.stream.close());
+        pool.clear();
+    }
+
+    private Deque<Exchange<?, ?>> poolOf(Rpc<?, ?> rpc) {
+        return idle.computeIfAbsent(rpc, key -> new ArrayDeque<>());
     }
 
     /** A call or stream with at most one unanswered request. */
