@@ -12,6 +12,9 @@ use crate::{Gone, Letters, Receiver, Sender, Senders, Shared, Sleep};
 
 /// After this time, a sender starts no further turn, and returns to its own work.
 const STAND_IN_MAX: Duration = Duration::from_micros(500);
+/// With this many messages per turn, the receiver runs the turns. They share the cost of waking it. Senders that also ran these turns
+/// would hardly ever sleep, and wait longer for a processor.
+const BUSY_LOAD: usize = 16;
 
 /// The body of a loop.
 pub trait Turns<T>: Send {
@@ -33,6 +36,8 @@ pub struct Pause {
 pub(crate) struct Loop<T> {
     turns: Box<dyn Turns<T>>,
     taken: VecDeque<T>,
+    /// The most messages in a recent turn. It shrinks by a quarter with each turn.
+    load: usize,
     /// `None` after the last turn.
     pause: Option<Pause>,
 }
@@ -45,9 +50,14 @@ impl<T> Loop<T> {
     ) -> MutexGuard<'a, Letters<T>> {
         (letters.sleep, letters.needs_receiver) = (Sleep::Awake, false);
         self.taken.append(&mut letters.messages);
+        self.load = self.taken.len().max(self.load * 3 / 4);
         drop(letters);
         self.pause = self.turns.turn(&mut self.taken);
         shared.lock()
+    }
+
+    fn needs_receiver(&self, letters: &Letters<T>) -> bool {
+        self.pause.is_none() || letters.needs_receiver || self.load.max(letters.messages.len()) >= BUSY_LOAD
     }
 
     /// The pause that begins now, if there is nothing to do.
@@ -59,7 +69,7 @@ impl<T> Loop<T> {
 impl<T> Receiver<T> {
     /// Runs a loop until it ends, or nobody can send. Messages that were not [offered](Sender::offer) get their turns on this thread.
     pub fn run(mut self, turns: Box<dyn Turns<T>>) {
-        let mut own = Loop { turns, taken: std::mem::take(&mut self.taken), pause: None };
+        let mut own = Loop { turns, taken: std::mem::take(&mut self.taken), load: 0, pause: None };
         let shared = &*self.shared;
         let mut letters = own.turn(shared, shared.lock());
         while own.pause.is_some() {
@@ -142,7 +152,7 @@ fn stand_in<'a, T>(
 ) -> bool {
     let (mut now, mut rest) = (Instant::now(), None);
     let end = now + STAND_IN_MAX;
-    while rest.is_none() && borrowed.pause.is_some() && !letters.needs_receiver && now < end {
+    while rest.is_none() && !borrowed.needs_receiver(&letters) && now < end {
         letters = borrowed.turn(shared, letters);
         now = Instant::now();
         rest = borrowed.rest(&letters, now);
@@ -210,10 +220,14 @@ mod tests {
     fn start() -> (Sender<Order>, impl FnMut() -> (u32, ThreadId), JoinHandle<()>) {
         let ((sender, receiver), (reports, mut reported)) = (mailbox(), mailbox());
         let thread = thread::spawn(|| receiver.run(Box::new(Reporter { reports, alarm: None })));
+        await_idle(&sender);
+        (sender, move || reported.recv_timeout(LONG / 10).unwrap(), thread)
+    }
+
+    fn await_idle(sender: &Sender<Order>) {
         while sender.0.0.lock().idle.is_none() {
             thread::yield_now();
         }
-        (sender, move || reported.recv_timeout(LONG / 10).unwrap(), thread)
     }
 
     fn stop(sender: Sender<Order>, thread: JoinHandle<()>) {
@@ -228,6 +242,18 @@ mod tests {
         assert_eq!(next(), (1, thread::current().id()));
         sender.offer([Order::Send(sender.clone(), 2)], None).unwrap();
         assert_eq!(next(), (2, thread.thread().id()));
+        stop(sender, thread);
+    }
+
+    #[test]
+    fn the_receiver_takes_over_while_there_are_many_messages() {
+        let (sender, mut next, thread) = start();
+        sender.offer((0..BUSY_LOAD).map(|_| Order::Report(1)), None).unwrap();
+        assert_eq!(next(), (1, thread.thread().id()));
+        (1..BUSY_LOAD).for_each(|_| _ = next());
+        await_idle(&sender);
+        sender.offer([Order::Report(2)], None).unwrap();
+        assert_eq!(next(), (2, thread::current().id()));
         stop(sender, thread);
     }
 
