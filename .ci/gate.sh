@@ -124,6 +124,12 @@ fetch_java() {
 # Tests the libraries for Rust, Go, Python and Java with the same faults, and on the same lock.
 stage_scenarios() { with_program clients/scenarios/run.sh; }
 
+# Only a build downloads Maven's plugins. Otherwise, this stage and `java` would write them to the cache at the same time.
+fetch_scenarios() {
+	rm -rf "$tools/java-driver"
+	clients/java/build-program.sh driver "$tools/java-driver" >/dev/null
+}
+
 stage_deny() {
 	cargo deny --version
 	cargo deny --log-level error check --hide-inclusion-graph bans licenses sources
