@@ -21,14 +21,14 @@
 # Method:
 # - CPU time is the server's user and system time, divided by completed operations. It depends less on other load than throughput does. It
 #   is summed over all threads in nanoseconds, because a light load uses only a few clock ticks per second.
-# - Everyday load runs on both servers at the same time, for 10 or 20 s after a warm-up. Its CPU time includes all background work. The
+# - Everyday load runs on both servers at the same time, for 10 or 30 s after a warm-up. Its CPU time includes all background work. The
 #   latency of periodic renewals includes a deliberate delay, so that they share an fsync.
 # - Other workloads measure both servers in turn, for five rounds after a warm-up. The order alternates, because the server that is
 #   measured first needs a little more CPU time. Deferred work counts if it is done within 150 ms after a round. In the output of `tenure
 #   bench`, the line "with idle time" includes all work until the end of the run. hold and expire measure one server after the other.
 # - Disk writes are write_bytes minus cancelled_write_bytes from /proc/PID/io, averaged over all members and extrapolated to a day. They
 #   exclude the file system's journal. The figure is too high if the kernel caches a file in large folios, because the kernel counts the
-#   whole folio when one block changes.
+#   whole folio when one block changes. Renewals reach the checkpoint every 30 s, so shorter workloads can be off by 0.5 GB a day.
 # - Memory is resident memory, as the mean of 10 s in hold. Memory per lease is the difference between 100,000 keys with and without
 #   leases. It needs a new server, because an old one first reuses freed memory.
 # - Memory per client is the growth of resident memory, divided by the clients. Each has a connection, a stream and a lease.
@@ -396,7 +396,7 @@ as_fast_as() {
 	as_fast="${median:+--goal=latency_p50_ms<=$median}"
 }
 
-scale=1 time=4s lone_time=3s rate_time=10s clients_time=20s short_time=10m
+scale=1 time=4s lone_time=3s rate_time=10s clients_time=30s short_time=10m
 [ -z "$quick" ] || { scale=10 time=1s lone_time=1s rate_time=2s clients_time=4s short_time=1m; }
 leases=$((100000 / scale))
 cpu='--goal=cpu_us_per_op.ratio<='
@@ -424,7 +424,7 @@ run_three three-get-rate all get --rate 200 --keys 1000 "${evenly[@]}" --duratio
 lone=(--in-flight 1 --duration "$lone_time")
 run lone-put put "${lone[@]}"
 as_fast_as lone-put
-run lone-keepalive keepalive --streams 1 --leases 1 "${lone[@]}" "${cpu}1.8" ${as_fast:+"$as_fast"}
+run lone-keepalive keepalive --streams 1 --leases 1 "${lone[@]}" "${cpu}1.05" ${as_fast:+"$as_fast"}
 run lone-keepalive-many keepalive --streams 1 --leases 1000 "${lone[@]}" ${as_fast:+"$as_fast"}
 run lone-keepalive-once keepalive --stream-per-renewal --leases 1 "${lone[@]}"
 run_three three-lone-put follower put "${lone[@]}"
@@ -481,7 +481,7 @@ run_slow slow-put all put --connections 3 "${brief[@]}" "$no_slower"
 run_slow slow-clients all clients --duration $rate_time "${holding[@]}"
 
 # Many connections, and a large store.
-run connections clients --clients $((15000 / scale)) --duration $rate_time "${holding[@]}" --goal 'kib_per_client.ratio<=0.33'
+run connections clients --clients $((15000 / scale)) --duration $clients_time "${holding[@]}" --goal 'kib_per_client.ratio<=0.33'
 values=$((100000 / scale))
 store=(--keys "$values" --value-size 4096 --goal 'errors<=0')
 run store-put put "${store[@]}" --total $values --duration 5m

@@ -92,9 +92,9 @@ impl<T> Sender<T> {
         self.put(message, None)
     }
 
-    /// Sends a message that can wait. It does not wake a receiver whose doze delays it by at most `delay_max`.
-    pub fn leave(&self, message: T, delay_max: Duration) -> Result<(), Gone> {
-        self.put(message, Some(delay_max))
+    /// Sends a message that can wait. It does not wake a receiver that [dozes](Receiver::doze).
+    pub fn leave(&self, message: T) -> Result<(), Gone> {
+        self.put(message, Some(Duration::ZERO))
     }
 
     pub fn is_same(&self, other: &Sender<T>) -> bool {
@@ -144,12 +144,12 @@ pub struct Receiver<T> {
 impl<T> Receiver<T> {
     /// Waits until something comes, at most so long.
     pub fn recv_timeout(&mut self, timeout: Duration) -> Result<T, Nothing> {
-        self.doze(timeout, Duration::MAX)
+        self.wait(Some(timeout), Sleep::Asleep(Duration::MAX))
     }
 
-    /// Waits until something is sent, at most so long. What is left meanwhile is taken then, which delays its work by at most `delay`.
-    pub fn doze(&mut self, timeout: Duration, delay: Duration) -> Result<T, Nothing> {
-        self.wait(Some(timeout), Sleep::Asleep(delay))
+    /// Waits until something is sent, at most so long. What is left meanwhile is taken then.
+    pub fn doze(&mut self, timeout: Duration) -> Result<T, Nothing> {
+        self.wait(Some(timeout), Sleep::Asleep(Duration::ZERO))
     }
 
     /// Waits until something comes; `None` if nothing ever will.
@@ -219,7 +219,7 @@ mod tests {
         let (sender, mut receiver) = mailbox();
         sender.send(1).expect("it is listened to");
         assert_eq!(receiver.recv(), Some(1));
-        sender.leave(2, Duration::ZERO).expect("it is listened to");
+        sender.leave(2).expect("it is listened to");
         sender.offer([3, 4], None).expect("it is listened to");
         assert_eq!(receiver.try_recv(), Some(2));
         sender.send(5).expect("it is listened to");
@@ -252,7 +252,7 @@ mod tests {
         let thread =
             thread::spawn(move || receiver.by_ref().for_each(|n| back.send(n).expect("listened to")));
         for n in 0..1000 {
-            sender.leave(n, Duration::ZERO).expect("it is listened to");
+            sender.leave(n).expect("it is listened to");
             assert_eq!(answers.recv(), Some(n));
         }
         drop(sender);
@@ -264,16 +264,15 @@ mod tests {
         let (sender, mut receiver) = mailbox();
         let (back, mut answers) = mailbox();
         let thread = thread::spawn(move || {
-            let first = receiver.doze(LONG, Duration::ZERO);
-            let second = receiver.doze(LONG, Duration::ZERO);
+            let first = receiver.doze(LONG);
+            let second = receiver.doze(LONG);
             back.send((first, second)).expect("it is listened to");
-            back.send((receiver.doze(LONG, Duration::ZERO), receiver.doze(LONG, Duration::ZERO)))
-                .expect("it is listened to");
+            back.send((receiver.doze(LONG), receiver.doze(LONG))).expect("it is listened to");
         });
         sender.offer([1], Some(Duration::ZERO)).expect("it is listened to");
         sender.send(2).expect("it is listened to");
         assert_eq!(answers.recv(), Some((Ok(1), Ok(2))));
-        sender.leave(3, Duration::ZERO).expect("it is listened to");
+        sender.leave(3).expect("it is listened to");
         sender.offer([4], None).expect("it is listened to");
         assert_eq!(answers.recv_timeout(LONG / 2), Ok((Ok(3), Ok(4))));
         thread.join().expect("it ends");
@@ -284,31 +283,14 @@ mod tests {
         let (sender, mut receiver) = mailbox();
         let thread = thread::spawn(move || {
             loop {
-                match receiver.doze(Duration::from_millis(1), Duration::ZERO) {
+                match receiver.doze(Duration::from_millis(1)) {
                     Err(Nothing::Yet) => {}
                     found => return found,
                 }
             }
         });
-        sender.leave(1, Duration::ZERO).expect("it is listened to");
+        sender.leave(1).expect("it is listened to");
         assert_eq!(thread.join().expect("it ends"), Ok(1));
-    }
-
-    #[test]
-    fn a_message_wakes_a_receiver_that_would_delay_it_too_long() {
-        let (sender, mut receiver) = mailbox();
-        let (back, mut answers) = mailbox();
-        let thread = thread::spawn(move || {
-            while let Ok(message) = receiver.doze(10 * LONG, 10 * LONG) {
-                back.send(message).expect("it is listened to");
-            }
-        });
-        for n in 0..1000 {
-            sender.leave(n, LONG).expect("it is listened to");
-            assert_eq!(answers.recv_timeout(LONG), Ok(n));
-        }
-        drop(sender);
-        thread.join().expect("it ends when nobody can send");
     }
 
     #[test]

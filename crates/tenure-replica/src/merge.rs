@@ -68,6 +68,11 @@ impl MergedCheckpoint {
         self.bytes + self.leases.bytes()
     }
 
+    /// The part of this size that belongs to leases.
+    pub fn lease_bytes(&self) -> u64 {
+        self.leases.bytes()
+    }
+
     /// The rows to write in one transaction, and the keys of rows to delete. The row of [`MergedCheckpoint::head`] comes after them.
     pub fn rows(&self, origin: Origin) -> impl Iterator<Item = (KeyBytes, Option<Vec<u8>>)> {
         let about = self.head.iter().flat_map(move |(meta, _, membership)| {

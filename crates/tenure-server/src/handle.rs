@@ -530,7 +530,7 @@ mod tests {
         let (handle, mut inbox) = pair();
         let (back, answers) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
-            while let Ok(message) = inbox.doze(10 * LONG, std::time::Duration::ZERO) {
+            while let Ok(message) = inbox.doze(10 * LONG) {
                 let _ = back.send(forgotten(Some(message)));
             }
         });

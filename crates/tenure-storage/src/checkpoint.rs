@@ -39,6 +39,9 @@ const PENDING_COMMITS_MAX: u64 = 8;
 /// refuse single writes.
 const HELD_COMMITS_MAX: u64 = 2 * PENDING_COMMITS_MAX;
 
+/// How often in a row a commit is skipped that would mostly write renewed leases. A renewal takes a few bytes in the log, but a whole row here.
+const SKIPS_MAX: u32 = 5;
+
 /// The memory that a log entry needs without its data.
 const ENTRY_OVERHEAD_BYTES: u64 = 128;
 
@@ -108,6 +111,7 @@ impl Checkpoints {
             merged: MergedCheckpoint::default(),
             waiting: Vec::new(),
             due: None,
+            skip_count: 0,
             released: Instant::now(),
             full: false,
             logged_merged: 0,
@@ -151,7 +155,7 @@ impl Checkpoints {
         if left >= LEFT_BYTES_MAX || self.waiting_bytes() >= self.bytes_max {
             return self.send(message);
         }
-        let left = self.to_thread().leave(message, Duration::ZERO);
+        let left = self.to_thread().leave(message);
         left.expect("the thread ends after its senders or takes the process with it");
     }
 
@@ -214,6 +218,8 @@ struct Worker {
     waiting: Vec<Done>,
     /// When to commit.
     due: Option<Instant>,
+    /// The intervals that have ended without a commit.
+    skip_count: u32,
     /// When the memory of commits was last released.
     released: Instant,
     /// The disk was full at the last attempt.
@@ -231,7 +237,7 @@ impl Worker {
         loop {
             let message = match self.due {
                 None => messages.recv().ok_or(Nothing::Ever),
-                Some(due) => messages.doze(due.saturating_duration_since(Instant::now()), Duration::ZERO),
+                Some(due) => messages.doze(due.saturating_duration_since(Instant::now())),
             };
             match message {
                 Ok(ToCheckpoint::Add(checkpoint, logged)) => {
@@ -268,6 +274,7 @@ impl Worker {
                     let _ = done.send(());
                 }
                 Ok(ToCheckpoint::Delete(arrived)) => drop(arrived),
+                Err(Nothing::Yet) if self.skips() => self.skip(),
                 Err(Nothing::Yet) => self.commit(),
                 Err(Nothing::Ever) => return,
             }
@@ -275,8 +282,26 @@ impl Worker {
         }
     }
 
+    /// Whether the rows of leases are larger than the log entries that a commit would replace.
+    fn skips(&self) -> bool {
+        !self.full && self.skip_count < SKIPS_MAX && self.merged.lease_bytes() > self.logged_merged
+    }
+
+    fn skip(&mut self) {
+        self.skip_count += 1;
+        self.due = Some(Instant::now() + self.interval);
+        // A commit under load has left that to this one.
+        if self.skip_count == 1 {
+            self.release();
+        }
+    }
+
     fn commit(&mut self) {
         self.write();
+        self.release();
+    }
+
+    fn release(&mut self) {
         self.store.release();
         self.released = Instant::now();
     }
@@ -321,7 +346,7 @@ impl Worker {
         if std::mem::take(&mut self.full) {
             self.reserve.checkpoint_done();
         }
-        self.due = None;
+        (self.due, self.skip_count) = (None, 0);
         for done in self.waiting.drain(..) {
             done(Ok(()));
         }

@@ -14,7 +14,7 @@ pub struct StorageOptions {
     pub spare_count: usize,
     /// The disk space that is reserved for the checkpoint on a full disk. 0 reserves none.
     pub ballast_bytes: u64,
-    /// The longest time that a change waits until it is committed to the checkpoint.
+    /// How long a change waits until it is committed to the checkpoint. If most changes are renewals, they wait up to six times as long.
     pub checkpoint_interval: Duration,
     /// The size of waiting changes, or of the log entries since the last commit, that causes an earlier commit.
     pub checkpoint_bytes: u64,

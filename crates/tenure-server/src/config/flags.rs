@@ -150,7 +150,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("auto-compaction-retention", Text, "0", Compaction, Works, "History to keep: a time such as 10m or 1h, a number of hours, or a number of revisions. 0: all."),
     flag("watch-progress-notify-interval", Duration("100ms"), "10m", Compaction, Works, "How often idle watches that requested it are sent the current revision."),
 
-    flag("checkpoint-interval", Duration("100ms"), "5s", Storage, Works, "How often a checkpoint is written. Older log files are then deleted or reused."),
+    flag("checkpoint-interval", Duration("100ms"), "5s", Storage, Works, "How often a checkpoint is written. Older log files are then deleted or reused. If most changes are renewals, the interval is up to six times as long."),
     flag("snapshot-count", Int(1, i64::MAX), "10000", Storage, Ignored("checkpoints are written by time (--checkpoint-interval) and size"), "Entries between snapshots."),
     flag("wal-segment-bytes", Int(1 << 20, 1 << 32), "67108864", Storage, Works, "Size of a file of the write-ahead log."),
     flag("wal-spare-segments", Int(0, 64), "2", Storage, Works, "Number of preallocated log files, for when the disk is full."),

@@ -311,6 +311,20 @@ fn changes_that_go_on_and_on_put_no_commit_off() {
 }
 
 #[test]
+fn renewed_leases_are_committed_after_six_intervals() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let interval = Duration::from_millis(100);
+    let options = StorageOptions { checkpoint_interval: interval, ..options() };
+    let (_, running) = open_with(dir.path(), &options).expect("the directory is new");
+    for applied in 1..=2 {
+        running.append(applied, vec![entry(applied)], None);
+        let started = Instant::now();
+        running.checkpoint(applied, (1..=20).map(|id| lease_row(id, applied)).collect());
+        assert!(started.elapsed() >= 6 * interval);
+    }
+}
+
+#[test]
 fn a_few_large_changes_are_committed_at_once() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
     let hours = Duration::from_secs(36_000);
