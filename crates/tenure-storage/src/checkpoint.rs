@@ -258,6 +258,8 @@ impl Worker {
                     self.commit();
                 }
                 Ok(ToCheckpoint::Defragment(done)) => {
+                    // Otherwise, the new file would keep the rows that a recent compaction has deleted.
+                    self.write();
                     let started = Instant::now();
                     let result = self.store.defragment();
                     (self.timings.defragment)(started.elapsed());

@@ -325,6 +325,16 @@ fn renewed_leases_are_committed_after_six_intervals() {
 }
 
 #[test]
+fn a_defragmentation_includes_the_changes_before_it() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let options = StorageOptions { checkpoint_interval: Duration::from_secs(36_000), ..options() };
+    let (_, running) = open_with(dir.path(), &options).expect("the directory is new");
+    running.storage.checkpoint(checkpoint(1, vec![put(2)]));
+    running.defragment().expect("there is room");
+    assert!(running.told.try_iter().any(|input| matches!(input, Input::Checkpointed { applied: 1 })));
+}
+
+#[test]
 fn a_few_large_changes_are_committed_at_once() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
     let hours = Duration::from_secs(36_000);
