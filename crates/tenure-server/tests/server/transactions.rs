@@ -134,20 +134,27 @@ async fn without_a_later_change_of_its_key_a_wait_lasts_until_the_timeout() {
 async fn the_request_rate_applies_to_each_message() {
     let served = Served::start_with(&["--max-client-request-rate=1"]).await;
     let mut run = Run::open(&served, None).await;
-    let mut result = Ok(0);
-    within(async {
-        while result.is_ok() {
-            result = run.ask(op_range("a"), None).await;
-        }
-    })
-    .await;
+    let result = first_error(async || run.ask(op_range("a"), None).await).await;
     check(result, Code::ResourceExhausted, "etcdserver: too many requests");
 }
 
 #[tokio::test]
-async fn an_idle_stream_ends_when_the_server_stops() {
+async fn idle_and_waiting_streams_end_when_the_server_stops() {
     let mut served = Served::start().await;
-    let mut run = Run::open(&served, None).await;
+    let (idle, mut waiting) = (Run::open(&served, None).await, Run::open(&served, None).await);
+    (0..WAIT_COUNT).for_each(|_| waiting.send(op_range("a"), Some(change("a", 1))));
+    waiting.next().await.expect("the second wait has begun");
     served.stop().await;
-    check(run.next().await, Code::Unavailable, "etcdserver: server stopped");
+    for mut run in [idle, waiting] {
+        check(first_error(async || run.next().await).await, Code::Unavailable, "etcdserver: server stopped");
+    }
+}
+
+async fn first_error<T>(mut attempt: impl AsyncFnMut() -> Result<T, Status>) -> Result<(), Status> {
+    within(async {
+        loop {
+            attempt().await?;
+        }
+    })
+    .await
 }

@@ -28,7 +28,7 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 const OF_STREAM: [&str; 3] = ["grpc-timeout", "grpc-encoding", "hasleader"];
 /// Larger messages would have to count towards the memory for requests.
 const MESSAGE_BYTES_MAX: usize = request_memory::FREE_BYTES as usize;
-/// A wait appears in no metric, and delays the stop of the server.
+/// Longer waits need a watch, which operators can see in `tenure top`.
 const WAIT_MS_MAX: u32 = 1_000;
 
 pub(crate) struct Transactions {
@@ -99,16 +99,21 @@ impl Running {
     }
 
     async fn call(&mut self) -> Result<Sent, Status> {
-        let pb::RunRequest { txn, wait_for } = tokio::select! {
+        let due = async {
+            let pb::RunRequest { txn, wait_for } =
+                self.requests.message().await?.ok_or_else(|| Status::ok(""))?;
+            let txn = txn.ok_or_else(|| Status::invalid_argument("tenure: the request has no txn"))?;
+            if let Some(change) = wait_for {
+                let (watch, timeout) = watch_of(change)?;
+                let _ = tokio::time::timeout(timeout, changed(&self.ctx, &self.head, watch)).await;
+            }
+            Ok::<_, Status>(txn)
+        };
+        let txn = tokio::select! {
             biased;
             () = &mut self.stopped => return Err(errors::stopped()),
-            request = self.requests.message() => request?.ok_or_else(|| Status::ok(""))?,
+            txn = due => txn?,
         };
-        let txn = txn.ok_or_else(|| Status::invalid_argument("tenure: the request has no txn"))?;
-        if let Some(change) = wait_for {
-            let (watch, timeout) = watch_of(change)?;
-            let _ = tokio::time::timeout(timeout, changed(&self.ctx, &self.head, watch)).await;
-        }
         let Ok(response) =
             self.dispatcher.call(http::Request::from_parts(self.head.clone(), encode(&txn))).await;
         check(response.headers())?;
