@@ -2,6 +2,7 @@ package io.tenure;
 
 import static io.tenure.support.Waiting.PATIENCE;
 import static io.tenure.support.Waiting.eventually;
+import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ofMillis;
@@ -10,13 +11,16 @@ import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import java.io.IOException;
+import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -61,6 +65,34 @@ class EtcdTest {
     void stop() throws InterruptedException {
         Stream.of(tenure, other).filter(Objects::nonNull).forEach(Tenure::close);
         etcd.destroyForcibly().waitFor();
+    }
+
+    @Test
+    void watchesGetTheirOwnEventsThroughTheGrpcProxy(@TempDir Path directory) throws Exception {
+        String address;
+        // The proxy does not log a port that the system has chosen.
+        try (ServerSocket free = new ServerSocket(0)) {
+            address = "127.0.0.1:" + free.getLocalPort();
+        }
+        Process proxy = new ProcessBuilder(System.getenv("ETCD_BIN"), "grpc-proxy", "start", "--endpoints=" + other.ping(),
+                "--listen-addr=" + address, "--advertise-client-url=" + address, "--data-dir=" + directory)
+                .redirectErrorStream(true).redirectOutput(directory.resolve("log").toFile()).start();
+        try (Tenure client = Tenure.builder().endpoints(address).requestTimeout(PATIENCE).build()) {
+            BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+            List<CompletableFuture<Watch>> watches = new ArrayList<>();
+            for (int i = 0; i < 5; i++) {
+                String prefix = "watched" + i;
+                watches.add(client.watchAsync(prefix, 0, event -> seen.add(prefix + " got " + event.key())));
+            }
+            resultOf(CompletableFuture.allOf(watches.toArray(new CompletableFuture<?>[0])));
+            for (int i = 0; i < watches.size(); i++) {
+                other.put("watched" + i, "value");
+                assertThat(nextOf(seen)).isEqualTo("watched" + i + " got watched" + i);
+                resultOf(watches.get(i)).close();
+            }
+        } finally {
+            proxy.destroyForcibly().waitFor();
+        }
     }
 
     @Test

@@ -60,10 +60,14 @@ public final class Watches implements Subscription {
     private final Set<Entry> unsent = new LinkedHashSet<>();
     /** The requests without a response, in their order. A refusal does not name its watch. */
     private final Deque<Entry> creating = new ArrayDeque<>();
+    /** The watches of the current stream, by the IDs in its responses. */
+    private final Map<Long, Entry> created = new LinkedHashMap<>();
     private @Nullable LastingStream<WatchRequest, WatchResponse> lasting;
     private @Nullable Stream<WatchRequest, WatchResponse> stream;
     private Subscription timer = () -> {};
     private long lastId;
+    /** etcd's gRPC proxy chooses its own IDs, and responds in any order. So it gets one request at a time. */
+    private boolean acceptsIds;
 
     public Watches(Cluster cluster) {
         this.cluster = cluster;
@@ -83,8 +87,14 @@ public final class Watches implements Subscription {
     }
 
     private void cancel(Entry entry) {
-        if (entries.remove(entry.id) != null && !unsent.remove(entry) && stream != null) {
-            stream.send(WatchRequest.newBuilder().setCancelRequest(WatchCancelRequest.newBuilder().setWatchId(entry.id)).build());
+        if (entries.remove(entry.id) != null && !unsent.remove(entry) && created.remove(entry.idOnStream, entry)) {
+            sendCancel(entry.idOnStream);
+        }
+    }
+
+    private void sendCancel(long idOnStream) {
+        if (stream != null) {
+            stream.send(WatchRequest.newBuilder().setCancelRequest(WatchCancelRequest.newBuilder().setWatchId(idOnStream)).build());
         }
     }
 
@@ -128,6 +138,7 @@ public final class Watches implements Subscription {
         entries.clear();
         unsent.clear();
         creating.clear();
+        created.clear();
     }
 
     private void tickLater() {
@@ -144,7 +155,7 @@ public final class Watches implements Subscription {
 
     private void sendUnsent() {
         Iterator<Entry> waiting = unsent.iterator();
-        while (stream != null && waiting.hasNext() && creating.size() < CREATING_MAX) {
+        while (stream != null && waiting.hasNext() && creating.size() < (acceptsIds ? CREATING_MAX : 1)) {
             Entry entry = waiting.next();
             waiting.remove();
             creating.add(entry);
@@ -158,7 +169,8 @@ public final class Watches implements Subscription {
         public void opened(Stream<WatchRequest, WatchResponse> opened) {
             stream = opened;
             creating.clear();
-            entries.values().forEach(entry -> entry.isCreated = false);
+            created.clear();
+            acceptsIds = false;
             unsent.addAll(entries.values());
             sendUnsent();
         }
@@ -166,12 +178,26 @@ public final class Watches implements Subscription {
         @Override
         public void received(WatchResponse response) {
             if (response.getCreated()) {
-                deliver(creating.poll(), response);
+                Entry entry = creating.poll();
+                if (entry != null && !response.getCanceled()) {
+                    register(entry, response.getWatchId());
+                }
+                deliver(entry, response);
                 sendUnsent();
-            } else if (response.getWatchId() > 0) {
-                deliver(entries.get(response.getWatchId()), response);
+            } else if (response.getWatchId() >= 0) {
+                deliver(created.get(response.getWatchId()), response);
             } else {
-                new ArrayList<>(entries.values()).stream().filter(entry -> entry.isCreated).forEach(entry -> deliver(entry, response));
+                new ArrayList<>(created.values()).forEach(entry -> deliver(entry, response));
+            }
+        }
+
+        private void register(Entry entry, long idOnStream) {
+            entry.idOnStream = idOnStream;
+            acceptsIds = idOnStream == entry.id;
+            if (entries.containsKey(entry.id)) {
+                created.put(idOnStream, entry);
+            } else {
+                sendCancel(idOnStream);
             }
         }
 
@@ -190,7 +216,6 @@ public final class Watches implements Subscription {
                     fail(entry, error);
                 }
             } else if (response.getCreated()) {
-                entry.isCreated = true;
                 if (response.getHeader().getRevision() < entry.reached) {
                     checkRevision(entry);
                 }
@@ -234,7 +259,7 @@ public final class Watches implements Subscription {
         final long clusterId;
         final Listener listener;
         long reached;
-        boolean isCreated;
+        long idOnStream;
 
         Entry(long id, Span span, long clusterId, long reached, Listener listener) {
             this.id = id;
