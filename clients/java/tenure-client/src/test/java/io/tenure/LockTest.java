@@ -167,7 +167,10 @@ class LockTest extends ServerFixture {
     void fiveThousandAcquisitionsCauseNoReconnect() throws Exception {
         // Two callers for each name, so that most acquisitions wait. Those for a semaphore use a watch.
         CompletableFuture<?>[] callers = new CompletableFuture<?>[20];
-        Arrays.setAll(callers, i -> takeTurns(other.lock(name + i / 2), 250));
+        Arrays.setAll(callers, i -> {
+            DistributedLock lock = other.lock(name + i / 2);
+            return takeTurns(i < callers.length / 2 ? lock : lock.permits(1), 250);
+        });
         for (CompletableFuture<?> caller : callers) {
             caller.get();
         }

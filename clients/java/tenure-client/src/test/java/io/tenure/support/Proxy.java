@@ -1,5 +1,7 @@
 package io.tenure.support;
 
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
 import java.io.Closeable;
 import java.io.IOException;
 import java.io.InputStream;
@@ -15,7 +17,9 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiFunction;
 import java.util.function.BooleanSupplier;
+import java.util.function.UnaryOperator;
 
 /** A TCP proxy on 127.0.0.1 that puts the faults of a network between a client and a server. */
 public final class Proxy implements AutoCloseable {
@@ -28,6 +32,7 @@ public final class Proxy implements AutoCloseable {
     private volatile boolean isDown;
     private volatile int frozenCount;
     private volatile long delayMillis;
+    private volatile BiFunction<Integer, String, String> filter = (connection, data) -> data;
 
     private Proxy(URI target) throws IOException {
         this.target = target;
@@ -88,6 +93,11 @@ public final class Proxy implements AutoCloseable {
         delayMillis = delay.toMillis();
     }
 
+    /** The filter gets the number of a connection and data from its client, with one character per byte. It returns the data to send. */
+    public void filterRequests(BiFunction<Integer, String, String> filter) {
+        this.filter = filter;
+    }
+
     /** Ends all faults, and delivers the data that was held back. */
     public void restore() {
         delayMillis = 0;
@@ -126,15 +136,15 @@ public final class Proxy implements AutoCloseable {
                 throw new IOException("the proxy is down");
             }
             server.connect(new InetSocketAddress(target.getHost(), target.getPort()));
-            spawn(() -> copy(client, server, () -> holdsRequests || number <= frozenCount));
-            spawn(() -> copy(server, client, () -> holdsResponses || number <= frozenCount));
+            spawn(() -> copy(client, server, () -> holdsRequests || number <= frozenCount, data -> filter.apply(number, data)));
+            spawn(() -> copy(server, client, () -> holdsResponses || number <= frozenCount, data -> data));
         } catch (IOException e) {
             discard(client);
             discard(server);
         }
     }
 
-    private void copy(Socket from, Socket to, BooleanSupplier isHeldBack) {
+    private void copy(Socket from, Socket to, BooleanSupplier isHeldBack, UnaryOperator<String> edit) {
         byte[] buffer = new byte[64 << 10];
         try {
             to.setTcpNoDelay(true);
@@ -144,7 +154,7 @@ public final class Proxy implements AutoCloseable {
                 while (isHeldBack.getAsBoolean() && !to.isClosed()) {
                     Thread.sleep(10);
                 }
-                to.getOutputStream().write(buffer, 0, length);
+                to.getOutputStream().write(edit.apply(new String(buffer, 0, length, ISO_8859_1)).getBytes(ISO_8859_1));
             }
         } catch (IOException | InterruptedException e) {
             // One side has closed the connection.

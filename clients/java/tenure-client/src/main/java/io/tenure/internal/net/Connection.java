@@ -1,9 +1,11 @@
 package io.tenure.internal.net;
 
 import com.google.protobuf.ByteString;
+import com.google.protobuf.MessageLite;
 import io.grpc.ManagedChannel;
 import io.grpc.netty.NettyChannelBuilder;
 import io.netty.channel.socket.nio.NioSocketChannel;
+import io.netty.handler.codec.http2.Http2ConnectionHandler;
 import io.tenure.PermissionException;
 import io.tenure.TenureException;
 import io.tenure.UnavailableException;
@@ -20,12 +22,17 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import org.jspecify.annotations.Nullable;
 
 /** One connection to a member. It is never used again after it breaks, so the pauses of gRPC between attempts do not apply. */
 public final class Connection {
     /** For each method. Each caller of a lock may need a stream, and so may each TTL, because the server delays renewals by their TTLs. */
     static final int IDLE_STREAMS_MAX = 32;
 
+    /** A stream is not reused after this much data. By default, nginx resets it after 1 MiB. */
+    private static final int STREAM_BYTES_MAX = 512 << 10;
+    /** gRPC adds these to each message. */
+    private static final int PREFIX_BYTES = 5;
     private static final ListRequest PROBE = ListRequest.newBuilder().addIds(Long.MAX_VALUE).build();
     private static final RangeRequest ETCD_PROBE = RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8("health")).build();
 
@@ -39,6 +46,7 @@ public final class Connection {
     private final Loop loop;
     private final Login login;
     private final Map<Rpc<?, ?>, Deque<Exchange<?, ?>>> idle = new HashMap<>();
+    private volatile @Nullable NioSocketChannel socket;
 
     /** Blocks, to resolve the name and read the certificates. */
     Connection(Loop loop, Login login, Endpoint endpoint, int attempt) {
@@ -49,7 +57,7 @@ public final class Connection {
         NettyChannelBuilder builder = NettyChannelBuilder.forAddress(endpoint.resolve(attempt))
                 .overrideAuthority(endpoint.toString())
                 .eventLoopGroup(loop.netty)
-                .channelType(NioSocketChannel.class, InetSocketAddress.class)
+                .channelFactory(() -> socket = new NioSocketChannel(), InetSocketAddress.class)
                 .directExecutor()
                 .offloadExecutor(Runnable::run)
                 .disableRetry()
@@ -83,6 +91,12 @@ public final class Connection {
         });
     }
 
+    /** Returns how many open calls and streams the server or proxy allows, or 0 without a connection. gRPC has no method for this. */
+    int streamLimit() {
+        Http2ConnectionHandler http2 = socket == null ? null : socket.pipeline().get(Http2ConnectionHandler.class);
+        return http2 == null ? 0 : http2.connection().local().maxActiveStreams();
+    }
+
     /** Makes later messages use new streams, which have the current token. */
     public void closeIdleStreams() {
         idle.keySet().forEach(this::closeIdleStreams);
@@ -104,6 +118,7 @@ public final class Connection {
         final Deque<Exchange<?, ?>> pool;
         final boolean isReusable;
         CompletableFuture<R> response = new CompletableFuture<>();
+        long sentBytes;
 
         Exchange(Rpc<Q, R> rpc, Deque<Exchange<?, ?>> pool) {
             this.pool = pool;
@@ -113,6 +128,7 @@ public final class Connection {
 
         CompletableFuture<R> send(Q request, long timeout) {
             response = new CompletableFuture<>();
+            sentBytes += PREFIX_BYTES + ((MessageLite) request).getSerializedSize();
             stream.send(request);
             loop.unless(response, timeout, () -> {
                 stream.close();
@@ -124,7 +140,7 @@ public final class Connection {
         @Override
         public void received(R answer) {
             answerCount++;
-            if (isReusable && pool.size() < IDLE_STREAMS_MAX && !channel.isShutdown()) {
+            if (isReusable && sentBytes < STREAM_BYTES_MAX && pool.size() < IDLE_STREAMS_MAX && !channel.isShutdown()) {
                 pool.push(this);
             } else {
                 stream.close();

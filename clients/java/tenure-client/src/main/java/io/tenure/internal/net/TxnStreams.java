@@ -5,15 +5,23 @@ import static io.tenure.internal.runtime.Clock.SECOND;
 import io.tenure.UnsupportedException;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.v1.RunRequest;
 import java.util.concurrent.CompletableFuture;
 
-/** Sends the small transactions of a connection on open streams, which cost less than calls. etcd and older servers get calls. */
+/**
+ * Sends the small transactions of a connection on open streams, which cost less than calls. At first and after an error, it uses calls
+ * until a probe succeeds. etcd and older servers lack the method, and a proxy without a route for it can return any error, or nothing.
+ */
 public final class TxnStreams {
     private static final Rpc<RunRequest, TxnResponse> RUN =
             Rpc.stream("tenure.v1.Transactions/Run", RunRequest.getDefaultInstance(), TxnResponse.getDefaultInstance());
+    private static final RunRequest PROBE = RunRequest.newBuilder().setTxn(TxnRequest.getDefaultInstance()).build();
+    private static final long PROBE_INTERVAL = 10 * SECOND;
+    /** HTTP/2 recommends at least this limit. With a lower one, idle streams could block all other calls. */
+    private static final int STREAM_LIMIT_MIN = 100;
     /** The limit of the server. */
     private static final int MESSAGE_BYTES_MAX = 16 << 10;
     /** Waits leave some streams to the releases that they wait for. */
@@ -24,7 +32,8 @@ public final class TxnStreams {
     private final Loop loop;
     private final Connection connection;
     private int busyCount;
-    private boolean isUnsupported;
+    private long nextProbe;
+    private boolean works;
     private boolean closesLater;
 
     TxnStreams(Loop loop, Connection connection) {
@@ -33,6 +42,10 @@ public final class TxnStreams {
     }
 
     public CompletableFuture<TxnResponse> send(TxnRequest txn, long timeout) {
+        if (!works && Clock.now() >= nextProbe && connection.streamLimit() >= STREAM_LIMIT_MIN) {
+            nextProbe = Clock.now() + PROBE_INTERVAL;
+            sendOnStream(PROBE, PROBE_INTERVAL).thenRun(() -> works = true);
+        }
         return run(RunRequest.newBuilder().setTxn(txn).build(), timeout);
     }
 
@@ -45,19 +58,22 @@ public final class TxnStreams {
         if (!fits(request, Connection.IDLE_STREAMS_MAX)) {
             return connection.send(Rpc.TXN, request.getTxn(), timeout);
         }
+        // Behind a proxy, a new stream can reach an older member.
+        return Futures.recover(sendOnStream(request, timeout), UnsupportedException.class, error -> run(request, timeout));
+    }
+
+    private CompletableFuture<TxnResponse> sendOnStream(RunRequest request, long timeout) {
         CompletableFuture<TxnResponse> response = connection.send(RUN, request, timeout);
         busyCount++;
-        return Futures.recover(response.whenComplete((value, error) -> ended()), UnsupportedException.class, error -> {
-            isUnsupported = true;
-            return run(request, timeout);
-        });
+        return response.whenComplete((value, error) -> ended(error == null));
     }
 
     private boolean fits(RunRequest request, int busyMax) {
-        return !isUnsupported && busyCount < busyMax && request.getSerializedSize() <= MESSAGE_BYTES_MAX;
+        return works && busyCount < busyMax && request.getSerializedSize() <= MESSAGE_BYTES_MAX;
     }
 
-    private void ended() {
+    private void ended(boolean hasSucceeded) {
+        works &= hasSucceeded;
         busyCount--;
         if (!closesLater) {
             closesLater = true;
