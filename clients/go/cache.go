@@ -264,7 +264,7 @@ func (c *Cache) run() {
 			c.keepFresh(ctx)
 		}()
 		// If an error persists, readers get it from refresh.
-		_ = c.client.watch(ctx, []span{prefixSpan(c.prefix)}, c.cluster, c.reached(), mirroring{c.progress, c.hasSameHistory}, c.apply)
+		_ = c.client.watch(ctx, prefixSpan(c.prefix), c.cluster, c.reached(), mirroring{c.progress, c.hasSameHistory}, c.apply)
 		cancel()
 		for pause := retryPause; sleep(c.ctx, pause) && c.load(c.ctx) != nil; {
 			pause = time.Second

@@ -67,14 +67,33 @@ type changes struct {
 
 // outbox has what one stream must still send, and what it expects. changes.mu guards it.
 type outbox struct {
-	// unsent has the IDs of watches to create, and of created ones to cancel.
+	// unsent has the IDs of watches to create.
 	unsent map[int64]bool
 	// creating has the IDs of the requests without a response, in their order. A refusal does not name its ID.
 	creating []int64
-	wake     chan struct{}
+	// serverIDs has the server's ID for each confirmed wait. waitIDs is its inverse.
+	serverIDs, waitIDs map[int64]int64
+	// unwanted has the server's IDs of watches to cancel.
+	unwanted []int64
+	// etcd's gRPC proxy chooses its own IDs, and confirms in any order. So it gets one request at a time.
+	acceptsIDs bool
+	wake       chan struct{}
 }
 
-func newOutbox() *outbox { return &outbox{unsent: map[int64]bool{}, wake: make(chan struct{}, 1)} }
+func newOutbox() *outbox {
+	return &outbox{unsent: map[int64]bool{}, serverIDs: map[int64]int64{}, waitIDs: map[int64]int64{}, wake: make(chan struct{}, 1)}
+}
+
+// cancel has no effect between a request and its confirmation, because the server's ID is unknown.
+func (b *outbox) cancel(id int64) {
+	delete(b.unsent, id)
+	if serverID, isConfirmed := b.serverIDs[id]; isConfirmed {
+		delete(b.serverIDs, id)
+		delete(b.waitIDs, serverID)
+		b.unwanted = append(b.unwanted, serverID)
+		signal(b.wake)
+	}
+}
 
 func (s *changes) add(w *wait) (id int64) {
 	s.mu.Lock()
@@ -96,11 +115,8 @@ func (s *changes) remove(id int64) {
 	if delete(s.waits, id); len(s.waits) == 0 {
 		s.stop()
 		s.waits, s.outbox = nil, nil
-	} else if s.outbox.unsent[id] {
-		delete(s.outbox.unsent, id)
 	} else {
-		s.outbox.unsent[id] = true
-		signal(s.outbox.wake)
+		s.outbox.cancel(id)
 	}
 }
 
@@ -161,12 +177,18 @@ func (s *changes) send(ctx context.Context, stream pb.Watch_WatchClient, box *ou
 func (s *changes) take(box *outbox) (requests []*pb.WatchRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, serverID := range box.unwanted {
+		cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: serverID}}
+		requests = append(requests, &pb.WatchRequest{RequestUnion: cancel})
+	}
+	box.unwanted = nil
 	for _, id := range slices.Sorted(maps.Keys(box.unsent)) {
+		if !box.acceptsIDs && len(box.creating) > 0 {
+			return requests
+		}
+		delete(box.unsent, id)
 		if w := s.waits[id]; w != nil {
 			requests, box.creating = append(requests, w.watchAfter(w.after, id)), append(box.creating, id)
-		} else {
-			cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}
-			requests = append(requests, &pb.WatchRequest{RequestUnion: cancel})
 		}
 	}
 	box.unsent = map[int64]bool{}
@@ -177,12 +199,18 @@ func (s *changes) take(box *outbox) (requests []*pb.WatchRequest) {
 func (s *changes) deliver(box *outbox, response *pb.WatchResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := response.WatchId
+	id := box.waitIDs[response.WatchId]
 	if response.Created && len(box.creating) > 0 {
 		id, box.creating = box.creating[0], box.creating[1:]
+		if !response.Canceled {
+			box.serverIDs[id], box.waitIDs[response.WatchId] = response.WatchId, id
+			box.acceptsIDs = response.WatchId == id
+		}
+		signal(box.wake)
 	}
 	switch w := s.waits[id]; {
 	case w == nil:
+		box.cancel(id)
 	case response.CompactRevision != 0:
 		w.end(nil)
 	case response.Canceled:

@@ -116,7 +116,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			if !report(keys) {
 				return
 			}
-			queue := []span{prefixSpan(name + "/")}
+			queue := prefixSpan(name + "/")
 			err = c.watch(ctx, queue, header.ClusterId, header.Revision, mirroring{}, func(events []*clientv3.Event, _ int64) bool {
 				for i, event := range events {
 					keys.apply(event)

@@ -2,9 +2,12 @@
 # Checks the library for Go, and tests it on real servers. Arguments go to `go test`.
 #
 #   TENURE_BIN    the server (default: target/debug/tenure)
+#   ETCD_BIN      etcd, for its gRPC proxy (default: built with Go)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 export TENURE_BIN="${TENURE_BIN:-${CARGO_TARGET_DIR:-$PWD/../../target}/debug/tenure}"
+ETCD_BIN="${ETCD_BIN:-$(../../scripts/install.sh go etcd)/etcd}"
+export ETCD_BIN
 # With the same flags as scripts/compat.sh, Go reuses what it has compiled.
 export GOFLAGS="${GOFLAGS:-} -trimpath"
 # The tests choose their own servers.

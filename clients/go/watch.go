@@ -62,7 +62,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 			revision = header.GetRevision()
 		}
 		if err == nil {
-			err = c.watch(ctx, []span{keys}, 0, revision, mirroring{}, func(events []*clientv3.Event, _ int64) bool {
+			err = c.watch(ctx, keys, 0, revision, mirroring{}, func(events []*clientv3.Event, _ int64) bool {
 				return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return !yield(event, nil) })
 			})
 		}
@@ -80,29 +80,25 @@ type mirroring struct {
 	mayFollow func(context.Context) bool
 }
 
-// watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false. The events of
-// different spans can arrive in any order, and the revision is the lowest of all.
+// watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false.
 // cluster is the one that the revision is from, or 0 for the first one that answers.
 func (c *Client) watch(
-	ctx context.Context, spans []span, cluster uint64, revision int64, mirror mirroring, handle func([]*clientv3.Event, int64) bool,
+	ctx context.Context, keys span, cluster uint64, revision int64, mirror mirroring, handle func([]*clientv3.Event, int64) bool,
 ) error {
 	type opened struct {
 		pb.Watch_WatchClient
 		first *pb.WatchResponse
 	}
-	reached := slices.Repeat([]int64{revision}, len(spans))
 	for {
-		after := slices.Clone(reached)
+		after := revision
 		open := func(ctx context.Context, m *member) (opened, error) {
 			stream, err := m.watches.Watch(ctx)
 			if err != nil {
 				return opened{}, err
 			}
-			for i, s := range spans {
-				// After io.EOF, Recv returns the reason.
-				if err := stream.Send(s.watchAfter(after[i], int64(i+1))); err != nil && err != io.EOF {
-					return opened{}, err
-				}
+			// After io.EOF, Recv returns the reason.
+			if err := stream.Send(keys.watchAfter(after, clientv3.AutoWatchID)); err != nil && err != io.EOF {
+				return opened{}, err
 			}
 			first, err := stream.Recv()
 			return opened{stream, first}, err
@@ -123,15 +119,13 @@ func (c *Client) watch(
 				case response.Canceled:
 					return cancellation(response.CancelReason)
 				case len(events) > 0:
-					reached[response.WatchId-1] = events[len(events)-1].Kv.ModRevision
+					revision = events[len(events)-1].Kv.ModRevision
 				case response.Created:
 					continue
 				default:
-					for i := range reached {
-						reached[i] = max(reached[i], response.Header.GetRevision())
-					}
+					revision = max(revision, response.Header.GetRevision())
 				}
-				if (len(response.Events) > 0 || mirror.progress != nil) && !handle(response.Events, slices.Min(reached)) {
+				if (len(response.Events) > 0 || mirror.progress != nil) && !handle(response.Events, revision) {
 					return errEnough
 				}
 			}

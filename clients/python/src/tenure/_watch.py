@@ -43,8 +43,14 @@ class _Feed:
         self._receivers: dict[int, _Receiver] = {}
         self._want_progress: set[int] = set()
         self._ids = itertools.count(1)
-        # The server confirms new watches in order. A refusal has no ID.
+        # etcd's gRPC proxy chooses its own IDs, and confirms in any order. So it gets one request at a time.
+        self._accepts_ids = False
+        self._unsent: dict[int, etcd.WatchCreateRequest] = {}
+        # Servers confirm new watches in order. A refusal has no ID.
         self._unconfirmed: deque[int] = deque()
+        # The server's ID for each confirmed watch, and the inverse.
+        self._server_ids: dict[int, int] = {}
+        self._own_ids: dict[int, int] = {}
         self._used_at = self._asked_at = now()
 
     def add(self, span: Span, start: int, receiver: _Receiver, *, wants_progress: bool) -> int:
@@ -53,19 +59,31 @@ class _Feed:
             receiver(Unavailable("the stream was closed"))
             return watch_id
         self._receivers[watch_id] = receiver
-        self._unconfirmed.append(watch_id)
         if wants_progress:
             self._want_progress.add(watch_id)
         request = etcd.WatchCreateRequest(key=span[0], range_end=span[1], start_revision=start, watch_id=watch_id)
-        self.stream.send(etcd.WatchRequest(create_request=request))
+        self._unsent[watch_id] = request
+        self._send_unsent()
         return watch_id
+
+    def _send_unsent(self) -> None:
+        while self._unsent and (self._accepts_ids or not self._unconfirmed):
+            watch_id = next(iter(self._unsent))
+            self._unconfirmed.append(watch_id)
+            self.stream.send(etcd.WatchRequest(create_request=self._unsent.pop(watch_id)))
 
     def remove(self, watch_id: int, error: TenureError) -> None:
         if receiver := self._receivers.pop(watch_id, None):
             self._want_progress.discard(watch_id)
             self._used_at = now()
-            self.stream.send(etcd.WatchRequest(cancel_request=etcd.WatchCancelRequest(watch_id=watch_id)))
+            self._unsent.pop(watch_id, None)
+            self._send_cancel(watch_id)
             receiver(error)
+
+    def _send_cancel(self, watch_id: int) -> None:
+        if (server_id := self._server_ids.pop(watch_id, None)) is not None:
+            del self._own_ids[server_id]
+            self.stream.send(etcd.WatchRequest(cancel_request=etcd.WatchCancelRequest(watch_id=server_id)))
 
     def request_progress(self) -> None:
         self._asked_at = now()
@@ -83,11 +101,11 @@ class _Feed:
                 self.remove(watch_id, response)
             return
         if response.created:
-            targets = [self._unconfirmed.popleft()] if self._unconfirmed else []
+            targets = [self._confirm(response)] if self._unconfirmed else []
         elif response.watch_id == -1:
-            targets = list(self._want_progress.difference(self._unconfirmed))
+            targets = list(self._want_progress.intersection(self._server_ids))
         else:
-            targets = [response.watch_id]
+            targets = [self._own_ids[response.watch_id]] if response.watch_id in self._own_ids else []
         for watch_id in targets:
             if watch_id not in self._receivers:
                 continue
@@ -95,6 +113,16 @@ class _Feed:
                 self._cancel(watch_id, response)
             else:
                 self._receivers[watch_id](response)
+
+    def _confirm(self, response: etcd.WatchResponse) -> int:
+        watch_id = self._unconfirmed.popleft()
+        if not response.canceled:
+            self._server_ids[watch_id], self._own_ids[response.watch_id] = response.watch_id, watch_id
+            self._accepts_ids = response.watch_id == watch_id
+            if watch_id not in self._receivers:
+                self._send_cancel(watch_id)
+        self._send_unsent()
+        return watch_id
 
     def _cancel(self, watch_id: int, response: etcd.WatchResponse) -> None:
         error = self.stream.error(Status(Code.ABORTED, response.cancel_reason))
