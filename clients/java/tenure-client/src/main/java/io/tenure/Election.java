@@ -23,11 +23,10 @@ public interface Election {
     CompletableFuture<Leadership> campaignAsync(String value);
 
     /**
-     * Runs the work on the calling thread whenever this candidate leads. If the leadership is at risk or lost, it interrupts the work,
+     * Runs the work on a new thread whenever this candidate leads. If the leadership is at risk or lost, it interrupts the work,
      * waits until that has ended, and campaigns again. If the work returns or throws for another reason, it resigns and does the same.
      *
-     * <p>To stop it, interrupt the thread or close the client. An interrupt can be missed while the work is already stopping after a risk
-     * or loss, so close the client before you wait for the thread.
+     * <p>To stop it, interrupt the calling thread or close the client. Both interrupt the work, and this call waits until it has ended.
      */
     void lead(String value, Work work) throws InterruptedException;
 

@@ -15,6 +15,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 
 /** Campaigns, observers and the leader loop. */
@@ -78,6 +79,22 @@ class ElectionTest extends ServerFixture {
         assertThat(nextOf(steps)).isEqualTo("started");
         loop.thread.interrupt();
         assertThatThrownBy(loop::join).isInstanceOf(InterruptedException.class);
+        assertThat(claims()).isEmpty();
+    }
+
+    @Test
+    void anInterruptEndsTheLoopWhileTheWorkStopsAfterALoss() {
+        Thread caller = Thread.currentThread();
+        AtomicInteger terms = new AtomicInteger();
+        assertThatThrownBy(() -> tenure.election(name).lead("a", leadership -> {
+            assertThat(terms.incrementAndGet()).as("terms").isOne();
+            other.revoke("", claims().get(0).leaseId());
+            try {
+                new CountDownLatch(1).await();
+            } finally {
+                caller.interrupt();
+            }
+        })).isInstanceOf(InterruptedException.class);
         assertThat(claims()).isEmpty();
     }
 

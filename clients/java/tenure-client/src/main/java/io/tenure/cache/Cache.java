@@ -42,6 +42,8 @@ public interface Cache extends AutoCloseable {
      *
      * <p>If the key is written or deleted meanwhile, the result is discarded: the new value counts, or the loader runs again. If the loader
      * throws, its caller gets the exception, and another one takes over. After a crash, that takes 5 s.
+     *
+     * @throws io.tenure.StoreFullException if the key is missing and the cluster is out of space
      */
     default byte[] getOrFill(String key, Duration ttl, Supplier<byte[]> loader) throws InterruptedException {
         return CallerThread.await(executor -> getOrFillAsync(key, ttl, loader, executor));

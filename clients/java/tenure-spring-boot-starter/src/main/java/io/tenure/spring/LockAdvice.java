@@ -17,7 +17,6 @@ import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.NoSuchBeanDefinitionException;
 import org.springframework.beans.factory.SmartInitializingSingleton;
-import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 import org.springframework.util.function.SingletonSupplier;
@@ -38,9 +37,9 @@ final class LockAdvice implements MethodInterceptor, SmartInitializingSingleton 
     private final SingletonSupplier<Tenure> client;
     private final SingletonSupplier<TenureProperties> properties;
 
-    LockAdvice(BeanFactory beans, Environment environment) {
+    LockAdvice(BeanFactory beans, LockedMethods methods) {
         this.beans = beans;
-        methods = new LockedMethods(environment);
+        this.methods = methods;
         client = SingletonSupplier.of(() -> beans.getBean(Tenure.class));
         properties = SingletonSupplier.of(() -> beans.getBean(TenureProperties.class));
     }

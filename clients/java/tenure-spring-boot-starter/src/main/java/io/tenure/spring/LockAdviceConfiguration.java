@@ -1,11 +1,11 @@
 package io.tenure.spring;
 
+import io.tenure.spring.internal.EarlyPostProcessor;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
-import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.context.annotation.Bean;
@@ -27,8 +27,14 @@ final class LockAdviceConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    LockAdvice tenureLockAdvice(BeanFactory beans, Environment environment) {
-        return new LockAdvice(beans, environment);
+    static LockedMethods tenureLockedMethods(Environment environment) {
+        return new LockedMethods(environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    LockAdvice tenureLockAdvice(BeanFactory beans, LockedMethods methods) {
+        return new LockAdvice(beans, methods);
     }
 
     @Bean
@@ -41,7 +47,7 @@ final class LockAdviceConfiguration {
 
     @Bean
     @ConditionalOnClass(name = Transactions.REQUIRED_CLASS)
-    static BeanPostProcessor tenureTransactions() {
+    static EarlyPostProcessor tenureTransactions() {
         return new Transactions();
     }
 

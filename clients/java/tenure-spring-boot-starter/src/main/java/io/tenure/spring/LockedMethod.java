@@ -18,6 +18,8 @@ import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.KotlinDetector;
 import org.springframework.core.ReactiveAdapterRegistry;
@@ -69,6 +71,8 @@ final class LockedMethod {
     private void checkSignature(Class<?> beanClass) {
         int obstacles = method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL);
         Arguments.require(obstacles == 0, "Spring cannot intercept a " + Modifier.toString(obstacles) + " method; remove the modifier");
+        Arguments.require(!isLifecycleMethod(beanClass),
+                "Spring calls initialization and destruction methods without the lock; move the work to a method of another bean");
         Arguments.require(!KotlinDetector.isSuspendingFunction(method), "a suspending function changes its thread; use acquireAsync()");
         Class<?> result = method.getReturnType();
         String tooEarly = "the lock would be released before the returned " + result.getName() + " completes; use acquireAsync()";
@@ -80,6 +84,13 @@ final class LockedMethod {
         }
         boolean canSkip = result == void.class || !result.isPrimitive();
         Arguments.require(!skips() || canSkip, "a skipped call cannot return " + result + "; return an Optional or a wrapper type");
+    }
+
+    private boolean isLifecycleMethod(Class<?> beanClass) {
+        return Stream.of("jakarta.annotation.PostConstruct", "jakarta.annotation.PreDestroy")
+                .anyMatch(name -> AnnotatedElementUtils.isAnnotated(method, name))
+                || Stream.of(InitializingBean.class, DisposableBean.class)
+                        .anyMatch(type -> type.isAssignableFrom(beanClass) && ClassUtils.hasMethod(type, method));
     }
 
     private static boolean isReactive(Class<?> type) {

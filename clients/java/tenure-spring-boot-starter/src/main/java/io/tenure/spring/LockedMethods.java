@@ -1,5 +1,6 @@
 package io.tenure.spring;
 
+import io.tenure.spring.internal.EarlyPostProcessor;
 import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -11,13 +12,20 @@ import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.env.Environment;
 
 /** Finds the methods with {@link TenureLock}. It checks all those of a bean when Spring creates it, so mistakes stop the start. */
-final class LockedMethods extends StaticMethodMatcherPointcut {
+final class LockedMethods extends StaticMethodMatcherPointcut implements EarlyPostProcessor {
     private final Environment environment;
     private final Map<Class<?>, Map<Method, LockedMethod>> classes = new ConcurrentHashMap<>();
 
     LockedMethods(Environment environment) {
         this.environment = environment;
         setClassFilter(type -> AnnotationUtils.isCandidateClass(type, TenureLock.class) && !methodsOf(type).isEmpty());
+    }
+
+    /** Spring asks the pointcut only after the initialization methods have run. */
+    @Override
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+        getClassFilter().matches(bean.getClass());
+        return bean;
     }
 
     @Override

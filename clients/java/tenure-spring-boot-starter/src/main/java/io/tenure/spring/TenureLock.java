@@ -26,7 +26,8 @@ import java.util.Optional;
  * any loss, the call throws a {@link LockLostException}, even if the commit came first.
  *
  * <p>As with {@code @Transactional}, a call through {@code this} bypasses the annotation. The application does not start if the method is
- * private, static, final or reactive, or returns a future without {@code @Async}. The lock never waits for a returned future.
+ * private, static, final or reactive, is a lifecycle method such as {@code @PostConstruct}, or returns a future without {@code @Async}.
+ * The lock never waits for a returned future.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

@@ -2,9 +2,9 @@ package io.tenure.spring;
 
 import io.tenure.LockLostException;
 import io.tenure.ThreadLock;
+import io.tenure.spring.internal.EarlyPostProcessor;
 import java.util.ArrayList;
 import java.util.List;
-import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
@@ -12,7 +12,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Ties locks to the transactions of Spring. This class is loaded only if the application has spring-tx. */
-final class Transactions implements BeanPostProcessor {
+final class Transactions implements EarlyPostProcessor {
     static final String REQUIRED_CLASS = "org.springframework.transaction.support.TransactionSynchronizationManager";
 
     /** Handles a transaction that began before the lock. Returns false if there is none. */
@@ -36,11 +36,18 @@ final class Transactions implements BeanPostProcessor {
         return bean;
     }
 
-    /** Rolls back if a lock of the calling methods is lost. */
+    /** Rolls back if a lock of the calling methods or of the transaction is lost. It runs after the callbacks, which can be slow. */
     private static final class CommitCheck implements TransactionExecutionListener {
         @Override
         public void beforeCommit(TransactionExecution transaction) {
             CurrentLock.checkAll();
+            if (TransactionSynchronizationManager.isSynchronizationActive()) {
+                for (TransactionSynchronization callback : TransactionSynchronizationManager.getSynchronizations()) {
+                    if (callback instanceof Unlock unlock) {
+                        unlock.lock.held().check();
+                    }
+                }
+            }
         }
     }
 
@@ -52,6 +59,7 @@ final class Transactions implements BeanPostProcessor {
             this.lock = lock;
         }
 
+        /** A manager that is not a bean has no {@link CommitCheck}. */
         @Override
         public void beforeCommit(boolean readOnly) {
             lock.held().check();

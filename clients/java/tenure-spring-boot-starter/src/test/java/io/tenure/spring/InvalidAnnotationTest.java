@@ -3,8 +3,11 @@ package io.tenure.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.tenure.InvalidArgumentException;
+import jakarta.annotation.PostConstruct;
+import jakarta.annotation.PreDestroy;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import reactor.core.publisher.Mono;
 
@@ -27,6 +30,28 @@ class InvalidAnnotationTest {
     static class Final {
         @TenureLock("a")
         final void work() {}
+    }
+
+    static class Starting {
+        @PostConstruct
+        @TenureLock("a")
+        void work() {
+            CurrentLock.get().check();
+        }
+    }
+
+    static class Stopping {
+        @PreDestroy
+        @TenureLock("a")
+        void work() {}
+    }
+
+    static class Initializing implements InitializingBean {
+        @Override
+        @TenureLock("a")
+        public void afterPropertiesSet() {
+            CurrentLock.get().check();
+        }
     }
 
     static class Misspelled {
@@ -70,6 +95,13 @@ class InvalidAnnotationTest {
     }
 
     @Test
+    void refusesLifecycleMethodsBeforeTheyRun() {
+        assertRefused(Starting.class, "without the lock");
+        assertRefused(Stopping.class, "without the lock");
+        assertRefused(Initializing.class, "afterPropertiesSet", "without the lock");
+    }
+
+    @Test
     void refusesAttributes() {
         assertRefused(Misspelled.class, "no parameter #di");
         assertRefused(Bare.class, "#{...}");
@@ -79,8 +111,12 @@ class InvalidAnnotationTest {
     }
 
     private static void assertRefused(Class<?> bean, String reason) {
+        assertRefused(bean, "work", reason);
+    }
+
+    private static void assertRefused(Class<?> bean, String method, String reason) {
         new ApplicationContextRunner().withUserConfiguration(bean, TenureAutoConfiguration.class).withPropertyValues("tenure.enabled=false")
                 .run(context -> assertThat(context).getFailure().rootCause().isInstanceOf(InvalidArgumentException.class)
-                        .hasMessageContainingAll(bean.getName() + ".work", reason));
+                        .hasMessageContainingAll(bean.getName() + "." + method, reason));
     }
 }

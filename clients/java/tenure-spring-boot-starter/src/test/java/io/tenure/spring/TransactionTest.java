@@ -3,6 +3,7 @@ package io.tenure.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.HeldLock;
 import io.tenure.LockLostException;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
@@ -12,6 +13,7 @@ import java.util.function.BiConsumer;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabase;
@@ -37,6 +39,9 @@ class TransactionTest {
     @EnableTransactionManagement
     static class Enabled {}
 
+    /** Makes Spring create the manager before it has registered ordinary post-processors. */
+    record Early(DataSourceTransactionManager manager) implements BeanPostProcessor {}
+
     static class Counter {
         @Transactional
         @TenureLock(value = "counter", waitFor = "2m")
@@ -50,10 +55,11 @@ class TransactionTest {
         }
     }
 
-    private void run(BiConsumer<Counter, TransactionTemplate> test) {
+    private void run(BiConsumer<Counter, TransactionTemplate> test, Class<?>... beans) {
         sql.execute("create table if not exists counter as select 0 n");
         DataSourceTransactionManager manager = new DataSourceTransactionManager(database);
-        Applications.on(SERVER, Enabled.class, Counter.class).withBean(DataSourceTransactionManager.class, () -> manager).run(context -> {
+        var application = Applications.on(SERVER, Enabled.class, Counter.class).withUserConfiguration(beans);
+        application.withBean(DataSourceTransactionManager.class, () -> manager).run(context -> {
             test.accept(context.getBean(Counter.class), new TransactionTemplate(manager));
             assertThat(context.getBean(Tenure.class).lock("counter").asJavaLock().holdCount()).isZero();
         });
@@ -117,6 +123,28 @@ class TransactionTest {
             assertThatThrownBy(() -> counter.locked(() -> inner.executeWithoutResult(status -> incrementAndLose())))
                     .isInstanceOf(LockLostException.class);
         });
+        assertThat(count()).isZero();
+    }
+
+    @Test
+    void aLossRollsBackIfAPostProcessorNeedsTheManager() {
+        run((counter, unused) -> assertThatThrownBy(() -> counter.change(this::incrementAndLose)).isInstanceOf(LockLostException.class),
+                Early.class);
+        assertThat(count()).isZero();
+    }
+
+    @Test
+    void aLossDuringTheCallbacksBeforeTheCommitRollsBack() {
+        run((counter, outer) -> assertThatThrownBy(() -> outer.executeWithoutResult(status -> counter.locked(() -> {
+            increment();
+            HeldLock held = CurrentLock.get().reenter();
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void beforeCommit(boolean readOnly) {
+                    Applications.lose(SERVER, held);
+                }
+            });
+        }))).isInstanceOf(LockLostException.class));
         assertThat(count()).isZero();
     }
 

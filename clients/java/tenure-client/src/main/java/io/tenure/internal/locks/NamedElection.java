@@ -64,6 +64,14 @@ public final class NamedElection implements Election {
 
     /** Runs one term. Returns whether the work has ended by itself. */
     private static boolean serve(LeadershipHandle leadership, Work work) throws InterruptedException {
+        try {
+            return TermThread.run(() -> runUntilStopped(leadership, work));
+        } finally {
+            resign(leadership);
+        }
+    }
+
+    private static boolean runUntilStopped(LeadershipHandle leadership, Work work) throws InterruptedException {
         Interrupter interrupter = new Interrupter();
         leadership.hold.onAtRisk(leadership.loop.interrupts(), interrupter::fire);
         leadership.hold.onLost(leadership.loop.interrupts(), loss -> interrupter.fire());
@@ -85,7 +93,6 @@ public final class NamedElection implements Election {
             return false;
         } finally {
             interrupter.stop();
-            resign(leadership);
         }
     }
 

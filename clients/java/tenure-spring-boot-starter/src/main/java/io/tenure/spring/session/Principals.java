@@ -2,8 +2,11 @@ package io.tenure.spring.session;
 
 import java.util.Objects;
 import java.util.Set;
+import org.jspecify.annotations.Nullable;
 import org.springframework.expression.Expression;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
+import org.springframework.expression.spel.support.StandardEvaluationContext;
+import org.springframework.expression.spel.support.StandardTypeLocator;
 import org.springframework.session.FindByIndexNameSessionRepository;
 import org.springframework.session.Session;
 
@@ -14,8 +17,10 @@ final class Principals {
     private static final String CONTEXT = "SPRING_SECURITY_CONTEXT";
     private static final String NAME = FindByIndexNameSessionRepository.PRINCIPAL_NAME_INDEX_NAME;
     /** An expression needs no dependency on Spring Security. */
-    private static final Expression USER =
-            new SpelExpressionParser().parseExpression("authentication?.authenticated == true ? authentication.name : null");
+    private static final Expression USER = new SpelExpressionParser().parseExpression("""
+            authentication?.authenticated == true
+                and !(authentication instanceof T(org.springframework.security.authentication.AnonymousAuthenticationToken))
+                ? authentication.name : null""");
 
     private Principals() {}
 
@@ -27,6 +32,12 @@ final class Principals {
     static String of(Session session) {
         Object name = session.getAttribute(NAME);
         Object context = session.getAttribute(CONTEXT);
-        return Objects.toString(name == null && context != null ? USER.getValue(context) : name, "");
+        return Objects.toString(name == null && context != null ? userOf(context) : name, "");
+    }
+
+    private static @Nullable Object userOf(Object context) {
+        StandardEvaluationContext evaluation = new StandardEvaluationContext(context);
+        evaluation.setTypeLocator(new StandardTypeLocator(context.getClass().getClassLoader()));
+        return USER.getValue(evaluation);
     }
 }

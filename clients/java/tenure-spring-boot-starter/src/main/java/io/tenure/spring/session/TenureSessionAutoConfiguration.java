@@ -1,11 +1,11 @@
 package io.tenure.spring.session;
 
 import io.tenure.Tenure;
+import io.tenure.spring.internal.EarlyPostProcessor;
 import io.tenure.web.WebSessions;
 import jakarta.servlet.DispatcherType;
 import java.time.Duration;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -65,9 +65,9 @@ public final class TenureSessionAutoConfiguration {
 
     /** If the resolver were a bean, one of the application could replace it. The filter would then accept IDs from visitors. */
     @Bean
-    static BeanPostProcessor tenureTokenResolverInstaller(
+    static EarlyPostProcessor tenureTokenResolverInstaller(
             ObjectProvider<HttpSessionIdResolver> resolver, ObjectProvider<CookieSerializer> serializer) {
-        return new BeanPostProcessor() {
+        return new EarlyPostProcessor() {
             @Override
             public Object postProcessBeforeInitialization(Object bean, String name) {
                 if (bean instanceof SessionRepositoryFilter<?> filter) {

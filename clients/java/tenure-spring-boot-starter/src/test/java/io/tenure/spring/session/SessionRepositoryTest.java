@@ -33,6 +33,7 @@ import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
@@ -40,8 +41,10 @@ import org.springframework.context.ApplicationContext;
 import org.springframework.core.OverridingClassLoader;
 import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.mock.web.MockHttpServletResponse;
+import org.springframework.security.authentication.AnonymousAuthenticationToken;
 import org.springframework.security.authentication.InternalAuthenticationServiceException;
 import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
+import org.springframework.security.core.authority.AuthorityUtils;
 import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.session.MapSessionRepository;
 import org.springframework.session.Session;
@@ -64,6 +67,9 @@ class SessionRepositoryTest {
     }
 
     record Coupon(String code) implements Serializable {}
+
+    /** Makes Spring create the filter before it has registered ordinary post-processors. */
+    record Early(SessionRepositoryFilter<?> filter) implements BeanPostProcessor {}
 
     @BeforeAll
     static void start() {
@@ -221,6 +227,15 @@ class SessionRepositoryTest {
     }
 
     @Test
+    void anAnonymousVisitorHasNoUser() {
+        TenureSession session = repository.createSession();
+        var visitor = new AnonymousAuthenticationToken("key", "anonymousUser", AuthorityUtils.createAuthorityList("ROLE_ANONYMOUS"));
+        session.setAttribute("SPRING_SECURITY_CONTEXT", new SecurityContextImpl(visitor));
+        repository.save(session);
+        assertThat(session.getUser()).isEmpty();
+    }
+
+    @Test
     void aNegativeTimeoutNeverExpiresAndZeroEndsTheSession() {
         var endless = repositoryOf(application("spring.session.timeout=-1", "server.servlet.session.timeout=5m"));
         TenureSession session = endless.findById(save(endless, 1));
@@ -251,6 +266,14 @@ class SessionRepositoryTest {
             String id = first.getContentAsString();
             assertThat(visit(context, first.getHeader("X-Auth-Token")).getContentAsString()).isEqualTo(id);
             assertThat(visit(context, id).getContentAsString()).isNotEqualTo(id);
+        });
+    }
+
+    @Test
+    void theCookieIsNotTheIdIfAPostProcessorNeedsTheFilter() {
+        application().withUserConfiguration(Early.class).run(context -> {
+            MockHttpServletResponse response = visit(context, "");
+            assertThat(response.getHeader("Set-Cookie")).startsWith("session=").doesNotContain(response.getContentAsString());
         });
     }
 
