@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the locks of Tenure, Curator on ZooKeeper, and Redisson on Redis, and prints a Markdown table. It takes about 9 minutes, and
+# Compares the locks of Tenure, Curator on ZooKeeper, and Redisson on Redis, and prints a Markdown table. It takes about 8 minutes, and
 # needs JDK 17, Maven and micromamba.
 #
 #   clients/java/bench.sh [OPTION…]
