@@ -46,6 +46,30 @@
 
   <build>
     <plugins>
+      <!-- Adds options to a copy of etcd's proto files. In the originals, they would move the classes that users generate. -->
+      <plugin>
+        <artifactId>maven-antrun-plugin</artifactId>
+        <version>3.2.0</version>
+        <executions>
+          <execution>
+            <phase>initialize</phase>
+            <goals>
+              <goal>run</goal>
+            </goals>
+            <configuration>
+              <target>
+                <copy todir="${project.build.directory}/proto" encoding="UTF-8">
+                  <fileset dir="${project.basedir}/../../../crates/tenure-proto/proto"/>
+                  <filterchain>
+                    <replaceregex pattern="^package (etcdserverpb|authpb|mvccpb);"
+                        replace='\0 option java_multiple_files = true; option java_package = "io.tenure.etcd";'/>
+                  </filterchain>
+                </copy>
+              </target>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <!-- Downloads protoc. -->
       <plugin>
         <groupId>io.github.ascopes</groupId>
@@ -57,7 +81,7 @@
           <embedSourcesInClassOutputs>false</embedSourcesInClassOutputs>
           <ignoreProjectDependencies>true</ignoreProjectDependencies>
           <sourceDirectories>
-            <sourceDirectory>${project.basedir}/../../../crates/tenure-proto/proto</sourceDirectory>
+            <sourceDirectory>${project.build.directory}/proto</sourceDirectory>
           </sourceDirectories>
           <includes>
             <include>etcd/{auth,authpb,header,kv,lease,mvccpb,watch}.proto</include>

@@ -96,6 +96,17 @@ fn no_number_name_or_type_changes_unnoticed() {
     assert_eq!(golden, now, "the order of the declarations changed");
 }
 
+/// Users generate code from these files. An option such as `java_package` would rename their classes.
+#[test]
+fn the_files_of_etcd_have_no_options() {
+    let set = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("build.rs wrote an encoded set");
+    let files: Vec<_> = set.file.iter().filter(|file| file.name().starts_with("etcd/")).collect();
+    assert!(!files.is_empty());
+    for file in files {
+        assert_eq!(file.options, None, "{}", file.name());
+    }
+}
+
 /// (message, number, name, type) of unusual fields in etcd's API: numbers far from the others, capital letters, gaps, later additions.
 const TRICKY: &[&str] = &[
     "field etcdserverpb.Compare 64 range_end bytes single",
