@@ -51,8 +51,13 @@ public final class TenureLock4jAutoConfiguration {
     }
 
     @Bean
+    static ClientCloser tenureLock4jClientCloser() {
+        return new ClientCloser();
+    }
+
+    @Bean(destroyMethod = "")
     @ConditionalOnMissingBean
-    Tenure tenure(Environment environment) {
+    Tenure tenure(Environment environment, ClientCloser closer) {
         Binder properties = Binder.get(environment);
         List<String> endpoints = properties.bind("tenure.endpoints", Bindable.listOf(String.class)).orElse(Collections.emptyList());
         Arguments.require(!endpoints.isEmpty(), "set tenure.endpoints to the addresses of the members, such as db-1:2379");
@@ -70,7 +75,7 @@ public final class TenureLock4jAutoConfiguration {
             builder.login(user, password);
         }
         configureTls(builder, properties);
-        return builder.build();
+        return closer.closeLast(builder.build());
     }
 
     private static void configureTls(TenureBuilder builder, Binder properties) {

@@ -15,8 +15,10 @@ import io.tenure.testing.TenureServer;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
@@ -106,6 +108,20 @@ class Lock4jTest {
         Thread.currentThread().interrupt();
         assertThatThrownBy(() -> executor.acquire("broken", "", -1, 0)).hasCauseInstanceOf(InterruptedException.class);
         assertThat(Thread.interrupted()).isTrue();
+    }
+
+    /** The bean does not depend on the client. It stands for a scheduler that waits for its tasks. */
+    @Test
+    void theClientIsClosedAfterTheBeansOfTheApplication() {
+        CompletableFuture<Runnable> lastTask = new CompletableFuture<>();
+        AtomicBoolean wasHeld = new AtomicBoolean();
+        application.withBean(DisposableBean.class, () -> () -> lastTask.join().run()).run(context -> {
+            Orders orders = context.getBean(Orders.class);
+            lastTask.complete(() -> orders.pay(19, () -> wasHeld.set(other.lock("lock4j:orders#19").tryAcquire() == null)));
+            context.getBean(LockTemplate.class).lock("forgotten");
+        });
+        assertThat(wasHeld).isTrue();
+        assertThat(other.lock("forgotten").tryAcquire()).isNotNull();
     }
 
     @Test
