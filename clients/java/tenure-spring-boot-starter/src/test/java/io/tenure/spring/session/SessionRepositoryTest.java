@@ -13,23 +13,28 @@ import io.tenure.web.WebSessionId;
 import io.tenure.web.WebToken;
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
+import jakarta.validation.constraints.Email;
 import java.io.IOException;
 import java.io.Serializable;
 import java.math.BigDecimal;
 import java.time.DayOfWeek;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Collection;
 import java.util.EnumSet;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.TimeZone;
 import java.util.TreeSet;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import org.hibernate.validator.constraints.ISBN;
+import org.hibernate.validator.constraints.Normalized;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -51,6 +56,9 @@ import org.springframework.session.Session;
 import org.springframework.session.web.http.HeaderHttpSessionIdResolver;
 import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.session.web.http.SessionRepositoryFilter;
+import org.springframework.validation.BeanPropertyBindingResult;
+import org.springframework.validation.BindingResult;
+import org.springframework.validation.beanvalidation.LocalValidatorFactoryBean;
 
 /** The repository, its attributes and its settings, without a servlet container. */
 class SessionRepositoryTest {
@@ -67,6 +75,8 @@ class SessionRepositoryTest {
     }
 
     record Coupon(String code) implements Serializable {}
+
+    record Form(@Email String email, @ISBN String book, @Normalized String name) implements Serializable {}
 
     /** Makes Spring create the filter before it has registered ordinary post-processors. */
     record Early(SessionRepositoryFilter<?> filter) implements BeanPostProcessor {}
@@ -167,6 +177,28 @@ class SessionRepositoryTest {
         }
         var failure = new InternalAuthenticationServiceException("no database", new IOException("down"));
         assertThat((Throwable) load(repository, save(repository, failure))).hasSameClassAs(failure).cause().hasMessageContaining("down");
+    }
+
+    @Test
+    void theErrorsOfAFormCanHaveTheOptionsOfConstraints() {
+        Form form = new Form("no address", "no number", "e\u0301");
+        BindingResult errors = new BeanPropertyBindingResult(form, "form");
+        try (var validator = new LocalValidatorFactoryBean()) {
+            validator.afterPropertiesSet();
+            validator.validate(form, errors);
+        }
+        TenureSessionRepository forms = repositoryOf(application(ALLOWED + "=" + Form.class.getName()));
+        assertThat(((BindingResult) load(forms, save(forms, errors))).getAllErrors()).hasSize(3);
+    }
+
+    /** Spring records the types if it cannot call the constructor of a form. */
+    @Test
+    void theErrorsOfAFormCanHaveTheTypesOfFields() {
+        for (Class<?> type : List.of(int.class, boolean.class, Collection.class, List.class, Set.class, Map.class, Optional.class)) {
+            BindingResult errors = new BeanPropertyBindingResult(null, "form");
+            errors.recordFieldValue("field", type, "text");
+            assertThat(((BindingResult) load(repository, save(repository, errors))).getFieldType("field")).isEqualTo(type);
+        }
     }
 
     @Test
