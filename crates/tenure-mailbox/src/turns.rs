@@ -182,6 +182,8 @@ mod tests {
         Alarm(Duration),
         /// Send this during the turn.
         Send(Sender<Order>, u32),
+        /// Offer this again during each turn on that thread, until the deadline. Then report 0.
+        Repeat(Sender<Order>, ThreadId, Instant),
         Stop,
     }
 
@@ -204,6 +206,10 @@ mod tests {
                 Some(Order::Report(number)) => self.report(number),
                 Some(Order::Alarm(after)) => self.alarm = Some(now + after),
                 Some(Order::Send(sender, number)) => sender.send(Order::Report(number)).unwrap(),
+                Some(Order::Repeat(sender, on, end)) if on == thread::current().id() && now < end => {
+                    sender.offer([Order::Repeat(sender.clone(), on, end)], None).unwrap();
+                }
+                Some(Order::Repeat(..)) => self.report(0),
                 Some(Order::Stop) => return None,
                 None if self.alarm.take_if(|alarm| *alarm <= now).is_some() => self.report(0),
                 None => {}
@@ -254,6 +260,15 @@ mod tests {
         await_idle(&sender);
         sender.offer([Order::Report(2)], None).unwrap();
         assert_eq!(next(), (2, thread::current().id()));
+        stop(sender, thread);
+    }
+
+    #[test]
+    fn the_receiver_takes_over_if_the_work_of_a_sender_does_not_end() {
+        let (sender, mut next, thread) = start();
+        let endless = Order::Repeat(sender.clone(), thread::current().id(), Instant::now() + LONG / 10);
+        sender.offer([endless], None).unwrap();
+        assert_eq!(next(), (0, thread.thread().id()));
         stop(sender, thread);
     }
 

@@ -183,6 +183,31 @@ fn a_write_waits_for_a_slow_fsync_as_long_as_its_client() {
     });
 }
 
+/// Runtimes run turns, but heartbeats and expiries must not depend on them.
+#[test]
+fn a_leader_whose_runtime_is_busy_keeps_its_role() {
+    if without_strace() {
+        return;
+    }
+    let cluster = Cluster::start(3, &["--runtimes=1", "--election-timeout=2000"]);
+    let leader = cluster.leader();
+    block_on(async {
+        let direct = cluster.members[leader].client_with_timeout(Duration::from_secs(1));
+        let other = cluster.members[(leader + 1) % 3].client();
+        put_when_possible(&direct, "before").await;
+        let term = other.status().await.expect("it is live").raft_term;
+        let _stall = cluster.stall_runtime(leader);
+        eventually("the runtime is stalled", async || direct.status().await.err()).await;
+
+        // Without heartbeats, a follower would campaign within two election timeouts.
+        let lease = other.grant(Duration::from_secs(5)).await.expect("it is live").id;
+        other.put(Put::new("leased", "v").lease(lease)).await.expect("it is live");
+        let is_gone = async || other.get(Get::key("leased")).await.ok()?.kvs.is_empty().then_some(());
+        eventually("the lease expires", is_gone).await;
+        assert_eq!(other.status().await.expect("it is live").raft_term, term);
+    });
+}
+
 /// A member that cannot reach a majority acknowledges nothing. Writes, reads and open keep-alive streams all get an
 /// error.
 #[test]

@@ -20,7 +20,7 @@ use super::{
     secured::{free_url, is_secured, tls_flags},
     server_process::{LIGHT, ServerProcess},
     stall::Stall,
-    wait::{block_aside, eventually},
+    wait::{PATIENCE, block_aside, eventually},
 };
 
 /// Heartbeat interval and election timeout in milliseconds. A leader must not lose its role because a disk takes 70 ms
@@ -199,7 +199,12 @@ impl Cluster {
 
     /// Delays each sync of a member's disk until the returned value is dropped.
     pub fn stall(&self, at: usize, delay: Duration) -> Stall {
-        Stall::begin(self.members[at].process().id(), delay)
+        Stall::disk(self.members[at].process().id(), delay)
+    }
+
+    /// Keeps a member's first runtime from serving its clients until the returned value is dropped.
+    pub fn stall_runtime(&self, at: usize) -> Stall {
+        Stall::runtime(self.members[at].process().id(), PATIENCE)
     }
 
     /// Adds a voter and waits until it serves.
