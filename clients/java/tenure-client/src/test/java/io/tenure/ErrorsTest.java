@@ -98,6 +98,7 @@ class ErrorsTest extends ServerFixture {
             assertFails(PermissionException.class, "check the user", client(Auth.user(secured).login(Auth.USER, "wrong"))::ping);
             assertFails(PermissionException.class, "write permission for private", () -> user.put("private", ""));
             assertFails(PermissionException.class, "private", () -> user.lock("private").acquire());
+            assertFails(PermissionException.class, "tenure role allow", () -> user.election("private").campaign("a"));
             assertFails(PermissionException.class, "private", () -> user.watch("private", event -> {}));
             assertFails(PermissionException.class, "roles", () -> user.grant(PLAIN.key("private", "")));
 

@@ -128,7 +128,8 @@ public final class Errors {
             case UNAUTHENTICATED:
                 byte[] missing = trailers.get(MISSING_PERMISSION);
                 String need = missing == null ? "" : ": the user needs " + new String(missing, UTF_8);
-                return new PermissionException(message + need + "; check the roles of the user with `tenure user get`");
+                return new PermissionException(message + need + "; check the roles of the user with `tenure user get`. "
+                        + "`tenure role allow` grants all that a lock, an election, a service, a set or web sessions need");
             case INVALID_ARGUMENT:
             case OUT_OF_RANGE:
                 return new InvalidArgumentException(message);
