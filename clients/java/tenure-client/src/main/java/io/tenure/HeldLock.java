@@ -17,7 +17,7 @@ public interface HeldLock extends Held, AutoCloseable {
 
     /**
      * Interrupts the calling thread if the lock is lost before this handle is closed. When that thread closes the handle, this interrupt
-     * is cleared. Returns this handle.
+     * is cleared, unless another lock of the thread is lost too. Returns this handle.
      */
     HeldLock interruptOnLoss();
 

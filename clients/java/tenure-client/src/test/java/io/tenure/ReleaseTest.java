@@ -161,12 +161,38 @@ class ReleaseTest extends ServerFixture {
     void theInterruptForALossEndsWithTheBlock() {
         assertThatThrownBy(() -> {
             try (HeldLock held = tenure.lock(name).acquire().interruptOnLoss()) {
-                deleteClaims();
-                while (!Thread.currentThread().isInterrupted()) {
-                    LockSupport.park(held);
-                }
+                breakAndAwaitInterrupt(held);
             }
         }).isInstanceOf(LockLostException.class);
         assertThat(Thread.interrupted()).isFalse();
+    }
+
+    @Test
+    void closingALockKeepsTheInterruptForAnotherLoss() throws Exception {
+        for (int closedFirst = 0; closedFirst < 2; closedFirst++) {
+            HeldLock[] locks = {tenure.lock(name).acquire().interruptOnLoss(), tenure.lock(name + 2).acquire().interruptOnLoss()};
+            breakAndAwaitInterrupt(locks[0]);
+            // A blocking call of the client also clears the flag until it returns.
+            assertThat(Thread.interrupted()).isTrue();
+            breakAndAwaitInterrupt(locks[1]);
+            assertThatThrownBy(locks[closedFirst]::close).isInstanceOf(LockLostException.class);
+            assertThat(Thread.currentThread().isInterrupted()).isTrue();
+            assertThatThrownBy(locks[1 - closedFirst]::close).isInstanceOf(LockLostException.class);
+            assertThat(Thread.interrupted()).isFalse();
+        }
+    }
+
+    @Test
+    void aLostLockThatIsNeverClosedKeepsNoLaterInterrupt() throws Exception {
+        breakAndAwaitInterrupt(tenure.lock(name).acquire().interruptOnLoss());
+        assertThat(Thread.interrupted()).isTrue();
+        theInterruptForALossEndsWithTheBlock();
+    }
+
+    private void breakAndAwaitInterrupt(HeldLock held) {
+        other.txn().deletePrefix(held.name() + "/").commit();
+        while (!Thread.currentThread().isInterrupted()) {
+            LockSupport.park(held);
+        }
     }
 }
