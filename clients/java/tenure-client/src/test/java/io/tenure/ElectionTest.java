@@ -16,6 +16,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
 
 /** Campaigns, observers and the leader loop. */
@@ -96,6 +97,37 @@ class ElectionTest extends ServerFixture {
             }
         })).isInstanceOf(InterruptedException.class);
         assertThat(claims()).isEmpty();
+    }
+
+    @Test
+    void theLoopContinuesIfTheWorkNoticesTheLossFirst() throws Exception {
+        AtomicInteger terms = new AtomicInteger();
+        tenure.election(name).lead("a", leadership -> {
+            if (terms.incrementAndGet() < 10) {
+                CompletableFuture<Void> unused = other.revokeAsync("", claims().get(0).leaseId());
+                while (leadership.isHeld()) {
+                    LockSupport.parkNanos(1);
+                }
+                throw new InterruptedException();
+            }
+        });
+        assertThat(terms).hasValue(10);
+    }
+
+    @Test
+    void theLoopReturnsIfTheClientIsClosedDuringACallOfTheWork() throws Exception {
+        for (int i = 0; i < 10; i++) {
+            Tenure client = client(settings());
+            client.election(name).lead("a", leadership -> {
+                Background.start(() -> {
+                    client.close();
+                    return true;
+                });
+                while (true) {
+                    client.get(name);
+                }
+            });
+        }
     }
 
     @Test

@@ -81,12 +81,7 @@ public final class NamedElection implements Election {
             }
             work.run(leadership);
             return !wasStopped(leadership, interrupter);
-        } catch (InterruptedException e) {
-            if (!interrupter.stop()) {
-                throw e;
-            }
-            return false;
-        } catch (RuntimeException e) {
+        } catch (InterruptedException | RuntimeException e) {
             if (!wasStopped(leadership, interrupter)) {
                 throw e;
             }
@@ -96,10 +91,11 @@ public final class NamedElection implements Election {
         }
     }
 
-    /** A guarded write can fail before the interrupt has come. */
+    /** The work can notice the loss, the risk or the closed client before the interrupt has come. */
     private static boolean wasStopped(LeadershipHandle leadership, Interrupter interrupter) {
         Hold hold = leadership.hold;
-        return interrupter.stop() || (hold.isHeld() ? hold.isAtRisk() : hold.loss().kind() != Loss.Kind.RELEASED);
+        return interrupter.stop() || leadership.loop.isClosed()
+                || (hold.isHeld() ? hold.isAtRisk() : hold.loss().kind() != Loss.Kind.RELEASED);
     }
 
     private static void resign(Leadership leadership) {
