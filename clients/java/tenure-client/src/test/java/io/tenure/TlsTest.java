@@ -7,6 +7,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
+import io.tenure.support.Proxy;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
 import java.nio.file.Files;
@@ -99,6 +100,18 @@ class TlsTest {
     void aPortWithoutTlsIsNamed() {
         try (TenureServer plain = TenureServer.start()) {
             assertFails(client("ec.pem", "ec.key").endpoints(plain.endpoint().replace("http:", "https:")), "no TLS");
+        }
+    }
+
+    @Test
+    void aClosedHandshakeIsNamedInOneLine() {
+        try (Proxy proxy = Proxy.to(server.endpoint());
+                Tenure tenure = client("ec.pem", "ec.key").endpoints(proxy.endpoint()).requestTimeout(Duration.ofSeconds(1)).build()) {
+            proxy.filterRequests((connection, data) -> {
+                proxy.cut();
+                return data;
+            });
+            await().atMost(PATIENCE).untilAsserted(() -> assertThatThrownBy(tenure::ping).hasMessageContaining("TLS negotiation);"));
         }
     }
 

@@ -173,8 +173,8 @@ public final class Errors {
             return isOtherProtocol ? "this port does not answer with gRPC; if it has TLS, use https://" : cause.getMessage();
         } else if (status.getCode() == Status.Code.DEADLINE_EXCEEDED) {
             return "no answer in time";
-        } else if (description != null && description.startsWith("HTTP status code ")) {
-            // gRPC appends the headers and the error page of a proxy.
+        } else if (description != null && (description.startsWith("HTTP status code ") || description.contains("\nChannel Pipeline: "))) {
+            // gRPC appends the headers and the error page of a proxy, or the handlers of a connection.
             return description.split("\n", 2)[0];
         }
         return description == null || description.isEmpty() ? "the call ended with " + status.getCode() : description;
