@@ -5,6 +5,7 @@ import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.support.Auth;
@@ -12,6 +13,7 @@ import io.tenure.testing.TenureServer;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collections;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
 import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
@@ -122,6 +124,24 @@ class ErrorsTest extends ServerFixture {
             assertThat(lock.shared().tryAcquire()).isNull();
             first.close();
             resultOf(second).close();
+        }
+    }
+
+    @Test
+    void aFailedLoginHasNoLastingEffectOnLocks() throws Exception {
+        try (TenureServer secured = TenureServer.start(); Tenure user = Auth.user(secured).sessionTtl(LONG).build()) {
+            Auth.enable(secured, "app/");
+            List<DistributedLock> locks = Arrays.asList(user.lock("app/lock").shared(), user.grant(PLAIN).lock("app/lock").shared());
+            assertThat(locks.get(0).tryAcquire()).isNotNull();
+            long session = user.list("app/lock/").get(0).leaseId();
+            assertThat(locks.get(1).tryAcquire()).isNotNull();
+            Auth.runAsRoot(secured, "user", "delete", Auth.USER);
+            locks.forEach(lock -> assertFails(PermissionException.class, "login has failed", lock::tryAcquire));
+            Auth.runAsRoot(secured, "user", "add", Auth.USER + ":" + Auth.PASSWORD, "--role", Auth.USER);
+            eventually(() -> assertThatCode(user::ping).doesNotThrowAnyException());
+
+            locks.forEach(lock -> assertThat(lock.tryAcquire()).as("a second reader").isNotNull());
+            assertThat(user.leases(LeaseFilter.live().parent(session))).as("the children of the first session").hasSize(1);
         }
     }
 

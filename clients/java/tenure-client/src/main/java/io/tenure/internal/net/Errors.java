@@ -28,6 +28,8 @@ public final class Errors {
     private static final Pattern NEEDS_LOGIN = Pattern.compile(
             "etcdserver: (invalid auth token|user name is empty|revision of auth store is old)|tenure: authentication was enabled");
     private static final Pattern DECLINED = Pattern.compile("etcdserver: (too many requests|rpc not supported for learner)");
+    private static final String NO_LOGIN = "the cluster needs a login; set a user and a password, or a client certificate";
+    private static final String WRONG_LOGIN = "the login has failed; check the user and the password";
 
     /** The member has certainly not executed the request, so even a write may be repeated. */
     static class Declined extends UnavailableException {
@@ -56,6 +58,11 @@ public final class Errors {
 
     static boolean needsLogin(Status status) {
         return NEEDS_LOGIN.matcher(String.valueOf(status.getDescription())).lookingAt();
+    }
+
+    /** Says whether the cluster has refused the login. That says nothing about the permissions for the request. */
+    public static boolean isLoginFailure(RuntimeException error) {
+        return NO_LOGIN.equals(error.getMessage()) || WRONG_LOGIN.equals(error.getMessage());
     }
 
     static boolean isOverload(RuntimeException error) {
@@ -106,9 +113,9 @@ public final class Errors {
         if (DECLINED.matcher(message).lookingAt()) {
             return new Declined(message);
         } else if (needsLogin(status)) {
-            return new PermissionException("the cluster needs a login; set a user and a password, or a client certificate");
+            return new PermissionException(NO_LOGIN);
         } else if (message.startsWith("etcdserver: authentication failed")) {
-            return new PermissionException("the login has failed; check the user and the password");
+            return new PermissionException(WRONG_LOGIN);
         } else if (message.endsWith("required revision has been compacted")) {
             return new CompactedException(message + "; read the keys again");
         } else if (message.equals("etcdserver: request is too large") || message.contains("larger than max")) {
