@@ -25,7 +25,7 @@ use crate::edge::{Context, encoded_body, errors, large};
 
 const TXN: &str = "/etcdserverpb.KV/Txn";
 /// This metadata is about the stream, not about its transactions.
-const OF_STREAM: [&str; 3] = ["grpc-timeout", "grpc-encoding", "hasleader"];
+const OF_STREAM: [&str; 2] = ["grpc-encoding", "hasleader"];
 /// Larger messages would have to count towards the memory for requests.
 const MESSAGE_BYTES_MAX: usize = request_memory::FREE_BYTES as usize;
 /// Longer waits need a watch, which operators can see in `tenure top`.

@@ -7,8 +7,10 @@ use std::{
 };
 
 use tenure_client::{Client, Get, LeaseId, Put, etcdserverpb as pb};
+use tenure_proto::leases::{RunRequest, transactions_client::TransactionsClient};
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 
 use super::in_full;
 use crate::harness::{
@@ -179,8 +181,19 @@ fn a_write_waits_for_a_slow_fsync_as_long_as_its_client() {
         let client = cluster.members[0].client_with_timeout(PATIENCE);
         put_when_possible(&client, "before").await;
         let _stall = cluster.stall(0, Duration::from_millis(6500));
-        client.put(Put::new("k", "slowly")).await.expect("the write is only slow");
+        let (called, streamed) =
+            tokio::join!(client.put(Put::new("k", "slowly")), put_on_a_stream(cluster.members[0].channel()));
+        called.expect("the write is only slow");
+        streamed.expect("the write is only slow").expect("a response");
     });
+}
+
+async fn put_on_a_stream(channel: Channel) -> tonic::Result<Option<pb::TxnResponse>> {
+    let put = pb::request_op::Request::RequestPut(pb::PutRequest { key: "s".into(), ..Default::default() });
+    let txn = pb::TxnRequest { success: vec![pb::RequestOp { request: Some(put) }], ..Default::default() };
+    let mut request = tonic::Request::new(tokio_stream::once(RunRequest { txn: Some(txn), wait_for: None }));
+    request.set_timeout(PATIENCE);
+    TransactionsClient::new(channel).run(request).await?.into_inner().message().await
 }
 
 /// Runtimes run turns, but heartbeats and expiries must not depend on them.
