@@ -16,6 +16,8 @@ use tokio::sync::{Mutex, Notify, OwnedMutexGuard, mpsc};
 
 /// Maximum size of all queues together. Each member has an equal share, so that one that does not read cannot use up the shares of others.
 const BYTES_MAX: usize = 64 << 20;
+/// Forwarded writes have their own space, because nobody sends them again. It has room for all writes that a member accepts.
+const FORWARDED_BYTES_MAX: usize = 64 << 20;
 /// The part of each share that is reserved for small messages. So heartbeats and votes can be sent when the rest is full of log entries.
 const RESERVED_BYTES: usize = 1 << 20;
 const SMALL_BYTES: usize = 4 << 10;
@@ -79,13 +81,25 @@ pub(crate) struct Queued {
 #[derive(Debug)]
 pub(crate) struct Room {
     bytes: usize,
+    is_forwarded: bool,
     depth: Arc<Depth>,
 }
 
 #[derive(Debug)]
 struct Depth {
-    bytes: AtomicUsize,
+    forwarded_bytes: AtomicUsize,
+    other_bytes: AtomicUsize,
     shown: IntGauge,
+}
+
+impl Depth {
+    fn bytes(&self, is_forwarded: bool) -> &AtomicUsize {
+        if is_forwarded { &self.forwarded_bytes } else { &self.other_bytes }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.forwarded_bytes.load(Ordering::Relaxed) == 0 && self.other_bytes.load(Ordering::Relaxed) == 0
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,10 +112,8 @@ pub(crate) enum Offered {
 /// Creates the queue for a new connection. [`Outgoing::offer`] limits it.
 pub(crate) fn queue(shown: IntGauge, wire: Weak<Mutex<Wire>>) -> (Outgoing, mpsc::UnboundedReceiver<Queued>) {
     let (queue, waiting) = mpsc::unbounded_channel();
-    (
-        Outgoing { queue, depth: Arc::new(Depth { bytes: AtomicUsize::new(0), shown }), wire, taken: None },
-        waiting,
-    )
+    let depth = Arc::new(Depth { forwarded_bytes: 0.into(), other_bytes: 0.into(), shown });
+    (Outgoing { queue, depth, wire, taken: None }, waiting)
 }
 
 impl Outgoing {
@@ -109,7 +121,7 @@ impl Outgoing {
     pub(crate) fn direct(&mut self, message: &Message) -> Option<&mut Vec<u8>> {
         let buffered = self.taken.as_ref().map_or(0, |wire| wire.unsent.len());
         // Queued messages keep their space until they are written, so none is overtaken.
-        if self.depth.bytes.load(Ordering::Relaxed) > 0 || buffered + weight(message) > DIRECT_BYTES_MAX {
+        if !self.depth.is_empty() || buffered + weight(message) > DIRECT_BYTES_MAX {
             return None;
         }
         if self.taken.is_none() {
@@ -131,14 +143,16 @@ impl Outgoing {
 
     /// Never waits. The maximum size is divided among `members`.
     pub(crate) fn offer(&self, message: Message, members: usize) -> Offered {
-        let bytes = weight(&message);
+        let (bytes, is_forwarded) = (weight(&message), matches!(message, Message::Forward { .. }));
+        let share = if is_forwarded { FORWARDED_BYTES_MAX } else { BYTES_MAX / members.max(1) };
+        let queued = self.depth.bytes(is_forwarded);
         // Only the loop adds messages, so in the meantime the queue can only shrink.
-        if !has_room(self.depth.bytes.load(Ordering::Relaxed), bytes, BYTES_MAX / members.max(1)) {
+        if !has_room(queued.load(Ordering::Relaxed), bytes, share) {
             return Offered::Full;
         }
-        self.depth.bytes.fetch_add(bytes, Ordering::Relaxed);
+        queued.fetch_add(bytes, Ordering::Relaxed);
         self.depth.shown.add(bytes.cast_signed() as i64);
-        let room = Room { bytes, depth: Arc::clone(&self.depth) };
+        let room = Room { bytes, is_forwarded, depth: Arc::clone(&self.depth) };
         match self.queue.send(Queued { message, room }) {
             Ok(()) => Offered::Taken,
             Err(_) => Offered::Gone,
@@ -148,7 +162,7 @@ impl Outgoing {
 
 impl Drop for Room {
     fn drop(&mut self) {
-        self.depth.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.depth.bytes(self.is_forwarded).fetch_sub(self.bytes, Ordering::Relaxed);
         self.depth.shown.sub(self.bytes.cast_signed() as i64);
     }
 }
@@ -177,8 +191,8 @@ fn weight(message: &Message) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use bytes::Bytes;
+pub(crate) mod tests {
+    use tenure_replica::message::{Raft, RaftKind};
 
     use super::*;
 
@@ -186,8 +200,11 @@ mod tests {
         IntGauge::new("g", "g").unwrap()
     }
 
-    fn large(bytes: usize) -> Message {
-        Message::Forward { entries: vec![Bytes::from(vec![0; bytes])] }
+    pub(crate) fn append(bytes: usize) -> Message {
+        let mut raft = Raft { kind: RaftKind::Append.into(), ..Raft::default() };
+        raft.entries.push(Default::default());
+        raft.entries[0].data = vec![5; bytes].into();
+        Message::Raft(raft)
     }
 
     const SMALL: Message = Message::Fingerprint { index: 1, form: 1, fingerprint: 2 };
@@ -197,7 +214,7 @@ mod tests {
         let gauge = gauge();
         let (outgoing, mut waiting) = queue(gauge.clone(), Weak::new());
         let mut taken = 0;
-        while outgoing.offer(large(1 << 20), 2) == Offered::Taken {
+        while outgoing.offer(append(1 << 20), 2) == Offered::Taken {
             taken += 1;
             assert!(taken < 64, "nothing bounds it");
         }
@@ -211,17 +228,28 @@ mod tests {
     }
 
     #[test]
+    fn forwarded_writes_have_their_own_limit_however_many_members_there_are() {
+        let (outgoing, _waiting) = queue(gauge(), Weak::new());
+        let write = || Message::Forward { entries: vec![vec![0; 1 << 20].into()] };
+        let taken = (0..100).take_while(|_| outgoing.offer(write(), 6) == Offered::Taken).count();
+        assert_eq!(taken, 62, "a member accepts 48 MiB of writes");
+        for _ in 0..2 {
+            assert_eq!(outgoing.offer(SMALL, 6), Offered::Taken);
+        }
+    }
+
+    #[test]
     fn an_empty_queue_takes_what_is_larger_than_its_share() {
         let (outgoing, _waiting) = queue(gauge(), Weak::new());
-        assert_eq!(outgoing.offer(large(40 << 20), 2), Offered::Taken);
-        assert_eq!(outgoing.offer(large(5 << 10), 2), Offered::Full);
+        assert_eq!(outgoing.offer(append(40 << 20), 2), Offered::Taken);
+        assert_eq!(outgoing.offer(append(5 << 10), 2), Offered::Full);
     }
 
     #[test]
     fn a_broken_connection_releases_its_queue_space() {
         let gauge = gauge();
         let (outgoing, waiting) = queue(gauge.clone(), Weak::new());
-        outgoing.offer(large(1000), 1);
+        outgoing.offer(append(1000), 1);
         assert!(gauge.get() > 1000);
         drop(waiting);
         assert_eq!(outgoing.offer(SMALL, 1), Offered::Gone);

@@ -13,6 +13,7 @@ use tenure_replica::{Input, formats};
 
 use super::ask::{Known, ask_members};
 use super::*;
+use crate::outgoing::tests::append;
 
 mod called_back;
 mod copies;
@@ -388,7 +389,7 @@ fn a_member_that_does_not_read_costs_bounded_memory_and_nobody_elses_time() {
     c.expect(Heard::Connected(1));
     a.expect_both(Heard::Connected(2), Heard::Connected(3));
     for index in 0..200 {
-        a.send(2, large(1 << 20));
+        a.send(2, append(1 << 20));
         a.send(2, named(index));
         a.send(3, named(index));
         c.expect(Heard::From(1, named(index)));
