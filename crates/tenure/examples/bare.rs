@@ -1,6 +1,8 @@
 //! The smallest server on Tenure's gRPC libraries that `tenure bench get`, `put`, `keepalive` and `clients` can measure. It has no state,
 //! so it shows what the libraries and the kernel cost.
 //!
+//! The profile `release` optimizes this package little, so build it with `cargo rustc --release --example bare -- -C opt-level=3`.
+//!
 //! Usage: `bare ADDRESS [FILE]`. With a file, which must not exist, each put and renewal waits for an fsync on a second thread.
 //! Set `MIMALLOC_ALLOW_THP=0` to measure memory, because Tenure uses no huge pages either.
 
