@@ -11,7 +11,6 @@ tenure lock run locks/a --shared -- "$CLIENT" lock run locks/a -- echo nested # 
 tenure lock run locks/p --permits 2 -- true
 spawn holder tenure lock run locks/a --holder ann --ttl 1m -- sh -c 'echo held; exec sleep 600'
 await grep held holder.out # setup
-tenure lock run locks/a --wait 0 -- true # fails
 tenure lock run locks/a --wait 100ms -- true # fails
 tenure lock ls
 tenure lock who locks/a
@@ -27,7 +26,6 @@ await prints bob lock who leaders/a # setup
 spawn observer tenure elect leaders/a --observe
 await grep -E 'two|dHdv' observer.out # setup
 stop observer # any code
-tenure elect leaders/a three --wait 0 # fails
 stop leader # any code
 spawn web tenure service register web --port 80 --address 192.0.2.1 --id web-1 --tag blue --meta zone=a --ttl 1m
 await prints healthy service get web # setup
@@ -55,3 +53,12 @@ tenure cron run bad --every never -- true # fails
 tenure cron rm yearly
 tenure cron rm missing # fails
 tenure lock run locks/a --quiet -- true # new
+# These come last. In the previous version, a refused try-lock takes two revisions, which would change all later tokens.
+spawn keeper tenure lock run locks/a --holder ann --ttl 1m -- sleep 600
+await prints ann lock who locks/a # setup
+spawn chief tenure elect leaders/a two --holder bob --ttl 1m
+await prints bob lock who leaders/a # setup
+tenure lock run locks/a --wait 0 -- true # fails
+tenure elect leaders/a three --wait 0 # fails
+stop keeper # setup, any code
+stop chief # setup, any code
