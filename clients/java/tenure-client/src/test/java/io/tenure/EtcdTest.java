@@ -10,12 +10,14 @@ import static java.time.Duration.ofMinutes;
 import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.tenure.support.Jvm;
 import java.io.IOException;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.BlockingQueue;
@@ -46,19 +48,31 @@ class EtcdTest {
 
     @BeforeAll
     void start(@TempDir Path directory) throws IOException {
-        Path log = directory.resolve("log");
+        etcd = launch(directory);
+        TenureBuilder settings = settings(addressOf(directory));
+        tenure = settings.build();
+        other = settings.build();
+    }
+
+    private static Process launch(Path directory) throws IOException {
         String anyPort = "http://127.0.0.1:0";
         ProcessBuilder command = new ProcessBuilder(System.getenv("ETCD_BIN"), "--data-dir=" + directory.resolve("data"),
                 "--listen-client-urls=" + anyPort, "--advertise-client-urls=" + anyPort, "--listen-peer-urls=" + anyPort,
                 "--enable-grpc-gateway=false", "--unsafe-no-fsync");
         command.environment().keySet().removeIf(variable -> variable.startsWith("ETCD_"));
-        etcd = command.redirectErrorStream(true).redirectOutput(log.toFile()).start();
+        return command.redirectErrorStream(true).redirectOutput(directory.resolve("log").toFile()).start();
+    }
+
+    private static String addressOf(Path directory) throws IOException {
+        Path log = directory.resolve("log");
         eventually(() -> assertThat(log).content(UTF_8).containsPattern(ADDRESS));
         Matcher address = ADDRESS.matcher(new String(Files.readAllBytes(log), UTF_8));
         assertThat(address.find()).isTrue();
-        TenureBuilder settings = Tenure.builder().endpoints(address.group(1)).sessionTtl(ofMinutes(30)).requestTimeout(PATIENCE);
-        tenure = settings.build();
-        other = settings.build();
+        return address.group(1);
+    }
+
+    private static TenureBuilder settings(String address) {
+        return Tenure.builder().endpoints(address).sessionTtl(ofMinutes(30)).requestTimeout(PATIENCE);
     }
 
     @AfterAll
@@ -125,6 +139,25 @@ class EtcdTest {
         ServerFixture.awaitRenewals(tenure, 1);
         other.revoke("", lease.id());
         assertThat(ServerFixture.lossOf(lease).kind()).isEqualTo(Loss.Kind.LEASE_ENDED);
+    }
+
+    @Test
+    void aPingNeedsALoginButNoPermission(@TempDir Path directory) throws Exception {
+        Process secured = launch(directory);
+        try {
+            String address = addressOf(directory);
+            for (String arguments : new String[] {"user add app:secret", "user add root:secret", "auth enable"}) {
+                ProcessBuilder command = new ProcessBuilder(System.getenv("TENURE_BIN"), "--endpoints=" + address, "--command-timeout=60s");
+                Collections.addAll(command.command(), arguments.split(" ", -1));
+                Jvm.run(command);
+            }
+            try (Tenure user = settings(address).login("app", "secret").build(); Tenure anonymous = settings(address).build()) {
+                assertThat(user.ping()).endsWith(address);
+                ServerFixture.assertFails(PermissionException.class, "needs a login", anonymous::ping);
+            }
+        } finally {
+            secured.destroyForcibly().waitFor();
+        }
     }
 
     @Test

@@ -61,6 +61,11 @@ public final class Proxy implements AutoCloseable {
         holdsResponses = true;
     }
 
+    /** Holds further requests back until {@link #restore}, but delivers responses. */
+    public void silenceRequests() {
+        holdsRequests = true;
+    }
+
     /** Lets the server apply requests, but holds its responses back until {@link #restore}. */
     public void silenceResponses() {
         holdsResponses = true;

@@ -4,6 +4,7 @@ import static io.tenure.internal.runtime.Clock.SECOND;
 
 import io.tenure.PermissionException;
 import io.tenure.UnavailableException;
+import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.v1.RevokeRequest;
@@ -61,8 +62,7 @@ public final class Releases {
         RevokeRequest.Builder request = terms.toBuilder();
         batch.forEach(lease -> request.addIds(lease.getKey()));
         Futures.when(calls.revoke(request.build()), response -> batch.forEach(lease -> lease.getValue().complete(null)), error -> {
-            boolean isRefused = error instanceof PermissionException;
-            if (isRefused && batch.size() > 1) {
+            if (Errors.isDenied(error) && batch.size() > 1) {
                 // One lease must not keep the others alive.
                 send(terms, batch.subList(0, batch.size() / 2));
                 send(terms, batch.subList(batch.size() / 2, batch.size()));
@@ -70,6 +70,7 @@ public final class Releases {
             }
             loop.log.warn("could not revoke " + batch.size() + " leases: " + error.getMessage());
             batch.forEach(lease -> lease.getValue().completeExceptionally(error));
+            boolean isRefused = error instanceof PermissionException;
             if (isRefused || error instanceof UnavailableException) {
                 loop.after(isRefused ? REFUSAL_PAUSE : Loop.RETRY_PAUSE,
                         () -> batch.forEach(lease -> release(lease.getKey(), terms.getSecret(), terms.getReason())));

@@ -88,7 +88,7 @@ final class Turn {
 
     private CompletableFuture<HeldLease> owner() {
         return Futures.recover(seat.owner(session.lease), PermissionException.class, denied -> {
-            session.refusesChildren |= !Errors.isLoginFailure(denied);
+            session.refusesChildren |= Errors.isDenied(denied);
             throw denied;
         });
     }

@@ -3,12 +3,12 @@ package io.tenure.internal.locks;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
-import io.tenure.PermissionException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
+import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Futures;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -85,11 +85,11 @@ final class Wait {
         }
         RangeRequest.Builder successor = Span.of(Queues.successorKey(standing.name)).range();
         // A user may have only the prefix NAME/.
-        return Futures.recover(patience.persist(claim.hold::check, () -> core.store.read(successor)).thenAccept(found -> {
+        return Errors.ignoreDenial(patience.persist(claim.hold::check, () -> core.store.read(successor)).thenAccept(found -> {
             if (Queues.numberIn(found.getKvsList()) > claim.token) {
                 throw new PassedOver();
             }
-        }), PermissionException.class, denied -> Futures.done());
+        }));
     }
 
     private CompletableFuture<Void> change(Standing standing) {

@@ -6,7 +6,6 @@ import io.grpc.ManagedChannel;
 import io.grpc.netty.NettyChannelBuilder;
 import io.netty.channel.socket.nio.NioSocketChannel;
 import io.netty.handler.codec.http2.Http2ConnectionHandler;
-import io.tenure.PermissionException;
 import io.tenure.TenureException;
 import io.tenure.UnavailableException;
 import io.tenure.UnsupportedException;
@@ -86,8 +85,7 @@ public final class Connection {
     CompletableFuture<Void> probe(long timeout) {
         return Futures.recover(Futures.withoutValue(send(Rpc.LIST, PROBE, timeout)), UnsupportedException.class, isEtcd -> {
             // etcd checks the permission only after it has asked the quorum.
-            CompletableFuture<Void> read = Futures.withoutValue(send(Rpc.RANGE, ETCD_PROBE, timeout));
-            return Futures.recover(read, PermissionException.class, denied -> Futures.done());
+            return Errors.ignoreDenial(send(Rpc.RANGE, ETCD_PROBE, timeout));
         });
     }
 

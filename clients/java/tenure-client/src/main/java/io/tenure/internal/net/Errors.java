@@ -17,7 +17,9 @@ import io.tenure.TenureException;
 import io.tenure.UnavailableException;
 import io.tenure.UnsupportedException;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Futures;
 import io.tenure.v1.Refusal;
+import java.util.concurrent.CompletableFuture;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLException;
 
@@ -60,9 +62,15 @@ public final class Errors {
         return NEEDS_LOGIN.matcher(String.valueOf(status.getDescription())).lookingAt();
     }
 
-    /** Says whether the cluster has refused the login. That says nothing about the permissions for the request. */
-    public static boolean isLoginFailure(RuntimeException error) {
-        return NO_LOGIN.equals(error.getMessage()) || WRONG_LOGIN.equals(error.getMessage());
+    /** Says whether the user lacks a permission. A failed login has the same exception, but says nothing about permissions. */
+    public static boolean isDenied(RuntimeException error) {
+        return error instanceof PermissionException && !NO_LOGIN.equals(error.getMessage()) && !WRONG_LOGIN.equals(error.getMessage());
+    }
+
+    /** Counts a missing permission as success, but not a failed login. */
+    public static CompletableFuture<Void> ignoreDenial(CompletableFuture<?> call) {
+        return Futures.recover(Futures.withoutValue(call), PermissionException.class,
+                error -> isDenied(error) ? Futures.done() : Futures.failed(error));
     }
 
     static boolean isOverload(RuntimeException error) {

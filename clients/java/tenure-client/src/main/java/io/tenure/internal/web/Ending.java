@@ -1,7 +1,6 @@
 package io.tenure.internal.web;
 
 import com.google.protobuf.ByteString;
-import io.tenure.PermissionException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeResponse;
 import io.tenure.etcd.TxnRequest;
@@ -9,6 +8,7 @@ import io.tenure.internal.keys.Ops;
 import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.LeaseCalls;
+import io.tenure.internal.net.Errors;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.v1.RevokeRequest;
@@ -54,6 +54,6 @@ final class Ending {
     private CompletableFuture<Void> awaitCaches() {
         TxnRequest nothing = Ops.all(Ops.delete(Span.of(ByteString.copyFromUtf8(Document.PREFIX))));
         // A user without this permission cannot have ended a session.
-        return Futures.recover(Futures.withoutValue(core.cluster.call(Rpc.TXN, nothing)), PermissionException.class, e -> Futures.done());
+        return Errors.ignoreDenial(core.cluster.call(Rpc.TXN, nothing));
     }
 }
