@@ -15,7 +15,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/codes"
 )
 
 type claim struct {
@@ -220,7 +219,7 @@ func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision i
 		chosen, err := client.read(ctx, &pb.RangeRequest{Key: c.successorKey()})
 		if numberIn(chosen) > c.token {
 			return errPassedOver
-		} else if err != nil && !errors.Is(err, ErrPermission) { // A user may have only the prefix NAME/.
+		} else if err != nil && !isDenied(err) { // A user may have only the prefix NAME/.
 			return err
 		}
 	}
@@ -299,7 +298,7 @@ func (c *claim) attempt(request *pb.TxnRequest) attemptFunc[*pb.TxnResponse] {
 		if err == nil && response.Header.GetClusterId() != c.lease.cluster {
 			return nil, errOtherCluster
 		}
-		if code(err) == codes.PermissionDenied {
+		if isDenied(err) {
 			return nil, fmt.Errorf("the user must read and write the prefix %q: %w", c.name+"/", err)
 		}
 		return response, err

@@ -155,6 +155,9 @@ func needsLogin(err error) bool {
 	return is(err, rpctypes.ErrInvalidAuthToken) || is(err, rpctypes.ErrAuthOldRevision) || is(err, rpctypes.ErrUserEmpty)
 }
 
+// isDenied says whether the user lacks a permission. A failed login is also an ErrPermission, but says nothing about that.
+func isDenied(err error) bool { return code(err) == codes.PermissionDenied }
+
 // isDeclined says whether the member has not executed the request, because it is overloaded or a learner.
 func isDeclined(err error) bool {
 	return is(err, rpctypes.ErrTooManyRequests) || status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)

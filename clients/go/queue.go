@@ -14,7 +14,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/codes"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
@@ -127,7 +126,7 @@ func (s *Session) enter(ctx context.Context, l *line, r lockRequest) (c *claim, 
 	if !l.takeKey() {
 		if child, err = s.grantChild(ctx, persist); err == nil {
 			owner = LeaseID(child.request.Id)
-		} else if code(err) == codes.PermissionDenied {
+		} else if isDenied(err) {
 			// A session from before `auth enable` belongs to no user, so it gets no children. Its callers take turns.
 			leaveDoor()
 			err = l.awaitKey(ctx, r.onlyIfFree)
@@ -263,7 +262,11 @@ func (s *Session) leaveSurely(l *line, c *claim) {
 	}
 	for s.Err() == nil {
 		// If the user may not enter the queue, or the name is too long, there is no claim.
-		if _, err := c.leave(s.ctx); err == nil || c.token == 0 && (errors.Is(err, ErrPermission) || errors.Is(err, ErrInvalid)) {
+		if _, err := c.leave(s.ctx); err == nil || c.token == 0 && (isDenied(err) || errors.Is(err, ErrInvalid)) {
+			break
+		} else if c.token == 0 && errors.Is(err, ErrPermission) {
+			// The login has failed. A claim is possible but unlikely, so the caller should not wait for another attempt.
+			s.noteStrays(map[*doubt]string{new(doubt): c.name})
 			break
 		}
 		sleep(s.ctx, headStart)

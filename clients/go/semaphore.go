@@ -10,7 +10,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
 )
 
 // Acquire waits for a permit of a semaphore, like [Session.Lock]. The first caller sets the number of permits. With another number, Acquire
@@ -50,7 +49,7 @@ func (c *Client) agreeOnPermits(ctx context.Context, name string, permits int) e
 		Failure: []*pb.RequestOp{readOp(&pb.RangeRequest{Key: key})},
 	}
 	response, err := call(ctx, c, func(ctx context.Context, m *member) (*pb.TxnResponse, error) { return m.kv.Txn(ctx, request) })
-	if code(err) == codes.PermissionDenied {
+	if isDenied(err) {
 		return fmt.Errorf("the user must read and write the key %q: %w", name, err)
 	} else if err != nil || response.Succeeded {
 		return err

@@ -243,7 +243,7 @@ func (w *WebSessions) awaitCaches(ctx context.Context) error {
 	_, err := call(ctx, w.client, func(ctx context.Context, m *member) (*clientv3.DeleteResponse, error) {
 		return m.etcd.Delete(ctx, webSessionsPrefix)
 	})
-	if errors.Is(err, ErrPermission) {
+	if isDenied(err) {
 		// This user cannot end any session.
 		return nil
 	}

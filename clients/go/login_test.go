@@ -1,0 +1,90 @@
+// Some calls go on without a key that the user may not use. A failed login is also an ErrPermission, but says nothing about keys.
+
+package tenure_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	tenure "github.com/tenure/tenure/clients/go"
+)
+
+// refusing returns a client whose matching requests fail with the refusal.
+func (c *cluster) refusing(refusal error, matches func(request any) bool) *tenure.Client {
+	return c.connect(afterCall(func(request any, err error) error {
+		if matches(request) {
+			return refusal
+		}
+		return err
+	}))
+}
+
+func TestALogoutFailsIfItsLoginFailsBeforeItWaitsForCaches(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	logOut := func(refusal error) error {
+		store := c.refusing(refusal, func(request any) bool {
+			_, isDeletion := request.(*pb.DeleteRangeRequest)
+			return isDeletion
+		}).NewWebSessions()
+		return store.End(ctx, c.webSession(store, tenure.WebContent{User: "ann"}, time.Hour).ID())
+	}
+	ok(t, logOut(rpctypes.ErrGRPCPermissionDenied))
+	fails(t, logOut(rpctypes.ErrGRPCAuthFailed), tenure.ErrPermission)
+	fails(t, logOut(rpctypes.ErrGRPCUserEmpty), tenure.ErrPermission)
+}
+
+func TestAWaiterWhoseLoginFailsDoesNotOvertakeTheSuccessor(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	overtake := func(name string, refusal error) error {
+		var wasRefused atomic.Bool
+		session := c.session(c.refusing(refusal, func(request any) bool {
+			read, isRead := request.(*pb.RangeRequest)
+			matches := isRead && strings.HasSuffix(string(read.Key), "\x00next")
+			if matches {
+				wasRefused.Store(true)
+			}
+			return matches
+		}))
+		leader := must(c.session(client).Campaign(ctx, name, "leader"))(t)
+		waiter := background(t, func() (*tenure.Leadership, error) { return session.Campaign(ctx, name, "waiter") })
+		c.untilKeys(client, name+"/", 2)
+		successor := c.session(client)
+		go successor.Campaign(ctx, name, "successor")
+		c.untilKeys(client, name+"/", 3)
+		go leader.ChooseNext(ctx, "successor")
+		c.until("the waiter is refused", wasRefused.Load)
+		ok(t, leader.Resign(ctx))
+		return errOf(waiter())
+	}
+	ok(t, overtake("a", rpctypes.ErrGRPCPermissionDenied))
+	fails(t, overtake("b", rpctypes.ErrGRPCAuthFailed), tenure.ErrPermission)
+}
+
+func TestAnAbandonedClaimIsDeletedAfterFailedLogins(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	waiting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	hasReturned := make(chan struct{})
+	var readCount atomic.Int32
+	session := c.session(c.refusing(rpctypes.ErrGRPCAuthFailed, func(request any) bool {
+		txn, isTxn := request.(*pb.TxnRequest)
+		if isTxn && len(txn.Failure) > 0 {
+			// The claim exists, but the caller does not learn its token.
+			giveUp()
+			<-hasReturned
+		}
+		// The caller looks for the claim, and then the sweep does.
+		return isTxn && len(txn.Compare) == 0 && readCount.Add(1) <= 3
+	}))
+	err := errOf(session.Lock(waiting, "a"))
+	close(hasReturned)
+	fails(t, err, context.Canceled)
+	c.untilKeys(admin, "a/", 0)
+	ok(t, session.Err())
+}
