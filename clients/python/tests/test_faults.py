@@ -245,6 +245,25 @@ def test_a_full_store_keeps_locks_and_releases_them(tmp_path):
         assert client.leader("a") is None and client.delete("big") == 1
 
 
+def test_a_claim_is_watched_again_after_a_failed_login(tmp_path, monkeypatch):
+    convert, errors = Member.error, []
+
+    def record(*arguments):
+        errors.append(convert(*arguments))
+        return errors[-1]
+
+    monkeypatch.setattr(Member, "error", record)
+    with Cluster(tmp_path) as cluster, cluster.client() as client:
+        # No renewal is due during the test.
+        lease = client.grant(tenure.LeaseSpec(3600, resource="r"))
+        cluster.cli("user", "add", "root:secret", "--role", "root")
+        cluster.cli("auth", "enable")
+        until(lambda: any(isinstance(error, tenure.LoginFailed) for error in errors))
+        cluster.cli("--user=root:secret", "auth", "disable")
+        client.delete("r/", prefix=True)
+        assert until(lambda: lease.loss).cause is Cause.UNCLAIMED
+
+
 def test_a_limited_user_with_tls(tmp_path):
     subprocess.run([BIN, "cert", "init", "n0=127.0.0.1", "--client", "root"], cwd=tmp_path, check=True)
     ca, cert, key, own_cert, own_key = (

@@ -10,7 +10,7 @@ from .._net.member import Member
 from .._runtime.runner import Shared
 from .._watch import Watches
 from .._wire import leases as wire
-from ..errors import Cause, Loss, TenureError, Unavailable
+from ..errors import Cause, LoginFailed, Loss, TenureError, Unavailable
 from .lease import Lease
 from .renewer import BATCH_MAX, Renewer
 
@@ -50,6 +50,8 @@ class Sentry:
                 revision = await self.check([lease])
             except Unavailable:
                 await asyncio.sleep(PAUSE)
+            except LoginFailed:  # An operator may restore the password.
+                await asyncio.sleep(INTERVAL_MAX)
             except TenureError:  # The user may not read the key.
                 self._poll_too(lease)
                 return
