@@ -3,13 +3,18 @@
 //!
 //! The profile `release` optimizes this package little, so build it with `cargo rustc --release --example bare -- -C opt-level=3`.
 //!
-//! Usage: `bare ADDRESS [FILE]`. With a file, which must not exist, each put and renewal waits for an fsync on a second thread.
+//! Usage: `bare ADDRESS [FILE [OTHER_ADDRESS]...]`. With a file, which must not exist, each put and renewal waits for an fsync on a second
+//! thread. With the addresses of other members, it waits for their fsyncs too. Members also listen on the port after their address.
+//! They have no leader and no heartbeats, so no cluster can do with fewer messages.
+//!
 //! Set `MIMALLOC_ALLOW_THP=0` to measure memory, because Tenure uses no huge pages either.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
+use std::net::{self, SocketAddr};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, mpsc};
+use std::thread;
 
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
@@ -37,9 +42,12 @@ type Answer<M> = Result<Response<M>, Status>;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let mut args = std::env::args().skip(1);
-    let address = args.next().ok_or_else(|| io::Error::other("usage: bare ADDRESS [FILE]"))?;
+    let usage = || io::Error::other("usage: bare ADDRESS [FILE [OTHER_ADDRESS]...]");
+    let parse = |address: String| address.parse::<SocketAddr>().map_err(|_| usage());
+    let (address, path) = (parse(args.next().ok_or_else(usage)?)?, args.next());
+    let others = args.map(parse).collect::<io::Result<Vec<_>>>()?;
     let listener = TcpListener::bind(address).await?;
-    let bare = Arc::new(Bare { log: args.next().as_deref().map(start_log).transpose()? });
+    let bare = Arc::new(Bare { log: path.map(|path| start_log(&path, address, others)).transpose()? });
     let service = service_fn(move |request: hyper::Request<Incoming>| {
         let bare = Arc::clone(&bare);
         match request.uri().path().split('/').nth(1) {
@@ -61,24 +69,61 @@ async fn main() -> io::Result<()> {
 type Log = mpsc::Sender<oneshot::Sender<()>>;
 
 /// Requests that wait together share a record and its fsync.
-fn start_log(path: &str) -> io::Result<Log> {
+fn start_log(path: &str, address: SocketAddr, others: Vec<SocketAddr>) -> io::Result<Log> {
     // An fsync costs less if the file does not grow.
     let mut file = File::create_new(path)?;
     (0..RECORD_COUNT).try_for_each(|_| file.write_all(VALUE))?;
     file.sync_all()?;
-    let (log, waiting): (Log, _) = mpsc::channel();
-    std::thread::spawn(move || {
-        for (first, record) in waiting.iter().zip((0..RECORD_COUNT).cycle()) {
-            let batch: Vec<_> = std::iter::once(first).chain(waiting.try_iter()).collect();
-            file.write_all_at(VALUE, (record * VALUE.len()) as u64).expect("the disk works");
-            file.sync_data().expect("the disk works");
-            for synced in batch {
-                // Fails if the client is gone.
-                let _ = synced.send(());
+    let file = Arc::new(file);
+    if !others.is_empty() {
+        let (listener, file) = (net::TcpListener::bind(for_members(address))?, Arc::clone(&file));
+        thread::spawn(move || {
+            for member in listener.incoming().flatten() {
+                let file = Arc::clone(&file);
+                thread::spawn(move || follow(&file, member));
             }
-        }
-    });
+        });
+    }
+    let (log, waiting) = mpsc::channel();
+    thread::spawn(move || lead(&file, &waiting, &others).expect("the disk and the other members work"));
     Ok(log)
+}
+
+fn for_members(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip(), address.port().wrapping_add(1))
+}
+
+fn lead(file: &File, waiting: &mpsc::Receiver<oneshot::Sender<()>>, others: &[SocketAddr]) -> io::Result<()> {
+    let mut members = Vec::new();
+    for (record, first) in waiting.iter().enumerate() {
+        // At the start, the others may not listen yet.
+        for other in &others[members.len()..] {
+            members.push(net::TcpStream::connect(for_members(*other))?);
+        }
+        let batch: Vec<_> = std::iter::once(first).chain(waiting.try_iter()).collect();
+        members.iter_mut().try_for_each(|member| member.write_all(VALUE))?;
+        store(file, record)?;
+        members.iter_mut().try_for_each(|member| member.read_exact(&mut [0]))?;
+        for synced in batch {
+            // Fails if the client is gone.
+            let _ = synced.send(());
+        }
+    }
+    Ok(())
+}
+
+/// Stores and acknowledges the records of another member, until it is gone.
+fn follow(file: &File, mut member: net::TcpStream) -> io::Result<()> {
+    (0..).try_for_each(|record| {
+        member.read_exact(&mut [0; VALUE.len()])?;
+        store(file, record)?;
+        member.write_all(&[0])
+    })
+}
+
+fn store(file: &File, record: usize) -> io::Result<()> {
+    file.write_all_at(VALUE, (record % RECORD_COUNT * VALUE.len()) as u64)?;
+    file.sync_data()
 }
 
 #[derive(Clone)]
