@@ -218,6 +218,9 @@ impl Replica {
         self.turn_again = false;
         self.applied_ops.clear();
         self.tick_quietly(now);
+        let inputs = inputs.into_iter();
+        // Most inputs have an answer.
+        self.effects.reserve(inputs.size_hint().0);
         for input in inputs {
             self.receive(now, input);
         }

@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use bytes::{Buf, Bytes};
 use hyper::body::{Body, Frame, SizeHint};
+use hyper::header::HeaderName;
 use hyper::{HeaderMap, Request, Response};
 use tonic::body::Body as GrpcBody;
 use tonic::codegen::{BoxFuture, StdError};
@@ -32,9 +33,9 @@ use crate::metrics::grpc::{CANCELED, Kind, METHODS, UNKNOWN};
 #[derive(Clone, Copy)]
 pub(crate) struct ReadOnly;
 
-/// The header in which etcd's clients send their version.
-const CLIENT_VERSION: &str = "client-api-version";
-const GRPC_STATUS: &str = "grpc-status";
+/// The header in which etcd's clients send their version. It must be valid text.
+pub(crate) static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// Clients know from this error that nothing was done, and that they may try again.
 pub(crate) fn over_limit() -> Status {
@@ -69,7 +70,9 @@ impl Dispatcher {
                 reading: reading.clone(),
             };
         };
-        metrics.grpc.started(method, request.headers().get(CLIENT_VERSION).map(|version| version.as_bytes()));
+        metrics
+            .grpc
+            .started(method, request.headers().get(&CLIENT_VERSION).map(|version| version.as_bytes()));
         let caller = Arc::new(Caller::new(Arc::clone(connection), method));
         request.extensions_mut().insert(Arc::clone(&caller));
         let call = Call {
@@ -105,7 +108,7 @@ impl Call {
             return;
         }
         self.over = true;
-        let code = trailers.get(GRPC_STATUS).and_then(|code| code.to_str().ok()?.parse().ok());
+        let code = trailers.get(&GRPC_STATUS).and_then(|code| code.to_str().ok()?.parse().ok());
         let took = self.started.elapsed();
         let code = code.unwrap_or(UNKNOWN);
         self.metrics.grpc.handled(self.method, code, took, self.is_read_only);
@@ -144,9 +147,9 @@ impl Future for Calling {
             call.is_read_only = response.extensions().get::<ReadOnly>().is_some();
         }
         // If a call ends before its first message, its trailers are in the headers.
-        if let Some(call) = call.as_mut().filter(|_| response.headers().contains_key(GRPC_STATUS)) {
+        if let Some(call) = call.as_mut().filter(|_| response.headers().contains_key(&GRPC_STATUS)) {
             call.over(response.headers());
-            if Code::from_bytes(response.headers()[GRPC_STATUS].as_bytes()) == Code::PermissionDenied {
+            if Code::from_bytes(response.headers()[&GRPC_STATUS].as_bytes()) == Code::PermissionDenied {
                 call.caller.missing_permission().add_to(response.headers_mut());
             }
         }

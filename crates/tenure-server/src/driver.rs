@@ -152,10 +152,9 @@ impl Running {
             self.date_at = now + DATE_EVERY;
             self.inputs.push(Input::Date { unix_ms: clock::unix_ms() });
         }
-        let inputs = std::mem::take(&mut self.inputs);
-        self.driver.metrics.loop_inputs.observe(inputs.len() as f64);
+        self.driver.metrics.loop_inputs.observe(self.inputs.len() as f64);
         let applied = self.driver.replica.state().applied();
-        let effects = self.driver.replica.step(now, inputs);
+        let effects = self.driver.replica.step(now, self.inputs.drain(..));
         let applied = self.driver.replica.state().applied() - applied;
         self.driver.glimpse.take(&self.driver.replica);
         self.lease_log.summarize(now);

@@ -255,8 +255,11 @@ impl Context {
         let Some(excess) = took.checked_sub(self.limits.warning_unary) else { return false };
         let nanos = |time: Duration| Nanos(time.as_nanos() as u64);
         let may_wait = AWAIT_CACHES.contains(&request);
-        let waited =
-            if may_wait { self.handle.glimpse.cache_waits.longest_within(nanos(took)) } else { Nanos::ZERO };
+        let waited = if may_wait {
+            self.handle.glimpse().cache_waits.longest_within(nanos(took))
+        } else {
+            Nanos::ZERO
+        };
         nanos(excess) > waited
     }
 }

@@ -69,25 +69,36 @@ pub struct Handle {
     /// The user on whose behalf it asks. `None`: nobody has logged in.
     user: Option<Arc<str>>,
     missing: Option<MissingPermission>,
+    shared: Arc<Shared>,
+}
+
+/// Each read clones its handle, so these fields share one reference count.
+struct Shared {
     to_loop: Sender<ToLoop>,
-    next: Arc<AtomicU64>,
-    term: Arc<AtomicU64>,
-    pub(crate) denied_renewals: Arc<DeniedRenewals>,
-    pub(crate) glimpse: Arc<Glimpse>,
+    next: AtomicU64,
+    term: AtomicU64,
+    denied_renewals: Arc<DeniedRenewals>,
+    glimpse: Arc<Glimpse>,
 }
 
 impl Handle {
     pub(crate) fn new(to_loop: Sender<ToLoop>) -> Handle {
-        let (next, term) = (Arc::new(AtomicU64::new(1)), Arc::new(AtomicU64::new(0)));
-        Handle {
-            user: None,
-            missing: None,
+        let shared = Shared {
             to_loop,
-            next,
-            term,
+            next: AtomicU64::new(1),
+            term: AtomicU64::new(0),
             denied_renewals: Arc::default(),
             glimpse: Arc::default(),
-        }
+        };
+        Handle { user: None, missing: None, shared: Arc::new(shared) }
+    }
+
+    pub(crate) fn denied_renewals(&self) -> &Arc<DeniedRenewals> {
+        &self.shared.denied_renewals
+    }
+
+    pub(crate) fn glimpse(&self) -> &Arc<Glimpse> {
+        &self.shared.glimpse
     }
 
     /// The same on behalf of a user.
@@ -107,19 +118,19 @@ impl Handle {
 
     /// The newest known term, for headers of messages that answer no request.
     pub(crate) fn term(&self) -> u64 {
-        self.term.load(Ordering::Relaxed)
+        self.shared.term.load(Ordering::Relaxed)
     }
 
     /// Terms only grow, so each header may update it.
     pub(crate) fn heard_term(&self, term: u64) {
         // The term is nearly always known. Then nothing is written, which would slow down other cores.
         if term > self.term() {
-            self.term.fetch_max(term, Ordering::Relaxed);
+            self.shared.term.fetch_max(term, Ordering::Relaxed);
         }
     }
 
     fn draw(&self) -> u64 {
-        self.next.fetch_add(1, Ordering::Relaxed)
+        self.shared.next.fetch_add(1, Ordering::Relaxed)
     }
 
     fn ticket(&self) -> Ticket {
@@ -137,7 +148,7 @@ impl Handle {
         let input = Input::of(self.user.clone(), input);
         let message =
             ToLoop::Ask { ticket, input, answer, home: Home::here(), missing: self.missing.clone() };
-        post(&self.to_loop, message).map_err(|_| Failure::Stopped)?;
+        post(&self.shared.to_loop, message).map_err(|_| Failure::Stopped)?;
         let (header, answer) = answered.await.unwrap_or(Err(Failure::Stopped))?;
         self.heard_term(header.term);
         let response =
@@ -393,13 +404,13 @@ impl Handle {
         // Bounded by the hub: it sends no more to a watch than its credit.
         let (outputs, receiver) = mpsc::unbounded_channel();
         // If the loop has ended, the receiver ends at once.
-        let _ = post(&self.to_loop, ToLoop::OpenWatch { stream, outputs });
+        let _ = post(&self.shared.to_loop, ToLoop::OpenWatch { stream, outputs });
         (WatchStream { handle: self.clone(), stream }, receiver)
     }
 
     pub(crate) fn tell(&self, input: Input) {
         // If the loop has ended, there is nothing to tell.
-        let _ = post(&self.to_loop, ToLoop::Tell(input));
+        let _ = post(&self.shared.to_loop, ToLoop::Tell(input));
     }
 }
 

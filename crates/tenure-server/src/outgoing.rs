@@ -141,7 +141,7 @@ impl Outgoing {
         wire.needs_task.notify_one();
     }
 
-    /// Never waits. The maximum size is divided among `members`.
+    /// Never waits. The maximum size is divided among `members`, except that of forwarded writes.
     pub(crate) fn offer(&self, message: Message, members: usize) -> Offered {
         let (bytes, is_forwarded) = (weight(&message), matches!(message, Message::Forward { .. }));
         let share = if is_forwarded { FORWARDED_BYTES_MAX } else { BYTES_MAX / members.max(1) };

@@ -164,7 +164,7 @@ impl Server {
             Auth::new(auth_settings.clone(), passwords, tokens, jwt, &config.data_dir)
         };
         let driver = Driver {
-            glimpse: Arc::clone(&handle.glimpse),
+            glimpse: Arc::clone(handle.glimpse()),
             auth: auth_settings,
             clients: Arc::clone(&clients),
             refusal_log: Arc::clone(&refusal_log),
@@ -209,7 +209,7 @@ impl Server {
             refusal_log: Arc::clone(&refusal_log),
             response_memory: Arc::new(ResponseMemory::new(config.response_memory_bytes, &metrics)),
             stream_failures: metrics.stream_failures.clone(),
-            renewers: Arc::new(Renewers::new(Arc::clone(&handle.glimpse))),
+            renewers: Arc::new(Renewers::new(Arc::clone(handle.glimpse()))),
             clients,
             client_samples: Arc::default(),
             hosts_answered: Arc::default(),

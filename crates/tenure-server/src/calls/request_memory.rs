@@ -62,6 +62,9 @@ impl Share {
     /// Sets the size of the incomplete message to `half`. `is_another` is true if it is not the same message as before.
     pub(crate) fn hold(&mut self, half: u64, is_another: bool) -> Result<(), Status> {
         let half = if half > FREE_BYTES { half } else { 0 };
+        if half == 0 && self.bytes == 0 {
+            return Ok(());
+        }
         let request_memory = &self.request_memory;
         request_memory.held.add(half.cast_signed() - self.bytes.cast_signed());
         let grows = half > self.bytes;
@@ -93,7 +96,9 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.request_memory.held.sub(self.bytes.cast_signed());
+        if self.bytes > 0 {
+            self.request_memory.held.sub(self.bytes.cast_signed());
+        }
     }
 }
 

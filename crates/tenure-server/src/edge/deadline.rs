@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
-use tonic::codegen::http::HeaderMap;
+use tonic::codegen::http::{HeaderMap, HeaderName};
 
-const TIMEOUT: &str = "grpc-timeout";
+static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 /// Eight digits and the unit.
 const TIMEOUT_BYTES_MAX: usize = 9;
 
@@ -23,7 +23,7 @@ pub(crate) enum Deadline {
 
 impl Deadline {
     pub(crate) fn of(headers: &HeaderMap) -> Result<Deadline, Status> {
-        let Some(value) = headers.get(TIMEOUT) else { return Ok(Deadline::Never) };
+        let Some(value) = headers.get(&TIMEOUT) else { return Ok(Deadline::Never) };
         match timeout(&String::from_utf8_lossy(value.as_bytes())) {
             Ok(timeout) => Ok(Deadline::In(timeout)),
             Err(why) => Err(Status::internal(format!("malformed grpc-timeout: {why}"))),

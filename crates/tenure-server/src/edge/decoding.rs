@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http_body::Frame;
 use http_body_util::BodyExt;
 use tokio::task::spawn_blocking;
@@ -64,16 +65,19 @@ where
         if STREAMS.contains(&request.uri().path()) {
             return self.service.call(request);
         }
-        let mut service = self.service.clone();
         let message_bytes_max = self.message_bytes_max;
+        let mut request = request.map(|rest| Arriving { arrived: VecDeque::new(), rest });
+        // Nearly all requests are small, and arrive with their headers.
+        if request.body_mut().is_large(message_bytes_max).now_or_never() == Some(false) {
+            return self.service.call(request.map(Body::new));
+        }
+        let mut service = self.service.clone();
         Box::pin(async move {
-            let (parts, body) = request.into_parts();
-            let mut body = Arriving { arrived: VecDeque::new(), rest: body };
-            let is_large = body.is_large(message_bytes_max).await;
+            let is_large = request.body_mut().is_large(message_bytes_max).await;
             if is_large {
-                body.complete(message_bytes_max).await;
+                request.body_mut().complete(message_bytes_max).await;
             }
-            let request = http::Request::from_parts(parts, Body::new(body));
+            let request = request.map(Body::new);
             if !is_large {
                 return service.call(request).await;
             }
@@ -111,7 +115,7 @@ impl Arriving {
         self.arrived.iter().filter_map(|frame| frame.as_ref().ok()?.data_ref())
     }
 
-    /// Whether decoding the message may take long, judged by its prefix.
+    /// Whether decoding the message may take long, judged by its prefix. It can be asked again.
     async fn is_large(&mut self, message_bytes_max: usize) -> bool {
         while self.data().map(Bytes::len).sum::<usize>() < large::PREFIX_BYTES {
             if !self.next().await {

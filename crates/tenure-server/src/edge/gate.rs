@@ -21,14 +21,13 @@ use super::deadline::Deadline;
 use super::errors::{self, Invalid};
 use super::leader::{Leaderless, WhileLed};
 use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission, rust_client};
+use crate::calls::CLIENT_VERSION;
 use crate::handle;
 
-/// The API version of the client. It has no effect, but must be valid text.
-const CLIENT_API_VERSION: &str = "client-api-version";
 /// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// With the value `true`, the call is refused if there has been no leader for an election timeout, and a stream ends after three.
-const REQUIRE_LEADER: &str = "hasleader";
+static REQUIRE_LEADER: http::HeaderName = http::HeaderName::from_static("hasleader");
 
 /// The only methods that a learner serves. `Range` must also be serializable, which the KV service checks.
 const LEARNERS_SERVE: [&str; 5] = [
@@ -101,9 +100,9 @@ where
             State::Refused(malformed)
         } else if is_refused {
             State::refused(errors::learner())
-        } else if headers.get(CLIENT_API_VERSION).is_some_and(|version| !is_text(version)) {
+        } else if headers.get(&CLIENT_VERSION).is_some_and(|version| !is_text(version)) {
             State::refused(Status::from(Invalid::ApiVersion))
-        } else if headers.get(REQUIRE_LEADER).is_some_and(|value| value.as_bytes() == b"true") {
+        } else if headers.get(&REQUIRE_LEADER).is_some_and(|value| value.as_bytes() == b"true") {
             // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would
             // give up if they were refused.
             if *self.ctx.leaderless.borrow() >= Leaderless::REFUSES_CALLS {

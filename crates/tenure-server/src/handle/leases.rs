@@ -15,7 +15,7 @@ use crate::to_loop::Answered;
 impl Handle {
     /// Otherwise, a release must be sent as a revocation, because older members may not know it.
     pub(crate) fn can_release(&self) -> bool {
-        self.glimpse.entry_format() >= STRICT_FORMAT
+        self.glimpse().entry_format() >= STRICT_FORMAT
     }
 
     /// Revokes leases on behalf of their holder. Returns those that do not exist.

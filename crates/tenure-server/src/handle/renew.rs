@@ -82,7 +82,7 @@ impl Handle {
         let answered = self.read(read, Consistency::Serializable, response).await;
         let refused =
             answered.as_ref().map_or_else(|_| ids.to_vec(), |(_, refused)| refused.iter().copied().collect());
-        self.denied_renewals.note(&refused, self.user.as_ref(), self.glimpse.lease_clock());
+        self.denied_renewals().note(&refused, self.user.as_ref(), self.glimpse().lease_clock());
         answered
     }
 }

@@ -1,6 +1,7 @@
 use std::iter::repeat_n;
 use std::thread::{self, ThreadId};
 
+use futures_util::{StreamExt, stream};
 use http_body_util::StreamBody;
 
 use super::*;
@@ -33,14 +34,21 @@ impl Service<http::Request<Body>> for Reader {
     }
 }
 
-/// Sends a message in frames of `cut` bytes. Returns how many bytes were read, and by which thread.
-async fn send(path: &str, flag: u8, bytes: usize, cut: usize) -> (Option<usize>, ThreadId) {
+/// Sends a message in frames of `cut` bytes. If it is late, the reader must wait for each frame. Returns how many bytes were read,
+/// and by which thread.
+async fn send(path: &str, flag: u8, bytes: usize, cut: usize, is_late: bool) -> (Option<usize>, ThreadId) {
     let length = u32::try_from(bytes).expect("it is small").to_be_bytes();
     let message: Vec<u8> = [flag].into_iter().chain(length).chain(repeat_n(7, bytes)).collect();
     let frames =
         message.chunks(cut).map(|data| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(data))));
+    let arrive = move |frame| async move {
+        if is_late {
+            tokio::task::yield_now().await;
+        }
+        frame
+    };
     let frames: Vec<_> = frames.collect();
-    let body = Body::new(StreamBody::new(tokio_stream::iter(frames)));
+    let body = Body::new(StreamBody::new(stream::iter(frames).then(arrive)));
     let request = http::Request::builder().uri(path).body(body).expect("the path is valid");
     let response = Decoding::new(Reader, MAX).call(request).await.expect("it never fails");
     *response.extensions().get().expect("the reader tells")
@@ -58,12 +66,14 @@ async fn the_helper_thread_decodes_what_is_large_or_compressed() {
         (0, MAX, false),
         (0, MAX + 1, true),
     ] {
-        for cut in [3, 16 << 10, usize::MAX] {
-            let (read, by) = send("/etcdserverpb.KV/Txn", flag, bytes, cut).await;
+        for (cut, is_late) in
+            [3, 16 << 10, usize::MAX].into_iter().flat_map(|cut| [(cut, false), (cut, true)])
+        {
+            let (read, by) = send("/etcdserverpb.KV/Txn", flag, bytes, cut, is_late).await;
             assert_eq!(
                 (read, by == here),
                 (Some(large::PREFIX_BYTES + bytes), is_here),
-                "{flag} {bytes} {cut}"
+                "{flag} {bytes} {cut} {is_late}"
             );
         }
     }
@@ -75,7 +85,7 @@ async fn streams_are_left_alone() {
     // The watch service is not generated.
     assert!(streams.eq(["/etcdserverpb.Watch/Watch"].into_iter().chain(STREAMS)));
     for stream in STREAMS {
-        let (_, by) = send(stream, 1, 100, usize::MAX).await;
+        let (_, by) = send(stream, 1, 100, usize::MAX, false).await;
         assert_eq!(by, thread::current().id());
     }
 }

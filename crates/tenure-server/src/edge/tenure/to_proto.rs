@@ -168,7 +168,7 @@ pub(super) struct Describer {
 impl Describer {
     /// `clock` is the lease clock as of now.
     pub(super) fn new(ctx: &Context, clock: Nanos) -> Describer {
-        let denied = Arc::clone(&ctx.handle.denied_renewals);
+        let denied = Arc::clone(ctx.handle.denied_renewals());
         Describer { clock, unix_ms: unix_ms(), renewers: Arc::clone(&ctx.renewers), denied, has_ages: false }
     }
 
