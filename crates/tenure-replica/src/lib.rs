@@ -271,6 +271,11 @@ impl Replica {
         self.lease_steps.is_active()
     }
 
+    /// Whether Raft names a leader, even a silent one.
+    pub fn knows_leader(&self) -> bool {
+        self.role.leader != 0
+    }
+
     /// Whether this member leads, or heard from a leader within an election timeout.
     pub fn is_led(&self, now: Nanos) -> bool {
         self.role.leader != 0 && !self.is_leaderless(now)

@@ -29,6 +29,7 @@ use crate::clients::Clients;
 use crate::clients::leases::LeaseOwners;
 use crate::clock::{self, Monotonic};
 use crate::glimpse::Glimpse;
+use crate::leaderless::TellLeaderless;
 use crate::lease_log::LeaseLog;
 use crate::log_limiter::LogLimiter;
 use crate::members::TellMembers;
@@ -52,6 +53,7 @@ pub(crate) struct Driver {
     pub(crate) storage: Arc<Storage>,
     pub(crate) peers: Peers,
     pub(crate) members: TellMembers,
+    pub(crate) leaderless: TellLeaderless,
     pub(crate) auth: auth::Settings,
     pub(crate) clients: Arc<Clients>,
     pub(crate) refusal_log: Arc<LogLimiter>,
@@ -157,6 +159,7 @@ impl Running {
         let effects = self.driver.replica.step(now, self.inputs.drain(..));
         let applied = self.driver.replica.state().applied() - applied;
         self.driver.glimpse.take(&self.driver.replica);
+        self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
         self.lease_log.summarize(now);
         for effect in effects {
             self.carry_out(effect, now);

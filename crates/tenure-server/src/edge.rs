@@ -17,7 +17,7 @@ mod gate;
 mod health;
 pub(crate) mod idleness;
 pub(crate) mod large;
-pub(crate) mod leader;
+mod leader;
 mod pacer;
 mod permission;
 mod reflection;
@@ -50,6 +50,7 @@ use crate::calls::services::{Services, named};
 use crate::clients::Clients;
 use crate::handle::Handle;
 use crate::identity::Identity;
+use crate::leaderless::Leaderless;
 use crate::log_limiter::LogLimiter;
 use crate::members::Members;
 use crate::metrics::StreamFailures;
@@ -99,7 +100,7 @@ pub(crate) struct Context {
     pub(crate) limits: Limits,
     /// Becomes true when the server stops. Then all open streams end.
     pub(crate) stopping: tokio::sync::watch::Receiver<bool>,
-    pub(crate) leaderless: tokio::sync::watch::Receiver<leader::Leaderless>,
+    pub(crate) leaderless: tokio::sync::watch::Receiver<Leaderless>,
     pub(crate) storage: Arc<Storage>,
     pub(crate) forecast: Arc<Forecast>,
     pub(crate) slow_log: Arc<LogLimiter>,

@@ -20,6 +20,7 @@ pub mod handle;
 mod http;
 pub mod identity;
 mod join;
+mod leaderless;
 mod lease_log;
 mod listen;
 mod log_limiter;

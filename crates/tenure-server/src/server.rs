@@ -38,6 +38,7 @@ use crate::http::gateway::Gateway;
 use crate::http::{Front, Http};
 use crate::identity::Identity;
 use crate::join;
+use crate::leaderless;
 use crate::listen::{Bound, Serving};
 use crate::log_limiter::LogLimiter;
 use crate::members::{self, Members};
@@ -155,7 +156,7 @@ impl Server {
                 .context("cannot start the thread for peer connections")?;
         let (halt, mut halted) = watch::channel(None);
         let (tell_members, members) = members::channel(identity.member);
-        let (lose_leader, leaderless) = watch::channel(edge::leader::Leaderless::default());
+        let (tell_leaderless, leaderless) = leaderless::channel(nanos(config.election_timeout));
         let (auth_settings, refusal_log) = (auth::Settings::default(), Arc::new(LogLimiter::per_minute()));
         let auth = {
             let passwords =
@@ -173,6 +174,7 @@ impl Server {
             storage: Arc::clone(&storage),
             peers,
             members: tell_members,
+            leaderless: tell_leaderless,
             halted: halt,
             clock,
             metrics: Arc::clone(&metrics),
@@ -234,9 +236,8 @@ impl Server {
                 OptionFuture::from(compactor.map(|it| it.run(handle.clone(), storage.retention())));
             let sizes = show_sizes(storage, Arc::clone(&metrics));
             let quota = forecast.run(handle.clone(), Arc::clone(&metrics));
-            let leader = edge::leader::look(handle.clone(), config.election_timeout, lose_leader);
             async move {
-                tokio::join!(compaction, sizes, quota, publisher.publish_and_log(), leader);
+                tokio::join!(compaction, sizes, quota, publisher.publish_and_log());
             }
         };
         let background = background(beside, stopped)?;

@@ -17,12 +17,12 @@ use tokio::sync::{Semaphore, watch};
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
 
-use super::leader::Leaderless;
 use super::{Context, Limits, services};
 use crate::auth::{Auth, Passwords, Settings, Tokens};
 use crate::calls::response_memory::ResponseMemory;
 use crate::handle::Handle;
 use crate::identity::Identity;
+use crate::leaderless::Leaderless;
 use crate::log_limiter::LogLimiter;
 use crate::members::{self, TellMembers};
 use crate::metrics::{Metrics, StreamFailures};

@@ -19,10 +19,11 @@ use tonic::{Code, Status};
 use super::admission::admit;
 use super::deadline::Deadline;
 use super::errors::{self, Invalid};
-use super::leader::{Leaderless, WhileLed};
+use super::leader::WhileLed;
 use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission, rust_client};
 use crate::calls::CLIENT_VERSION;
 use crate::handle;
+use crate::leaderless::Leaderless;
 
 /// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,46 +3,15 @@
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, ready};
-use std::time::Duration;
 
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Bytes, http};
 
 use super::errors;
-use crate::handle::Handle;
-
-/// The number of election timeouts without a leader. It stops at the number that ends streams.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Leaderless(u128);
-
-impl Leaderless {
-    pub(super) const REFUSES_CALLS: Leaderless = Leaderless(1);
-    pub(super) const ENDS_STREAMS: Leaderless = Leaderless(3);
-
-    fn after(time: Duration, election_timeout: Duration) -> Leaderless {
-        Leaderless(time.as_nanos() / election_timeout.as_nanos()).min(Leaderless::ENDS_STREAMS)
-    }
-}
-
-/// Updates `leaderless` until the loop has ended.
-pub(crate) async fn look(handle: Handle, election_timeout: Duration, leaderless: watch::Sender<Leaderless>) {
-    let mut every = tokio::time::interval(election_timeout / 4);
-    let mut seen = Instant::now();
-    loop {
-        every.tick().await;
-        match handle.status().await {
-            Ok((_, status)) if status.leader != 0 => seen = Instant::now(),
-            Ok(_) => {}
-            Err(_) => return,
-        }
-        let now = Leaderless::after(seen.elapsed(), election_timeout);
-        leaderless.send_if_modified(|before| std::mem::replace(before, now) != now);
-    }
-}
+use crate::leaderless::Leaderless;
 
 /// The body of a response that ends if there is no leader.
 pub(super) struct WhileLed {
@@ -91,19 +60,5 @@ impl HttpBody for WhileLed {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn calls_are_refused_after_one_election_timeout_and_streams_end_after_three() {
-        let after = |millis| Leaderless::after(Duration::from_millis(millis), Duration::from_secs(1));
-        assert!(after(999) < Leaderless::REFUSES_CALLS);
-        assert_eq!(after(1_000), Leaderless::REFUSES_CALLS);
-        assert!(after(2_999) < Leaderless::ENDS_STREAMS);
-        assert_eq!([after(3_000), after(60_000)], [Leaderless::ENDS_STREAMS; 2]);
     }
 }

@@ -29,8 +29,8 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Status};
 
 use crate::edge::fake::{CLUSTER, Fake, MEMBER, header, within};
-use crate::edge::leader::Leaderless;
 use crate::edge::{Limits, MESSAGE_OVERHEAD_BYTES, services};
+use crate::leaderless::Leaderless;
 
 fn at(revision: i64) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader { cluster_id: CLUSTER, member_id: MEMBER, revision, raft_term: 3 })
