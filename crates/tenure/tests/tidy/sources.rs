@@ -49,7 +49,6 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-client/src/channel.rs", "how long an endpoint that failed is left alone"),
     ("crates/tenure-client/src/os.rs", "the time that a holder counts its lease by"),
     ("crates/tenure-storage/src/checkpoint.rs", "when the next checkpoint is due, and how long one took"),
-    ("crates/tenure-server/src/edge/leader.rs", "how long there is no leader"),
     ("crates/tenure-server/src/audit/line.rs", "the time of a line"),
     ("crates/tenure-server/src/clients/rate.rs", "the request rate of a client"),
     ("crates/tenure-server/src/edge/tenure/clients.rs", "how long clients were counted"),
