@@ -177,14 +177,14 @@ fn a_try_that_fails_does_not_queue() {
         let client = server.client();
         let [one, two, other] = [open(&client).await, open(&client).await, open(&client).await];
         let mut held = Vec::new();
-        for request in [one.lock("b"), one.lock("s").permits(2), two.lock("s").permits(2)] {
+        for request in [one.lock("b"), one.lock("c").permits(2), two.lock("c").permits(2)] {
             held.push(request.try_acquire().await.expect("it is free"));
         }
         for request in [
             other.lock("b"),
             other.lock("a").and(["b"]),
             other.lock("b").shared(),
-            other.lock("s").permits(2),
+            other.lock("c").permits(2),
         ] {
             assert!(matches!(request.try_acquire().await, Err(LockError::Held)));
         }
