@@ -18,6 +18,11 @@ use super::source::Source;
 
 /// No cluster makes more revisions than this for each entry, on average. A larger step is the [jump](tenure_state::jump) of a recovery.
 const REVISIONS_PER_ENTRY_MAX: u64 = 10_000;
+/// Two restores of one backup have the same ID, and differ only by the microseconds between their jumps. So a restored cluster gets this
+/// lower limit if no records are left to compare. In doubt, backups are kept.
+const REVISIONS_PER_ENTRY_RESTORED_MAX: u64 = 100;
+/// Only a jump to the clock reaches this revision.
+const JUMPED: Revision = Revision(1 << 50);
 
 /// How far a cluster had got at a backup.
 #[derive(Clone, Debug)]
@@ -35,12 +40,15 @@ impl Position {
     /// Whether the same cluster can have got from here to there.
     fn leads_to(&self, later: &Position) -> bool {
         let (from, to) = (&self.head.meta, &later.head.meta);
+        let may_be_twins = from.revision >= JUMPED && to.compacted > from.revision;
+        let per_entry_max =
+            if may_be_twins { REVISIONS_PER_ENTRY_RESTORED_MAX } else { REVISIONS_PER_ENTRY_MAX };
         self.cluster == later.cluster
             && self.head.term <= later.head.term
             && from.applied <= to.applied
             && from.clock <= to.clock
             && from.revision <= to.revision
-            && to.revision.0.abs_diff(from.revision.0) / REVISIONS_PER_ENTRY_MAX <= to.applied - from.applied
+            && to.revision.0.abs_diff(from.revision.0) / per_entry_max <= to.applied - from.applied
             && from.compacted <= to.compacted
             && from.auth.revision <= to.auth.revision
     }
