@@ -5,9 +5,9 @@ _default:
 
 # Check format, lints and the tidy tests, without changing files
 check:
+    cargo test -p tenure-tidy
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
-    cargo test -p tenure --test tidy
 
 # Fix format and lints where the tools can
 fix:

@@ -19,6 +19,11 @@ stage_prebuild() {
 	go list -C clients/go -race -export -deps -test ./... >/dev/null
 }
 
+# Runs first, because it takes seconds: the crate depends on none of ours.
+stage_tidy() { cargo test --locked -p tenure-tidy; }
+
+fetch_tidy() { need cc gcc libc6-dev; }
+
 stage_fmt() { cargo fmt --all --check; }
 
 # Checks the code that is not Rust. The stages `compat`, `go`, `python`, `java` and `scenarios` check their own code.

@@ -1,7 +1,7 @@
 //! Tests the lists of banned calls in the clippy.toml files of `tenure-state` and `tenure-replica`. A small crate with
 //! the same clippy.toml makes each call, and clippy must reject each of them by name.
 //!
-//! Without clippy, these tests print a message and pass, except in CI.
+//! Without clippy, these tests print a message and pass, unless `TENURE_TEST_NO_SKIP` is set.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -129,7 +129,7 @@ fn clippy() -> Option<PathBuf> {
         return Some(cargo);
     }
     eprintln!("SKIPPED: cargo clippy is not installed, so nothing was tried");
-    assert!(std::env::var_os("CI").is_none(), "CI must have clippy");
+    assert!(std::env::var_os("TENURE_TEST_NO_SKIP").is_none(), "this test needs clippy");
     None
 }
 

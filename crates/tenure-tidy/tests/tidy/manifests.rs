@@ -12,6 +12,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tenure-mailbox", &[]),
     ("tenure-strace", &[]),
     ("tenure-text", &[]),
+    ("tenure-tidy", &[]),
     ("tenure-x509", &["tenure-text"]),
     ("tenure-storage", &["tenure-mailbox", "tenure-proto", "tenure-replica", "tenure-state", "tenure-text"]),
     (
