@@ -8,6 +8,8 @@
 //!
 //! A mailbox has no bound of its own. The code that creates one says what bounds it.
 
+#[cfg(feature = "simulation")]
+mod task;
 mod turns;
 
 use std::collections::VecDeque;
@@ -39,7 +41,12 @@ pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
         alarm: None,
         needs_receiver: false,
     };
-    let shared = Arc::new(Shared { letters: Mutex::new(letters), came: Condvar::new() });
+    let shared = Arc::new(Shared {
+        letters: Mutex::new(letters),
+        came: Condvar::new(),
+        #[cfg(feature = "simulation")]
+        task: std::sync::OnceLock::new(),
+    });
     let sender = Sender(Arc::new(Senders(Arc::clone(&shared))));
     (sender, Receiver { shared, taken: VecDeque::new() })
 }
@@ -47,6 +54,9 @@ pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
 struct Shared<T> {
     letters: Mutex<Letters<T>>,
     came: Condvar,
+    /// Set if the receiver is a task instead of a thread.
+    #[cfg(feature = "simulation")]
+    task: std::sync::OnceLock<std::task::Waker>,
 }
 
 struct Letters<T> {
@@ -77,6 +87,14 @@ impl Sleep {
 }
 
 impl<T> Shared<T> {
+    fn wake(&self) {
+        #[cfg(feature = "simulation")]
+        if let Some(task) = self.task.get() {
+            return task.wake_by_ref();
+        }
+        self.came.notify_one();
+    }
+
     fn lock(&self) -> MutexGuard<'_, Letters<T>> {
         self.letters.lock().expect("nobody panics while moving messages")
     }
@@ -116,7 +134,7 @@ impl<T> Sender<T> {
         }
         drop(letters);
         if wakes {
-            shared.came.notify_one();
+            shared.wake();
         }
         Ok(())
     }
@@ -131,7 +149,7 @@ impl<T> Clone for Sender<T> {
 impl<T> Drop for Senders<T> {
     fn drop(&mut self) {
         self.0.lock().has_senders = false;
-        self.0.came.notify_one();
+        self.0.wake();
     }
 }
 

@@ -138,7 +138,7 @@ impl<T> Sender<T> {
             }
         };
         if wakes {
-            shared.came.notify_one();
+            shared.wake();
         }
         Ok(())
     }

@@ -3,16 +3,16 @@
 //! A turn runs on the thread that has an input for it, or on the loop's own thread, but never on two at once. All decisions are made in
 //! `tenure-replica`. The loop reads the clock after it has taken the last input of a turn.
 
+pub(crate) mod io;
 mod last_words;
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use rustc_hash::FxHasher;
-use tenure_mailbox::{Pause, Receiver, Turns};
+use tenure_mailbox::{Pause, Turns};
 use tenure_replica::effect::{Answer, CacheWait, Failure, Header, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::WatchInput;
@@ -21,9 +21,9 @@ use tenure_state::applied::AuthSettings;
 use tenure_state::command::Alarm;
 use tenure_state::ids::Nanos;
 use tenure_state::{Denial, Need};
-use tenure_storage::Storage;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::io::Io;
 use crate::auth;
 use crate::clients::Clients;
 use crate::clients::leases::LeaseOwners;
@@ -35,7 +35,6 @@ use crate::log_limiter::LogLimiter;
 use crate::members::TellMembers;
 use crate::metrics::Metrics;
 use crate::missing_permission::MissingPermission;
-use crate::peer::{self, Peers};
 use crate::to_loop::{self, Answered, Delivery, Home, ToLoop};
 
 /// Maximum number of inputs per turn. It keeps turns short, so that new inputs do not delay work that is due.
@@ -48,10 +47,9 @@ type ByTicket<V> = HashMap<Ticket, V, BuildHasherDefault<FxHasher>>;
 type ByStream<V> = HashMap<StreamId, V, BuildHasherDefault<FxHasher>>;
 
 /// The state that the loop owns.
-pub(crate) struct Driver {
+pub(crate) struct Driver<I> {
     pub(crate) replica: Replica,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) peers: Peers,
+    pub(crate) io: I,
     pub(crate) members: TellMembers,
     pub(crate) leaderless: TellLeaderless,
     pub(crate) auth: auth::Settings,
@@ -83,8 +81,8 @@ struct Waiting {
     missing: Option<MissingPermission>,
 }
 
-struct Running {
-    driver: Driver,
+struct Running<I> {
+    driver: Driver<I>,
     waiting: ByTicket<Waiting>,
     /// The answers of this turn, grouped by the thread that they go to. There are only as many groups as serving threads.
     deliveries: Vec<(Option<Home>, Vec<Delivery>)>,
@@ -99,10 +97,10 @@ struct Running {
     halted: bool,
 }
 
-impl Driver {
-    /// Starts the loop on a new thread. After [`ToLoop::Stop`], it ends once all decisions are durable and the checkpoint is written.
-    pub(crate) fn spawn(self, inbox: Receiver<ToLoop>) -> std::io::Result<thread::JoinHandle<()>> {
-        let running = Box::new(Running {
+impl<I: Io> Driver<I> {
+    /// The body of the loop. After [`ToLoop::Stop`], it ends once all decisions are durable and the checkpoint is written.
+    pub(crate) fn into_turns(self) -> Box<dyn Turns<ToLoop>> {
+        Box::new(Running {
             driver: self,
             waiting: HashMap::default(),
             deliveries: Vec::new(),
@@ -113,12 +111,11 @@ impl Driver {
             date_at: Nanos::ZERO,
             stopping: false,
             halted: false,
-        });
-        thread::Builder::new().name("replica".into()).spawn(|| inbox.run(running))
+        })
     }
 }
 
-impl Turns<ToLoop> for Running {
+impl<I: Io> Turns<ToLoop> for Running<I> {
     fn turn(&mut self, messages: &mut VecDeque<ToLoop>) -> Option<Pause> {
         last_words::abort_on_panic(self.driver.replica.applying(), || {
             while self.inputs.len() < TURN_INPUTS_MAX
@@ -138,14 +135,12 @@ impl Turns<ToLoop> for Running {
             // Dropping the channels tells all waiting requests that there will be no answer.
             self.waiting.clear();
             self.streams.clear();
-            // Before the storage, which may take long: other members should learn at once that this member has stopped.
-            self.driver.peers.stop();
-            self.driver.storage.stop();
+            self.driver.io.stop();
         });
     }
 }
 
-impl Running {
+impl<I: Io> Running<I> {
     fn step(&mut self) {
         self.look_at_checkpoint();
         let now = self.driver.clock.now();
@@ -167,7 +162,7 @@ impl Running {
                 break;
             }
         }
-        self.driver.peers.flush();
+        self.driver.io.flush_messages();
         self.deliver();
         self.count_leases();
         self.measure(started.elapsed(), applied);
@@ -175,7 +170,7 @@ impl Running {
 
     /// Tells the replica when the checkpoint falls too far behind or has caught up, before the replica sees the writes of this turn.
     fn look_at_checkpoint(&mut self) {
-        let full = self.driver.storage.is_checkpoint_full();
+        let full = self.driver.io.is_checkpoint_full();
         if std::mem::replace(&mut self.driver.is_checkpoint_full, full) != full {
             if full {
                 tracing::warn!(
@@ -185,7 +180,7 @@ impl Running {
             }
             self.inputs.insert(0, Input::CheckpointFull { full });
         }
-        let behind = self.driver.storage.is_checkpoint_behind();
+        let behind = self.driver.io.is_checkpoint_behind();
         if std::mem::replace(&mut self.driver.is_checkpoint_behind, behind) == behind {
             return;
         }
@@ -277,18 +272,18 @@ impl Running {
             }
             ToLoop::FromPeer { from, inputs, held: _ } => {
                 if self.driver.replica.state().was_removed(from) {
-                    return self.driver.peers.turn_away(from);
+                    return self.driver.io.turn_away(from);
                 }
                 self.inputs.extend(inputs);
             }
             ToLoop::PeerConnected { member, entry_format, holds_formats, outgoing } => {
-                self.driver.peers.connected(member, outgoing);
+                self.driver.io.connected(member, outgoing);
                 self.inputs.push(Input::PeerConnected { member, entry_format, holds_formats });
             }
             ToLoop::Halt { why, unless_led, is_counted } => {
                 if !self.halted && (!unless_led || !self.driver.replica.is_led(self.driver.clock.now())) {
                     if !is_counted {
-                        self.driver.storage.take_back_start();
+                        self.driver.io.take_back_start();
                     }
                     self.halt(why);
                 }
@@ -302,7 +297,7 @@ impl Running {
 
     fn carry_out(&mut self, effect: Effect, now: Nanos) {
         match effect {
-            Effect::Append(append) => self.driver.storage.append(append),
+            Effect::Append(append) => self.driver.io.append(append),
             Effect::Answer { ticket, header, answer } => self.answer(ticket, header, answer),
             Effect::Watch { stream, output } => {
                 if let Some(outputs) = self.streams.get(&stream) {
@@ -310,29 +305,23 @@ impl Running {
                     let _ = outputs.send(output);
                 }
             }
-            Effect::Checkpoint(checkpoint) => self.driver.storage.checkpoint(checkpoint),
-            Effect::FlushCheckpoint => self.driver.storage.flush(Box::new(|flushed| {
-                if let Err(error) = flushed {
-                    tracing::warn!(%error, "cannot write the checkpoint; retrying");
-                }
-            })),
-            Effect::CutLog { through } => self.driver.storage.cut(through),
-            Effect::Send { to, message } => self.driver.peers.send(to, message),
-            Effect::SendSnapshot { to } => {
-                self.driver.peers.send_snapshot(to, peer::source(&self.driver.storage));
-            }
+            Effect::Checkpoint(checkpoint) => self.driver.io.checkpoint(checkpoint),
+            Effect::FlushCheckpoint => self.driver.io.flush_checkpoint(),
+            Effect::CutLog { through } => self.driver.io.cut_log(through),
+            Effect::Send { to, message } => self.driver.io.send(to, message),
+            Effect::SendSnapshot { to } => self.driver.io.send_snapshot(to),
             // Unlike all other effects, this one waits for the disk. No later decision may reach the disk before it.
             Effect::InstallSnapshot { applied, hard_state } => {
-                self.driver.peers.flush();
+                self.driver.io.flush_messages();
                 let started = Instant::now();
-                self.driver.storage.install(applied, hard_state);
+                self.driver.io.install_snapshot(applied, hard_state);
                 tracing::info!(applied, took = ?started.elapsed(), "installed the snapshot");
                 self.lease_owners.retain(|lease| self.driver.replica.state().lease(lease).is_some());
             }
-            Effect::DropSnapshot => self.driver.storage.drop_snapshot(),
+            Effect::DropSnapshot => self.driver.io.drop_snapshot(),
             Effect::Members(members) => {
                 self.driver.members.tell(members.clone());
-                self.driver.peers.members(members);
+                self.driver.io.set_members(members);
             }
             Effect::Auth(settings) => self.tell_auth(settings),
             Effect::Denied(denial, ticket) => {

@@ -101,7 +101,8 @@ pub(crate) struct Context {
     /// Becomes true when the server stops. Then all open streams end.
     pub(crate) stopping: tokio::sync::watch::Receiver<bool>,
     pub(crate) leaderless: tokio::sync::watch::Receiver<Leaderless>,
-    pub(crate) storage: Arc<Storage>,
+    /// `None` in tests without a data directory.
+    pub(crate) storage: Option<Arc<Storage>>,
     pub(crate) forecast: Arc<Forecast>,
     pub(crate) slow_log: Arc<LogLimiter>,
     pub(crate) refusal_log: Arc<LogLimiter>,
@@ -182,6 +183,10 @@ impl Context {
         if let Some(client) = caller.client() {
             self.clients.new_leases.add(client, leases);
         }
+    }
+
+    fn storage(&self) -> Result<&Storage, Status> {
+        self.storage.as_deref().ok_or_else(|| Status::unimplemented("this member has no data directory"))
     }
 
     /// The status of this member, as it knows it.

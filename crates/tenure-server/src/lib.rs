@@ -1,5 +1,6 @@
 //! Connects a replica to clocks, disks and the network. Decisions about leases, revisions and consensus are made in the replica.
 
+mod assembly;
 mod audit;
 mod auth;
 mod calls;
@@ -32,10 +33,13 @@ mod os;
 mod outgoing;
 mod peer;
 mod pem;
+mod publisher;
 mod quota_warning;
 mod recent_waits;
 mod rounding;
 mod server;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 mod strangers;
 mod tls;
 mod to_loop;

@@ -247,7 +247,7 @@ fn spawn(
         .with_context(|| format!("cannot start the thread {name}"))
 }
 
-fn settings(config: &Config) -> Builder<TokioExecutor> {
+pub(crate) fn settings(config: &Config) -> Builder<TokioExecutor> {
     let mut http = Builder::new(TokioExecutor::new());
     // Without `writev`, hyper would copy responses into its own buffer, where the limit on their memory does not count them.
     http.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_WAIT).writev(true);

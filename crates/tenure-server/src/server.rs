@@ -1,51 +1,34 @@
 //! Starts and stops a server: opens the data directory, starts the main loop, and serves clients.
 
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use futures_util::future::OptionFuture;
 use tenure_mailbox::{Sender, mailbox};
-use tenure_replica::Replica;
-use tenure_replica::effect::{Failure, Status};
-use tenure_replica::input::Consistency;
 use tenure_replica::room;
-use tenure_replica::watch::WatchConfig;
-use tenure_state::command::MemberChange;
-use tenure_state::ids::{MemberId, Nanos};
-use tenure_state::refusal::Refusal;
+use tenure_state::ids::MemberId;
 use tenure_storage::{
     Force, Fresh, OpenError, Phase, Progress, Storage, StorageOptions, Tell, Timings, owner_of,
 };
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
+use crate::assembly::{Assembly, Parts};
 use crate::audit::Audit;
-use crate::auth::{self, Auth, Jwt, Passwords, Tokens};
-use crate::calls::request_memory::RequestMemory;
-use crate::calls::response_memory::ResponseMemory;
+use crate::auth::{Jwt, Passwords};
 use crate::capacity;
-use crate::clients::Clients;
-use crate::clock::{self, Monotonic};
-use crate::compactor::Compactor;
+use crate::clock;
 use crate::config::{Config, ListenUrl};
-use crate::driver::Driver;
-use crate::edge::renewers::Renewers;
-use crate::edge::{self, Context, Limits, REPLY_BYTES_MAX, SNAPSHOTS_MAX};
+use crate::driver::io::SystemIo;
 use crate::etcd_lines;
 use crate::handle::Handle;
-use crate::http::gateway::Gateway;
-use crate::http::{Front, Http};
-use crate::identity::Identity;
+use crate::http::Front;
 use crate::join;
-use crate::leaderless;
 use crate::listen::{Bound, Serving};
-use crate::log_limiter::LogLimiter;
-use crate::members::{self, Members};
 use crate::metrics::Metrics;
 use crate::peer::{self, Peers};
 use crate::pem::InvalidKeys;
-use crate::quota_warning::Forecast;
 use crate::to_loop::ToLoop;
 
 /// During a long start, the progress is logged at this interval.
@@ -55,11 +38,6 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 const SIZES_EVERY: Duration = Duration::from_secs(1);
 /// Maximum time for running calls to finish when the server stops.
 const DRAIN_MAX: Duration = Duration::from_millis(500);
-/// Maximum time until a single member leads. After it, the start fails.
-const FIRST_LEADER_MAX: Duration = Duration::from_secs(30);
-/// A member of a larger cluster starts to serve after this time, even without a leader.
-const WITHOUT_LEADER_AFTER: Duration = Duration::from_secs(3);
-const PUBLISH_AGAIN: Duration = Duration::from_millis(100);
 
 /// A server that serves until it is stopped.
 pub struct Server {
@@ -109,8 +87,6 @@ impl Server {
         let identity = Arc::new(config.identity_in(origin.cluster, MemberId(origin.member)));
         let metrics = Arc::new(Metrics::new(identity.member, config.quota_bytes, config.metrics_extensive));
         let audit = Arc::new(Audit::start(config.audit.as_ref(), metrics.audit_dropped.clone())?);
-        let clients =
-            Arc::new(Clients::new(config.max_client_request_rate, metrics.requests_limited.clone()));
         metrics.show_certificates(bound.all_tls());
         let (to_loop, inbox) = mailbox();
         let handle = Handle::new(to_loop.clone());
@@ -131,10 +107,7 @@ impl Server {
         // The flag only counts at the first start, and may be outdated.
         let known = start.state.membership().get(identity.member).map(|member| member.peer_urls.clone());
         let reached_at = known.unwrap_or_else(|| identity.peer_urls.clone());
-        let clock = Monotonic::start();
         let life = rand::random();
-        let settings = replica_config(config, identity.member, life, holds_formats);
-        let replica = Replica::new(settings, start, clock.now());
         let storage = Arc::new(storage);
         let me = peer::Me {
             cluster: identity.cluster,
@@ -154,82 +127,30 @@ impl Server {
         let peers =
             Peers::start(me, peer_listeners, to_loop.clone(), storage.incoming(), Arc::clone(&metrics))
                 .context("cannot start the thread for peer connections")?;
-        let (halt, mut halted) = watch::channel(None);
-        let (tell_members, members) = members::channel(identity.member);
-        let (tell_leaderless, leaderless) = leaderless::channel(nanos(config.election_timeout));
-        let (auth_settings, refusal_log) = (auth::Settings::default(), Arc::new(LogLimiter::per_minute()));
-        let auth = {
-            let passwords =
-                Passwords::start(config.auth.bcrypt_cost).context("cannot start the thread for passwords")?;
-            let tokens = Tokens::new(nanos(config.auth.token_ttl));
-            Auth::new(auth_settings.clone(), passwords, tokens, jwt, &config.data_dir)
-        };
-        let driver = Driver {
-            glimpse: Arc::clone(handle.glimpse()),
-            auth: auth_settings,
-            clients: Arc::clone(&clients),
-            refusal_log: Arc::clone(&refusal_log),
-            is_open_to_peers: peer_urls.iter().any(|url| !url.is_local() && !url.is_tls()),
-            replica,
-            storage: Arc::clone(&storage),
-            peers,
-            members: tell_members,
-            leaderless: tell_leaderless,
-            halted: halt,
-            clock,
+        let parts = Parts {
+            identity,
+            handle: handle.clone(),
             metrics: Arc::clone(&metrics),
-            warning_apply: config.warning_apply,
-            quota_bytes: config.quota_bytes,
-            is_out_of_space: false,
-            is_checkpoint_behind: false,
-            is_checkpoint_full: false,
-        };
-        let loop_thread = driver.spawn(inbox).context("cannot start the thread of the replica")?;
-
-        let (stopping, stopped) = watch::channel(false);
-        let compactor = config.auto_compaction.map(|rule| Arc::new(Compactor::new(rule)));
-        let forecast = Arc::new(Forecast::new(config.quota_bytes, compactor.clone()));
-        let context = Context {
-            handle: handle.clone(),
-            identity: Arc::clone(&identity),
-            members: members.clone(),
-            is_joinable: !peer_urls.is_empty(),
-            leaderless,
-            limits: Limits {
-                max_request_bytes: config.max_request_bytes,
-                max_txn_ops: config.max_txn_ops,
-                reply_bytes_max: REPLY_BYTES_MAX,
-                warning_unary: config.warning_unary,
-                quota_bytes: config.quota_bytes,
-                max_learners: config.max_learners,
-                size_in_use_min: config.is_etcd.into(),
-            },
-            stopping: stopped.clone(),
-            storage: Arc::clone(&storage),
-            forecast: Arc::clone(&forecast),
-            slow_log: Arc::new(LogLimiter::per_second()),
-            refusal_log: Arc::clone(&refusal_log),
-            response_memory: Arc::new(ResponseMemory::new(config.response_memory_bytes, &metrics)),
-            stream_failures: metrics.stream_failures.clone(),
-            renewers: Arc::new(Renewers::new(Arc::clone(handle.glimpse()))),
-            clients,
-            client_samples: Arc::default(),
-            hosts_answered: Arc::default(),
-            auth: Arc::new(auth),
-            snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
-        };
-        let http = Arc::new(Http {
-            handle: handle.clone(),
             audit: Arc::clone(&audit),
-            metrics: Arc::clone(&metrics),
-            request_memory: Arc::new(RequestMemory::new(request_memory_bytes(config), &metrics)),
-            request_timeout: config.request_timeout(),
-            cors: config.cors.clone(),
-            host_whitelist: config.host_whitelist.clone(),
-            started: Instant::now(),
-        });
-        let publisher = Publisher { handle: handle.clone(), identity, members };
-        let served = wait_to_serve(&handle, &publisher, is_alone)
+            start,
+            life,
+            holds_formats,
+            io: SystemIo { storage: Arc::clone(&storage), peers },
+            storage: Some(Arc::clone(&storage)),
+            passwords: Passwords::start(config.auth.bcrypt_cost)
+                .context("cannot start the thread for passwords")?,
+            jwt,
+            peer_urls: &peer_urls,
+        };
+        let Assembly { main_loop, front, http, publisher, compactor, forecast, stopping, mut halted } =
+            parts.assemble(config);
+        let loop_thread = thread::Builder::new()
+            .name("replica".into())
+            .spawn(|| inbox.run(main_loop))
+            .context("cannot start the thread of the replica")?;
+
+        let served = runtime()?
+            .block_on(publisher.wait_to_serve(is_alone))
             .map_err(|error| halted.borrow_and_update().clone().map_or(error, |why| Halted(why).into()))?;
         let beside = {
             let compaction =
@@ -240,10 +161,8 @@ impl Server {
                 tokio::join!(compaction, sizes, quota, publisher.publish_and_log());
             }
         };
-        let background = background(beside, stopped)?;
-        let gateway = config.has_gateway.then(|| Gateway::new(config.max_request_bytes));
-        let everything = Front::new(edge::services(context), gateway, Arc::clone(&http));
-        let serving = bound.serve(config, metrics, everything, Front::metrics_only(http))?;
+        let background = background(beside, stopping.subscribe())?;
+        let serving = bound.serve(config, metrics, front, Front::metrics_only(http))?;
         for url in &client_urls {
             let (revision, leases) = (served.revision.0, served.stats.leases);
             tracing::info!(%url, revision, leases, "ready to serve client requests");
@@ -355,76 +274,8 @@ fn open(
     Ok((start, storage, boot))
 }
 
-/// Publishes this member's name and client URLs in the cluster, as etcd does.
-struct Publisher {
-    handle: Handle,
-    identity: Arc<Identity>,
-    members: Members,
-}
-
-impl Publisher {
-    async fn publish_and_log(&self) {
-        if self.publish().await {
-            etcd_lines::published(&self.identity);
-        }
-    }
-
-    /// Waits until all committed entries are applied, and then publishes. Other members take this as proof that this member has the whole
-    /// state. If it published while it still needs a snapshot, it would seem to have lost this state at its next connection.
-    ///
-    /// Returns true when the cluster knows the name and the URLs, or false when publishing is no longer possible.
-    async fn publish(&self) -> bool {
-        loop {
-            match self.handle.barrier(Consistency::Linearizable).await {
-                Ok(_) => break,
-                Err(Failure::Stopped) => return false,
-                // The members will elect a leader. A member that has just become the only one leads after it has applied that change.
-                Err(_) => tokio::time::sleep(PUBLISH_AGAIN).await,
-            }
-        }
-        loop {
-            let Identity { name, client_urls, .. } = &*self.identity;
-            let known = self.members.me();
-            if known.is_some_and(|known| known.name == *name && known.client_urls == *client_urls) {
-                return true;
-            }
-            let change = MemberChange::Publish {
-                id: self.identity.member,
-                name: name.clone(),
-                client_urls: client_urls.clone(),
-            };
-            match self.handle.change_members(change).await {
-                Ok(_) => return true,
-                Err(Failure::Stopped | Failure::Refused(Refusal::MemberRemoved)) => return false,
-                Err(failure) => tracing::debug!(%failure, "the cluster does not know this member's name yet"),
-            }
-            tokio::time::sleep(PUBLISH_AGAIN).await;
-        }
-    }
-}
-
-/// Waits until all committed entries are applied and the cluster knows this member's name. No clients are served before that. If there are
-/// other members, it stops waiting after some time, because there may be no leader.
-fn wait_to_serve(handle: &Handle, publisher: &Publisher, is_alone: bool) -> anyhow::Result<Box<Status>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    runtime.block_on(async {
-        let wait_max = if is_alone { FIRST_LEADER_MAX } else { WITHOUT_LEADER_AFTER };
-        match tokio::time::timeout(wait_max, publisher.publish()).await {
-            Ok(_) => {}
-            Err(_) if is_alone => {
-                return Err(anyhow::anyhow!("the start timed out, because the disk does not respond"));
-            }
-            Err(_) => {
-                tracing::warn!(
-                    "there is no leader yet; until there is one, only requests that need no leader are served"
-                );
-            }
-        }
-        match handle.status().await {
-            Ok((_, status)) => Ok(status),
-            Err(failure) => Err(anyhow::anyhow!("the start failed: {failure}")),
-        }
-    })
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_time().build()
 }
 
 /// Runs `beside` until the server stops.
@@ -432,7 +283,7 @@ fn background(
     beside: impl Future<Output = ()> + Send + 'static,
     mut stopping: watch::Receiver<bool>,
 ) -> anyhow::Result<JoinHandle<()>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let runtime = runtime()?;
     let run = move || {
         runtime.block_on(async {
             tokio::select! {
@@ -441,7 +292,7 @@ fn background(
             }
         });
     };
-    Ok(std::thread::Builder::new().name("background".into()).spawn(run)?)
+    Ok(thread::Builder::new().name("background".into()).spawn(run)?)
 }
 
 /// Keeps the metric of the checkpoint's size up to date.
@@ -451,36 +302,6 @@ async fn show_sizes(storage: Arc<Storage>, metrics: Arc<Metrics>) {
         every.tick().await;
         metrics.store_bytes.set(i64::try_from(storage.sizes().db_bytes()).unwrap_or(i64::MAX));
     }
-}
-
-fn replica_config(
-    config: &Config,
-    member: MemberId,
-    life: u64,
-    holds_formats: bool,
-) -> tenure_replica::Config {
-    tenure_replica::Config {
-        member,
-        life,
-        seed: rand::random(),
-        election_timeout: nanos(config.election_timeout),
-        heartbeat: nanos(config.heartbeat),
-        strict_reconfig: config.strict_reconfig,
-        request_timeout: nanos(config.request_timeout()),
-        grace: nanos(config.lease_grace),
-        quota_bytes: config.quota_bytes,
-        memory_bytes: config.memory_bytes.unwrap_or(0),
-        entry_format: config.entry_format,
-        holds_formats,
-        watch: WatchConfig {
-            progress_interval: nanos(config.watch_progress_interval),
-            ..WatchConfig::default()
-        },
-    }
-}
-
-fn nanos(duration: Duration) -> Nanos {
-    Nanos(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX))
 }
 
 fn storage_options(config: &Config) -> StorageOptions {
@@ -540,11 +361,6 @@ impl Announcer {
         let percent = (progress.done * 100).checked_div(progress.total).unwrap_or(100);
         tracing::info!(done = progress.done, total = progress.total, "{what}: {percent} %");
     }
-}
-
-/// The limit must allow at least one request of the maximum size.
-fn request_memory_bytes(config: &Config) -> u64 {
-    config.request_memory_bytes.max(config.max_request_bytes as u64 / 3 * 4 + (1 << 20))
 }
 
 #[cfg(test)]

@@ -5,14 +5,14 @@
 //! one file for each guarantee. `tenure-server` is not used, because it only handles files and sockets and decides nothing.
 
 pub mod clock;
-mod disk;
+pub mod disk;
 mod divergence;
 pub mod history;
 mod journal;
 mod member;
 pub mod oracle;
 mod rng;
-mod store;
+pub mod store;
 mod trace;
 mod world;
 

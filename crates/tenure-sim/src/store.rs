@@ -1,6 +1,8 @@
 //! The rows of a checkpoint on a simulated disk.
 
+use tenure_replica::input::Snapshot;
 use tenure_replica::merge::MergedCheckpoint;
+use tenure_replica::recover::{FileOffset, RowReader};
 use tenure_replica::row::{self, Head, Row, RowKey};
 use tenure_replica::wal::Origin;
 
@@ -30,6 +32,16 @@ fn head(rows: &Rows) -> Option<Head> {
         Ok(Row::Head(head)) => Some(head),
         other => panic!("the row that says as of when the others are is {other:?}"),
     }
+}
+
+/// Reads the checkpoint of the member `sender` as a snapshot.
+pub fn snapshot(sender: Origin, rows: &Rows) -> Snapshot {
+    let mut reader = RowReader::new(sender, 0);
+    for (key, value) in rows {
+        reader.row(FileOffset { file: "snapshot", offset: 0 }, key, value).expect("it was a checkpoint");
+    }
+    let loaded = reader.finish("snapshot").expect("it was a checkpoint");
+    Snapshot { state: loaded.state, applied_term: loaded.applied_term, membership: loaded.membership }
 }
 
 /// Converts the rows of a snapshot into the checkpoint of the receiver.

@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
 use base64::Engine as _;
@@ -15,7 +14,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tenure_replica::effect::Failure;
 use tenure_state::command::PasswordHash;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 /// bcrypt would ignore the rest.
 pub(crate) const PASSWORD_LEN_MAX: usize = 72;
@@ -34,7 +33,7 @@ const KNOWN_MAX: usize = 10_000;
 /// Sends work to the thread. It ends when this is dropped.
 pub(crate) struct Passwords {
     cost: u32,
-    jobs: SyncSender<Job>,
+    jobs: mpsc::Sender<Job>,
     /// Each check that nobody waits for holds a copy.
     later: Arc<()>,
 }
@@ -54,9 +53,22 @@ type Job = Box<dyn FnOnce(&mut Worker) + Send>;
 impl Passwords {
     /// `cost` is the binary logarithm of the number of rounds.
     pub(crate) fn start(cost: u32) -> std::io::Result<Passwords> {
-        let (jobs, queue) = sync_channel(WAITING_MAX);
+        let (jobs, queue) = mpsc::channel(WAITING_MAX);
         thread::Builder::new().name("passwords".into()).spawn(move || Worker::new(cost).run(queue))?;
         Ok(Passwords { cost, jobs, later: Arc::default() })
+    }
+
+    /// The same with a task instead of a thread.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn start_as_task(cost: u32) -> Passwords {
+        let (jobs, mut queue) = mpsc::channel::<Job>(WAITING_MAX);
+        tokio::spawn(async move {
+            let mut worker = Worker::new(cost);
+            while let Some(job) = queue.recv().await {
+                job(&mut worker);
+            }
+        });
+        Passwords { cost, jobs, later: Arc::default() }
     }
 
     /// The password must not be longer than [`PASSWORD_LEN_MAX`].
@@ -146,8 +158,8 @@ impl Worker {
         Worker { nobody, known: HashMap::new(), salt }
     }
 
-    fn run(mut self, queue: Receiver<Job>) {
-        for job in queue {
+    fn run(mut self, mut queue: mpsc::Receiver<Job>) {
+        while let Some(job) = queue.blocking_recv() {
             job(&mut self);
         }
     }
@@ -226,7 +238,7 @@ mod tests {
     async fn checks_that_nobody_waits_for_are_limited() {
         let passwords = Passwords::start(4).expect("a thread");
         let (go_on, waits) = std::sync::mpsc::channel::<()>();
-        passwords.jobs.send(Box::new(move |_| assert!(waits.recv().is_err()))).expect("the thread runs");
+        passwords.jobs.try_send(Box::new(move |_| assert!(waits.recv().is_err()))).expect("the thread runs");
         let (report, reports) = std::sync::mpsc::channel();
         for _ in 0..2 * LATER_MAX {
             let report = report.clone();

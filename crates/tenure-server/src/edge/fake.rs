@@ -58,7 +58,7 @@ pub(super) fn auth() -> Arc<Auth> {
 }
 
 /// An empty storage. Its directory is already deleted, so nothing is left behind; open files remain usable.
-pub(super) fn storage() -> Arc<Storage> {
+fn storage() -> Arc<Storage> {
     let root = tempfile::tempdir().expect("a temporary directory");
     let options = StorageOptions { unsafe_no_fsync: true, ..StorageOptions::small() };
     let origin = Origin { cluster: CLUSTER, member: MEMBER };
@@ -119,7 +119,7 @@ impl Fake {
             leaderless,
             limits,
             stopping,
-            storage: storage(),
+            storage: Some(storage()),
             slow_log: Arc::new(LogLimiter::per_second()),
             refusal_log: Arc::new(LogLimiter::per_minute()),
             response_memory: response_memory(),

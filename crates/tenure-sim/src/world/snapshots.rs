@@ -1,7 +1,5 @@
 //! Sends snapshots between members and installs them.
 
-use tenure_replica::input::Snapshot;
-use tenure_replica::recover::{FileOffset, RowReader};
 use tenure_replica::wal::Restart;
 
 use super::*;
@@ -65,21 +63,12 @@ impl World {
         let ok = !lost && !busy && receiver.life == lives.1 && receiver.process.is_some();
         if ok {
             self.trace.event(h, "snapshot", to);
-            let mut reader = RowReader::new(origin, 0);
-            for (key, value) in &rows {
-                reader
-                    .row(FileOffset { file: "snapshot", offset: 0 }, key, value)
-                    .expect("it was a checkpoint");
-            }
-            let loaded = reader.finish("snapshot").expect("it was a checkpoint");
+            let mut snapshot = store::snapshot(origin, &rows);
             let receiver = self.member(to);
-            let mut state = loaded.state;
             if receiver.shape.slice_max > 0 {
-                state.set_slice_max(receiver.shape.slice_max);
+                snapshot.state.set_slice_max(receiver.shape.slice_max);
             }
-            let (applied_term, membership) = (loaded.applied_term, loaded.membership);
             receiver.staged = Some(store::installed(receiver.disk.origin, rows));
-            let snapshot = Snapshot { state, applied_term, membership };
             self.tell_network(to, Input::Snapshot(Box::new(snapshot)));
         }
         if sender_lives {

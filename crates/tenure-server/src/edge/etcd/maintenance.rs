@@ -102,7 +102,7 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(pb::StatusResponse {
             header: Some(self.ctx.header(header)),
             version: ETCD_VERSION.to_owned(),
-            db_size: signed(self.ctx.storage.sizes().db_bytes()),
+            db_size: signed(self.ctx.storage().map_or(0, |storage| storage.sizes().db_bytes())),
             leader: status.leader,
             raft_index: status.committed,
             raft_term: status.term,
@@ -148,7 +148,7 @@ impl maintenance_server::Maintenance for Maintenance {
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         Caller::of(request.extensions()).administers("defrag".to_owned());
         let (done, finished) = oneshot::channel();
-        self.ctx.storage.defragment(Box::new(move |result| drop(done.send(result))));
+        self.ctx.storage()?.defragment(Box::new(move |result| drop(done.send(result))));
         match finished.await {
             // As on etcd, the response has no header.
             Ok(Ok(())) => Ok(Response::new(pb::DefragmentResponse { header: None })),
@@ -193,6 +193,6 @@ impl maintenance_server::Maintenance for Maintenance {
         let permit = permit.map_err(|_| errors::failure(Failure::TooManyRequests))?;
         // After this, the storage has all writes that were acknowledged before the request.
         self.ctx.barrier().await?;
-        Ok(Response::new(Box::pin(Snapshot::start(&self.ctx, &self.ctx.storage, permit))))
+        Ok(Response::new(Box::pin(Snapshot::start(&self.ctx, self.ctx.storage()?, permit))))
     }
 }

@@ -51,7 +51,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
     };
     let (stop, stopping) = tokio::sync::watch::channel(false);
     let limits = Limits { max_request_bytes: 1000, ..Limits::default() };
-    let (identity, storage) = (Arc::new(identity), fake::storage());
+    let identity = Arc::new(identity);
     let ctx = Context {
         handle,
         identity,
@@ -61,7 +61,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
         limits,
         stopping,
         leaderless: tokio::sync::watch::channel(Default::default()).1,
-        storage,
+        storage: None,
         slow_log: Arc::new(LogLimiter::per_second()),
         refusal_log: Arc::new(LogLimiter::per_minute()),
         response_memory: fake::response_memory(),
