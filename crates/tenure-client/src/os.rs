@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
+/// Reads the clock through libc, as std does. So tools that replace the time there, such as libfaketime, replace both clocks.
 #[cfg(unix)]
+#[expect(unsafe_code, reason = "std does not offer this clock")]
 pub(crate) fn uptime() -> Duration {
-    use rustix::time::{ClockId, clock_gettime};
-
     #[cfg(all(target_os = "linux", not(feature = "portable")))]
-    let clock = ClockId::Boottime;
+    let clock = libc::CLOCK_BOOTTIME;
     // Unlike on Linux, this clock includes suspensions on macOS.
     #[cfg(any(feature = "portable", not(target_os = "linux")))]
-    let clock = ClockId::Monotonic;
-
-    clock_gettime(clock).try_into().expect("this clock starts at zero")
+    let clock = libc::CLOCK_MONOTONIC;
+    let mut time = std::mem::MaybeUninit::uninit();
+    // SAFETY: The pointer is valid for writes, and a successful call initializes the value.
+    let time = unsafe {
+        assert_eq!(libc::clock_gettime(clock, time.as_mut_ptr()), 0, "the system has this clock");
+        time.assume_init()
+    };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 /// The best clock of std. It may stop while the machine is suspended.

@@ -1,0 +1,31 @@
+//! A test cluster in one process, on simulated time. It runs the real client, the real agent, and the server's real services, main loop
+//! and replica. The same seed always gives the same run. docs/internals/test-cluster.md explains how to use it.
+//!
+//! | to | use |
+//! |---|---|
+//! | run a test on simulated time | [`simulate`] |
+//! | start members, clients and agents, and cause faults | [`TestCluster`] |
+//! | send requests to an agent | [`TestAgent`] |
+//! | wait for a condition | [`eventually`], [`in_time`] |
+//! | run the recipes under random faults | [`search`] |
+
+#![cfg(target_os = "linux")]
+
+mod agent;
+mod cluster;
+mod logs;
+mod member;
+mod metrics;
+mod network;
+mod os;
+mod scheduler;
+pub mod search;
+mod simulation;
+mod wait;
+
+pub use agent::TestAgent;
+pub use agent::http::{Events, Pending, Reply, Request};
+pub use cluster::TestCluster;
+pub use cluster::admin::SMALL_QUOTA;
+pub use simulation::{simulate, simulate_seed};
+pub use wait::{Checked, eventually, eventually_within, in_time};

@@ -1,0 +1,5 @@
+//! Tests of timing and faults, with the real client, agent and server on simulated time.
+
+#![cfg(target_os = "linux")]
+
+mod faults;

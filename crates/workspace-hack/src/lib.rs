@@ -1,0 +1,2 @@
+//! This crate has no code. Cargo compiles a dependency again if a command needs other features of it, and then all crates above it.
+//! Depending on this crate gives a command the features of `cargo test --workspace`, so both share one build. A tidy test compares them.
