@@ -501,7 +501,7 @@ impl Consensus {
         }
         self.messages.extend(of_leader);
         let mut messages = ready.take_persisted_messages();
-        if !votes && !self.unpersisted.iter().any(|before| before.votes) {
+        if !votes && self.is_vote_durable() {
             // Once the term is durable, heartbeat responses do not depend on the disk either. So a slow disk does not make a live follower
             // look dead, and does not delay reads.
             let is_heard =
@@ -511,6 +511,11 @@ impl Consensus {
         self.unpersisted.push_back(Unpersisted { number, batch, votes, messages });
         self.node.advance_append_async(ready);
         self.persisted_through(None);
+    }
+
+    /// Whether the disk has the current term and vote.
+    pub(crate) fn is_vote_durable(&self) -> bool {
+        !self.unpersisted.iter().any(|ready| ready.votes)
     }
 
     /// All batches up to this one are durable.

@@ -55,6 +55,7 @@ use tenure_state::refusal::Refusal;
 
 use crate::alarms::Alarms;
 use crate::cache_waits::CacheWaits;
+use crate::cluster::disk_lag::DiskLag;
 use crate::cluster::divergence::{self, Divergence};
 use crate::cluster::early_election::EarlyElection;
 use crate::cluster::leadership_transfer::LeadershipTransfer;
@@ -128,6 +129,7 @@ pub struct Replica {
     early_election: EarlyElection,
     transfer: LeadershipTransfer,
     stalls: Stalls,
+    disk_lag: DiskLag,
     forwarding: Forwarding,
     membership_acks: MembershipAcks,
     log_loss: LogLoss,
@@ -186,6 +188,7 @@ impl Replica {
             early_election: EarlyElection::new(&config),
             transfer: LeadershipTransfer::new(&config),
             stalls: Stalls::new(&config),
+            disk_lag: DiskLag::new(&config),
             forwarding: Forwarding::new(now),
             membership_acks: MembershipAcks::default(),
             log_loss: LogLoss::default(),
@@ -274,6 +277,11 @@ impl Replica {
     /// Whether Raft names a leader, even a silent one.
     pub fn knows_leader(&self) -> bool {
         self.role.leader != 0
+    }
+
+    /// Whether the others commit, but this member's disk does not follow. Its streams should move to another member.
+    pub fn is_left_behind(&self) -> bool {
+        self.disk_lag.is_left_behind()
     }
 
     /// Whether this member leads, or heard from a leader within an election timeout.
@@ -417,6 +425,7 @@ impl Replica {
         if let Some(append) = round.append {
             self.persist_early(&append);
             self.stalls.given(append.batch, now);
+            self.disk_lag.given(&append, now);
             self.effects.push(Effect::Append(append));
         }
         self.commits.add(round.committed);

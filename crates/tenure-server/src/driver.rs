@@ -154,7 +154,11 @@ impl<I: Io> Running<I> {
         let effects = self.driver.replica.step(now, self.inputs.drain(..));
         let applied = self.driver.replica.state().applied() - applied;
         self.driver.glimpse.take(&self.driver.replica);
-        self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
+        if self.driver.replica.is_left_behind() {
+            self.driver.leaderless.left_behind(now);
+        } else {
+            self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
+        }
         self.lease_log.summarize(now);
         for effect in effects {
             self.carry_out(effect, now);

@@ -10,6 +10,8 @@ pub(crate) struct Leaderless(u64);
 impl Leaderless {
     pub(crate) const REFUSES_CALLS: Leaderless = Leaderless(1);
     pub(crate) const ENDS_STREAMS: Leaderless = Leaderless(3);
+    /// There may be a leader, but this member's disk cannot follow it.
+    pub(crate) const LEFT_BEHIND: Leaderless = Leaderless(u64::MAX);
 }
 
 pub(crate) struct TellLeaderless {
@@ -32,6 +34,16 @@ impl TellLeaderless {
         }
         let time = if has_leader { Nanos::ZERO } else { now - *self.since.get_or_insert(now) };
         let new = Leaderless(time.0 / self.election_timeout.0).min(Leaderless::ENDS_STREAMS);
+        self.send(new);
+    }
+
+    /// Replaces [`TellLeaderless::after_turn`] while this member is left behind.
+    pub(crate) fn left_behind(&mut self, now: Nanos) {
+        self.since = Some(now);
+        self.send(Leaderless::LEFT_BEHIND);
+    }
+
+    fn send(&self, new: Leaderless) {
         self.sender.send_if_modified(|old| std::mem::replace(old, new) != new);
     }
 }

@@ -29,6 +29,9 @@ impl Replica {
             self.fail(unknown, Failure::LeaderChanged);
         }
         self.check_stall(now);
+        let missed_election =
+            self.role.leader != 0 && !self.role.is_leader && !self.consensus.is_vote_durable();
+        self.disk_lag.measure(now, self.consensus.committed(), missed_election);
         if self.is_leaderless(now) {
             return self.fail_without_leader();
         }

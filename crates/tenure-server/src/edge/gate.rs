@@ -106,8 +106,9 @@ where
         } else if headers.get(&REQUIRE_LEADER).is_some_and(|value| value.as_bytes() == b"true") {
             // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would
             // give up if they were refused.
-            if *self.ctx.leaderless.borrow() >= Leaderless::REFUSES_CALLS {
-                State::refused(errors::no_leader())
+            let leaderless = *self.ctx.leaderless.borrow();
+            if leaderless >= Leaderless::REFUSES_CALLS {
+                State::refused(errors::leaderless(leaderless))
             } else {
                 serve(request)
                     .map_or_else(State::refused, |call| State::Led(call, self.ctx.leaderless.clone()))

@@ -1,5 +1,6 @@
 //! Calls that require a leader (`hasleader`). As on etcd, new calls are refused after an election timeout without a leader, and open
-//! streams end with `no leader` after three, because opening a stream again costs more than repeating a call.
+//! streams end with `no leader` after three, because opening a stream again costs more than repeating a call. A member that is left behind does
+//! both at once.
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, ready};
@@ -16,16 +17,18 @@ use crate::leaderless::Leaderless;
 /// The body of a response that ends if there is no leader.
 pub(super) struct WhileLed {
     body: Body,
-    lost: Pin<Box<dyn Future<Output = ()> + Send>>,
+    lost: Pin<Box<dyn Future<Output = Leaderless> + Send>>,
     ended: bool,
 }
 
 impl WhileLed {
     pub(super) fn new(body: Body, mut leaderless: watch::Receiver<Leaderless>) -> WhileLed {
         let lost = Box::pin(async move {
-            // If the sender is gone, the server is stopping, and the stream ends with the error for that.
-            if leaderless.wait_for(|now| *now >= Leaderless::ENDS_STREAMS).await.is_err() {
-                std::future::pending::<()>().await;
+            let state = leaderless.wait_for(|now| *now >= Leaderless::ENDS_STREAMS).await.map(|now| *now);
+            match state {
+                Ok(state) => state,
+                // The server is stopping, and the stream ends with the error for that.
+                Err(_) => std::future::pending().await,
             }
         });
         WhileLed { body, lost, ended: false }
@@ -43,10 +46,10 @@ impl HttpBody for WhileLed {
         if self.ended {
             return Poll::Ready(None);
         }
-        if self.lost.as_mut().poll(cx).is_ready() {
+        if let Poll::Ready(state) = self.lost.as_mut().poll(cx) {
             self.ended = true;
             let mut trailers = http::HeaderMap::new();
-            errors::no_leader().add_header(&mut trailers)?;
+            errors::leaderless(state).add_header(&mut trailers)?;
             return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));

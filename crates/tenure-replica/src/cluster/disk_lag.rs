@@ -1,0 +1,102 @@
+//! Measures how far this member's disk lags behind the commits of the others. A member applies only what its own disk has. So it can be
+//! useless to its clients, although it has a leader and answers their probes.
+
+use std::collections::VecDeque;
+
+use tenure_state::ids::Nanos;
+
+use crate::config::Config;
+use crate::effect::Append;
+
+/// Streams also end after this many election timeouts without a leader.
+const LEFT_BEHIND_ELECTIONS: u64 = 3;
+
+/// Raft's limit on entries in flight bounds the queues.
+#[derive(Debug)]
+pub(crate) struct DiskLag {
+    election_timeout: Nanos,
+    request_timeout: Nanos,
+    /// The oldest batches that are not durable, with the time at which the others went on without them.
+    overtaken: VecDeque<(Batch, Nanos)>,
+    /// The other batches that are not durable.
+    pending: VecDeque<Batch>,
+    /// The lag of the oldest batch that is not durable.
+    current: Nanos,
+    /// The lag of the last write. It still counts, so that a slow disk does not seem to recover with each fsync.
+    previous: Nanos,
+    was_left_behind: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Batch {
+    number: u64,
+    /// `None` if it has only a term or a vote.
+    first_index: Option<u64>,
+    given_at: Nanos,
+}
+
+impl DiskLag {
+    pub(crate) fn new(config: &Config) -> DiskLag {
+        DiskLag {
+            election_timeout: config.election_timeout,
+            request_timeout: config.request_timeout,
+            overtaken: VecDeque::new(),
+            pending: VecDeque::new(),
+            current: Nanos::ZERO,
+            previous: Nanos::ZERO,
+            was_left_behind: false,
+        }
+    }
+
+    /// Whether streams are better off at another member.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        self.current.max(self.previous) >= self.election_timeout.saturating_mul(LEFT_BEHIND_ELECTIONS)
+    }
+
+    /// Whether a new request would time out here. It is then better to refuse it, because its outcome stays known.
+    pub(crate) fn refuses_requests(&self) -> bool {
+        self.current.max(self.previous) >= self.request_timeout
+    }
+
+    /// The disk was given a batch to write.
+    pub(crate) fn given(&mut self, append: &Append, now: Nanos) {
+        let first_index = append.entries.first().map(|entry| entry.index);
+        self.pending.push_back(Batch { number: append.batch, first_index, given_at: now });
+    }
+
+    /// The disk wrote all batches up to this one.
+    pub(crate) fn appended(&mut self, number: u64) {
+        self.overtaken.retain(|(batch, _)| batch.number > number);
+        self.pending.retain(|batch| batch.number > number);
+        self.previous = if self.overtaken.is_empty() { Nanos::ZERO } else { self.current };
+        self.current = Nanos::ZERO;
+    }
+
+    /// `missed_election`: the others have elected a leader in a term that is not durable here. That leader tells this member of no commits.
+    pub(crate) fn measure(&mut self, now: Nanos, committed: u64, missed_election: bool) {
+        while let Some(&batch) = self.pending.front()
+            && (missed_election || batch.first_index.is_some_and(|index| index <= committed))
+        {
+            self.pending.pop_front();
+            self.overtaken.push_back((batch, now));
+        }
+        if let Some(&(batch, overtaken_at)) = self.overtaken.front() {
+            let lag = now.saturating_sub(overtaken_at);
+            // If all disks are slow, another member would be no better.
+            let others_took = overtaken_at.saturating_sub(batch.given_at);
+            self.current = if lag > others_took.saturating_mul(2) { lag } else { Nanos::ZERO };
+        }
+        self.log_change();
+    }
+
+    fn log_change(&mut self) {
+        match (self.was_left_behind, self.is_left_behind()) {
+            (false, true) => tracing::warn!(
+                "the disk does not keep up with the cluster; this member sends its clients away"
+            ),
+            (true, false) => tracing::warn!("the disk has caught up with the cluster"),
+            _ => {}
+        }
+        self.was_left_behind = self.is_left_behind();
+    }
+}
