@@ -1,7 +1,7 @@
 //! The list of nodes: the agents that run now. Each has a key on a lease of its own.
 //!
-//! An agent joins the list when a caller needs it, when its node has checks, or when another agent has joined. So a cluster whose users
-//! need neither Consul's nodes nor its sessions has no such leases.
+//! An agent joins the list when a caller needs it, when its node has checks, when another agent has joined, or when there are sessions. So
+//! a cluster whose users need neither Consul's nodes nor its sessions has no such leases.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     copies::catalog::Catalog,
-    kv::keys::{self, NODES},
+    kv::keys::{self, NODES, SESSIONS},
     local::Local,
     problem::{Problem, Result},
     settings::Settings,
@@ -159,7 +159,7 @@ impl Nodes {
         self.loss.send_replace(None);
         let is_alone = self.list.borrow().is_empty();
         let (mut is_needed, mut checks) = (self.is_needed.subscribe(), self.local.node_checks());
-        if is_alone {
+        if is_alone && !self.has_sessions().await? {
             tokio::select! {
                 () = copy.changed(revision) => {}
                 _ = is_needed.wait_for(|is_needed| *is_needed) => {}
@@ -199,6 +199,11 @@ impl Nodes {
             problem = follow => problem,
             loss = alive.lost() => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
         })
+    }
+
+    /// Only agents in the list end sessions. Otherwise, those of a node that has left would live on, and end whenever an agent joins.
+    async fn has_sessions(&self) -> Result<bool> {
+        Ok(self.client.get(Get::prefix(SESSIONS).count_only()).await?.count > 0)
     }
 
     /// After a restart or an outage, the node keeps its lease, and so its sessions.

@@ -18,7 +18,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The reason for the end of a lease has at most 256 bytes.
 const ID_CHARS_MAX: usize = 50;
 
-/// How often the records of lock delays are removed that nobody has needed.
+/// How often the records of lock delays are removed that nobody has needed, and all sessions are compared with the nodes.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(agent: Arc<Context>) {
@@ -84,7 +84,11 @@ async fn sweep(agent: &Context) -> Result<Infallible> {
         swept = is_first.then_some(live);
         tokio::select! {
             _ = list.changed() => {}
-            _ = timer.tick() => if is_first { agent.kv.sweep_delays().await? },
+            _ = timer.tick() => if is_first {
+                agent.kv.sweep_delays().await?;
+                // A node may have joined and left between two copies of the list.
+                swept = None;
+            },
         }
     }
 }

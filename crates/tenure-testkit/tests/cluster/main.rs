@@ -4,3 +4,4 @@
 
 mod failover;
 mod faults;
+mod session_invalidation;
