@@ -3,11 +3,12 @@
 
 pub(crate) mod http;
 
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use serde_json::Value;
 use tenure_agent::serve::{Agent, Listen, Settings};
-use tenure_client::{Client, Options};
+use tenure_client::{Client, Login, Options};
 use tokio::sync::Notify;
 
 use self::http::{Events, Pending, Reply, Request};
@@ -19,6 +20,7 @@ use crate::wait::eventually;
 #[derive(Clone)]
 pub struct TestAgent {
     socket: String,
+    state_dir: PathBuf,
     must_stop: Rc<Notify>,
     has_stopped: Rc<Notify>,
 }
@@ -38,6 +40,23 @@ impl TestCluster {
         agent
     }
 
+    /// Like [`TestCluster::agent_with`], for an agent that logs in. Unlike `tenure agent`, it still requires no tokens.
+    pub async fn agent_as(
+        &self,
+        host: &str,
+        login: Login,
+        configure: impl FnOnce(&mut Settings),
+    ) -> TestAgent {
+        let endpoints = self.endpoints(host, self.members());
+        let client = move || {
+            let client = Client::new(&endpoints, Options::default()).expect("the endpoints are valid");
+            client.with_login(login.clone()).expect("the login is valid")
+        };
+        let agent = self.launch_agent(host, client, configure);
+        agent.wait_until_healthy().await;
+        agent
+    }
+
     /// Starts an agent without waiting for it. Each of its processes calls `new_client`, which must not return a clone.
     pub fn launch_agent(
         &self,
@@ -47,10 +66,11 @@ impl TestCluster {
     ) -> TestAgent {
         let agent = TestAgent {
             socket: format!("{host}.socket"),
+            state_dir: format!("{host}.agent").into(),
             must_stop: Rc::default(),
             has_stopped: Rc::default(),
         };
-        let mut settings = Settings::new(format!("{host}.agent"));
+        let mut settings = Settings::new(&agent.state_dir);
         settings.listen = vec![Listen::Unix(agent.socket.clone().into())];
         settings.dns = None;
         settings.node = Some(host.to_owned());
@@ -83,6 +103,11 @@ impl TestAgent {
     pub async fn wait_until_healthy(&self) {
         self.wait_until_listening().await;
         eventually("the agent is healthy", async || self.get("/health").await.status == 200).await;
+    }
+
+    /// A path in its default state directory.
+    pub fn state_file(&self, name: &str) -> PathBuf {
+        self.state_dir.join(name)
     }
 
     pub fn request(&self, method: &str, path: &str) -> Request {

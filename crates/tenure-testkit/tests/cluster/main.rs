@@ -3,5 +3,6 @@
 #![cfg(target_os = "linux")]
 
 mod failover;
+mod agent;
 mod faults;
 mod session_invalidation;

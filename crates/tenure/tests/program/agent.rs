@@ -1,4 +1,4 @@
-//! `tenure agent`, with real sockets. compat/programs tests it with real clients.
+//! `tenure agent`, with real sockets. compat/programs tests it with real clients. `tenure-testkit` has the tests of timing and faults.
 
 mod access;
 mod checks;
@@ -30,7 +30,7 @@ use crate::harness::{Agent, wait_for};
 #[track_caller]
 fn register(agent: &Agent, registration: Value) {
     let started = Instant::now();
-    submit(agent, registration.clone());
+    agent.put("/v1/agent/service/register", registration.clone()).ok();
     if started.elapsed() >= Duration::from_secs(2) {
         let mut fields = registration.as_object().expect("an object").iter();
         let name = fields.clone().find(|(key, _)| key.eq_ignore_ascii_case("name")).expect("a name").1;
@@ -44,12 +44,6 @@ fn register(agent: &Agent, registration: Value) {
             .concat();
         wait_for("the instance is listed", || ids(agent, &path).iter().any(|listed| id == listed));
     }
-}
-
-/// Registers an instance that the cluster cannot accept now.
-#[track_caller]
-fn submit(agent: &Agent, registration: Value) {
-    agent.put("/v1/agent/service/register", registration).ok();
 }
 
 /// An instance of `web` whose health the test reports.

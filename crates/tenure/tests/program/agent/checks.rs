@@ -68,45 +68,6 @@ fn a_hanging_check_delays_no_other() {
 }
 
 #[test]
-fn all_ttl_checks_of_an_instance_must_pass() {
-    let server = Server::start();
-    let mut agent = Agent::start(&server, &[]);
-    register(&agent, json!({"Name": "web", "Checks": [{"TTL": "1h"}, {"TTL": "1h", "CheckID": "disk"}]}));
-    agent.put("/v1/agent/check/fail/disk?note=full", json!({})).ok();
-    agent.put("/v1/agent/check/pass/service:web:1", json!({})).ok();
-    wait_for("the failure is listed", || agent.get("/v1/health/checks/web").json()[1]["Output"] == "full");
-    agent.put("/v1/agent/check/pass/disk", json!({})).ok();
-    wait_for_ids(&agent, "web?passing", &["web"]);
-    // Neither a restart nor a second registration makes the agent forget the result of the other check.
-    agent.restart();
-    agent.wait_until_healthy();
-    register(
-        &agent,
-        json!({"Name": "web", "Checks": [{"TTL": 3_600_000_000_000u64}, {"TTL": "1h", "CheckID": "disk"}]}),
-    );
-    for (verb, passing) in [("fail", &[][..]), ("pass", &["web"])] {
-        agent.put(&format!("/v1/agent/check/{verb}/disk"), json!({})).ok();
-        wait_for_ids(&agent, "web?passing", passing);
-    }
-    let other = json!({"Name": "db", "Check": {"TTL": "1h", "CheckID": "disk"}});
-    agent.put("/v1/agent/service/register", other).fails(409, "field CheckID");
-}
-
-#[test]
-fn an_instance_that_stays_critical_is_deregistered_for_good() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    // It must not wait for the next TTL.
-    register(
-        &agent,
-        json!({"Name": "web", "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "300ms"}}),
-    );
-    wait_for_ids(&agent, "web", &[]);
-    wait_for("the agent forgets it", || agent.get("/v1/agent/services").json() == json!({}));
-    agent.put("/v1/agent/check/pass/service:web", json!({})).fails(404, "Unknown check ID");
-}
-
-#[test]
 fn the_agent_shows_the_last_output_of_its_own_ttl_checks() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);

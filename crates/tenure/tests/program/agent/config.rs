@@ -70,20 +70,3 @@ fn a_stream_shows_inherited_items_and_overrides_until_they_end() {
     assert_eq!(events.event(), json!({"log.level": "info"}));
     agent.delete(&path).fails(404, "has no override");
 }
-
-#[test]
-fn expired_overrides_are_listed_with_their_set_and_item() {
-    let server = Server::start();
-    let agent = Agent::start(&server.admin(), &[]);
-    let path = format!("{SHOP}/expired");
-    agent.get(&path).fails(404, "shop");
-    server.done(&["config", "set", "shop", "workers", "8"]);
-    assert_eq!(agent.get(&path).json(), json!([]));
-    for item in ["workers", "banner"] {
-        server.done(&["config", "set", "shop", item, "9", "--for=1s", "--author=ann"]);
-    }
-    wait_for("both have expired", || agent.get(&path).json()[1].is_object());
-    let rows = super::all_pages(&agent, &format!("{path}?"));
-    let rows: Vec<_> = rows.iter().map(|row| json!([row["set"], row["item"], row["by"]])).collect();
-    assert_eq!(rows, [json!(["shop", "banner", "ann"]), json!(["shop", "workers", "ann"])]);
-}

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Server, Signal, wait_for};
+use crate::harness::{Agent, Server, Signal};
 
 #[test]
 fn the_files_of_consul_load() {
@@ -53,30 +53,4 @@ fn requests_can_have_nulls_and_the_typical_kind() {
     agent.put("/v1/agent/service/register", proxy).fails(400, "field Kind: Consul Connect");
     let script = json!({"Name": "web", "Check": {"Script": "true", "Shell": "bash", "Interval": "1s"}});
     agent.put("/v1/agent/service/register", script).fails(400, "field Check.Shell: is not supported");
-}
-
-#[test]
-fn a_query_with_the_hash_of_an_instance_waits_for_its_change() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    let with_hash = || {
-        let reply = agent.get("/v1/agent/service/web");
-        let hash = reply.header("X-Consul-ContentHash").expect("a hash").to_owned();
-        assert_eq!(reply.json()["ContentHash"], hash);
-        format!("/v1/agent/service/web?hash={hash}")
-    };
-    let block = || {
-        let pending = agent.request("GET", &with_hash()).start();
-        wait_for("the query is blocked", || agent.metric("waiting_requests") > 0.0);
-        pending
-    };
-    register(&agent, json!({"Name": "web", "Port": 1}));
-    assert_eq!(agent.get(&format!("{}&wait=10ms", with_hash())).json()["Port"], 1);
-    let waiting = block();
-    register(&agent, json!({"Name": "db"}));
-    register(&agent, json!({"Name": "web", "Port": 2}));
-    assert_eq!(waiting.reply().json()["Port"], 2);
-    let waiting = block();
-    agent.put("/v1/agent/service/deregister/web", json!({})).ok();
-    waiting.reply().fails(404, "Unknown service ID");
 }

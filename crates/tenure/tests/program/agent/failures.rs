@@ -1,11 +1,11 @@
 //! Situations in which a failing instance must not be listed as healthy.
 
-use std::{fs, net::TcpListener, time::Instant};
+use std::{fs, net::TcpListener};
 
 use serde_json::{Value, json};
 
 use super::{ids, register, wait_for_ids, with_ttl};
-use crate::harness::{Agent, Endpoints, PATIENCE, Proxy, Server, Signal, wait_for};
+use crate::harness::{Agent, Endpoints, Server, wait_for};
 
 /// An instance whose check passes at first. Its probes hang while the listener exists.
 fn hanging(listener: &TcpListener, timeout: &str) -> Value {
@@ -21,22 +21,6 @@ fn all_are(server: &Server, state: &str) -> bool {
         .expect("a list")
         .iter()
         .all(|one| one["state"] == state)
-}
-
-/// Asks without a pause, so that it also sees an instance that is healthy only for a moment.
-#[track_caller]
-fn never_healthy_until_renewed(other: &Agent) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let entries = other.get("/v1/health/service/web?consistent").json();
-        let entries = entries.as_array().expect("a list");
-        let is_critical = |one: &Value| (0..2).any(|check| one["Checks"][check]["Status"] == "critical");
-        assert!(entries.iter().all(is_critical), "{entries:?}");
-        if entries.iter().all(|one| one["Checks"][0]["Status"] == "passing") {
-            return;
-        }
-        assert!(Instant::now() < deadline, "the leases are not renewed");
-    }
 }
 
 #[test]
@@ -72,48 +56,6 @@ fn a_saved_result_of_a_probe_counts_only_after_a_short_restart() {
         assert_eq!(agent.get("/v1/agent/checks").json()["service:web"]["Status"], status);
     }
     wait_for("the cluster knows it", || all_are(&server, "critical"));
-}
-
-#[test]
-fn a_failure_during_a_partition_is_served_at_once_and_reaches_the_cluster_before_a_renewal() {
-    let server = Server::start();
-    let proxy = Proxy::to(&server.endpoint);
-    let agent = Agent::start(&proxy, &["--ttl=2s", "--grace=1h"]);
-    let other = Agent::start(&server, &["--node=b"]);
-    register(&agent, with_ttl("1"));
-    wait_for_ids(&agent, "web?passing", &["1"]);
-    proxy.set_reachable(false);
-    wait_for("it is late", || all_are(&server, "late"));
-    for (verb, passing) in [("fail", &[][..]), ("pass", &["1"]), ("fail", &[])] {
-        agent.put(&format!("/v1/agent/check/{verb}/service:1?note=now"), json!({})).ok();
-        wait_for_ids(&agent, "web?passing", passing);
-    }
-    assert_eq!(agent.get("/v1/health/checks/web").json()[0]["Output"], "now");
-    proxy.set_reachable(true);
-    never_healthy_until_renewed(&other);
-    agent.put("/v1/agent/check/pass/service:1", json!({})).ok();
-    [&agent, &other].into_iter().for_each(|agent| wait_for_ids(agent, "web?passing", &["1"]));
-}
-
-#[test]
-fn a_ttl_that_ends_while_the_agent_is_suspended_reaches_the_cluster_before_a_renewal() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &["--ttl=2s", "--grace=1h"]);
-    let other = Agent::start(&server, &["--node=b"]);
-    (0..20).for_each(|id| register(&agent, with_ttl(&id.to_string())));
-    // The agent cannot take back a renewal that it has begun to send. So the suspension under test starts right after one.
-    agent.process.signal(Signal::STOP);
-    wait_for("all are late", || ids(&other, "web?passing&consistent").is_empty());
-    agent.process.signal(Signal::CONT);
-    wait_for("all are renewed", || ids(&other, "web?passing&consistent").len() == 20);
-    let check = json!({"Name": "disk", "TTL": "2s", "Status": "passing"});
-    agent.put("/v1/agent/check/register", check.clone()).ok();
-    agent.process.signal(Signal::STOP);
-    other.put("/v1/agent/check/register", check).ok();
-    wait_for("the TTL has ended", || other.get("/v1/agent/checks").json()["disk"]["Status"] == "critical");
-    wait_for("all are late", || all_are(&server, "late"));
-    agent.process.signal(Signal::CONT);
-    never_healthy_until_renewed(&other);
 }
 
 #[test]

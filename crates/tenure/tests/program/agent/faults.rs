@@ -1,11 +1,11 @@
-//! Restarts, outages, a full store and limited users. The table of situations has further faults.
+//! Restarts after signals, and limited users. The table of situations and the tests of `tenure-testkit` have further faults.
 
 use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{ids, register, submit, wait_for_ids, with_ttl};
-use crate::harness::{Agent, Endpoints, SMALL_QUOTA, Server, Signal, fill_store, free_store, wait_for};
+use super::{register, wait_for_ids, with_ttl};
+use crate::harness::{Agent, Endpoints, Server, Signal, wait_for};
 
 fn keys(server: &Server) -> Value {
     server.json(&["get", "--prefix", "/services/web/"])["kvs"].clone()
@@ -39,94 +39,6 @@ fn a_restart_within_the_ttl_changes_no_key() {
         assert_eq!(keys(&server), before);
     }
     agent.put("/v1/agent/check/pass/service:2", json!({})).ok();
-    wait_for_ids(&agent, "web?passing", &["1", "2"]);
-}
-
-#[test]
-fn the_instances_of_a_dead_agent_become_critical_and_return_unless_they_were_deregistered() {
-    let server = Server::start();
-    let (mut agent, other) =
-        (Agent::start(&server, &["--ttl=5s", "--grace=1h"]), Agent::start(&server, &["--node=b"]));
-    ["1", "2", "3"].into_iter().for_each(|id| register(&agent, with_ttl(id)));
-    wait_until_registered(&agent, 3.0);
-    agent.process.signal(Signal::TERM);
-    agent.process.wait();
-    wait_for_ids(&other, "web?passing", &[]);
-    assert_eq!(other.get("/v1/health/service/web").json()[0]["Checks"][0]["Status"], "critical");
-    other.put("/v1/agent/service/deregister/web/2", json!({})).ok();
-    server.done(&["lease", "revoke", keys(&server)[1]["lease"].as_str().expect("a lease")]);
-    fs::write(agent.state_file("instances/damaged.json"), "{").expect("a file");
-    agent.restart();
-    agent.process.stderr.wait_for("damaged.json");
-    wait_until_registered(&agent, 2.0);
-    wait_for_ids(&other, "web", &["1", "3"]);
-    wait_for_ids(&other, "web?passing", &["1", "3"]);
-}
-
-#[test]
-fn during_an_outage_reads_come_from_the_last_copy_and_registrations_wait() {
-    let mut server = Server::start();
-    let agent = Agent::start(&server, &["--ttl=10m"]);
-    register(&agent, with_ttl("1"));
-    wait_for_ids(&agent, "web", &["1"]);
-    server.done(&["config", "set", "shop", "workers", "4"]);
-    agent.get("/api/v1/config/shop").ok();
-    server.kill();
-    let newcomer = Agent::launch(&server, &["--node=b"]);
-    newcomer.get("/v1/health/service/web").fails(503, "cannot connect");
-    submit(&newcomer, with_ttl("2"));
-
-    for path in ["/v1/health/service/web?passing", "/v1/kv/config/shop/workers"] {
-        let old = wait_for("the copy is old", || {
-            Some(agent.get(path).ok()).filter(|reply| reply.header("X-Consul-KnownLeader") == Some("false"))
-        });
-        assert!(old.header("X-Consul-LastContact").and_then(|age| age.parse::<u64>().ok()) >= Some(10_000));
-        assert_eq!(old.json().as_array().map(Vec::len), Some(1));
-    }
-    assert_ne!(agent.get("/api/v1/config/shop").ok().header("Tenure-Age-Ms"), Some("0"));
-    agent.get("/v1/health/service/web?consistent").fails(503, "cannot connect");
-    assert_eq!((agent.get("/health").status, agent.get("/livez").status), (503, 200));
-
-    server.restart();
-    for agent in [&agent, &newcomer] {
-        agent.wait_until_healthy();
-        wait_for_ids(agent, "web?passing", &["1", "2"]);
-    }
-}
-
-#[test]
-fn reports_and_deregistrations_during_an_outage_arrive_later() {
-    let mut server = Server::start();
-    let mut agent = Agent::start(&server, &["--ttl=1h"]);
-    ["1", "2"].into_iter().for_each(|id| register(&agent, with_ttl(id)));
-    wait_until_registered(&agent, 2.0);
-    agent.put("/v1/agent/service/maintenance/2?enable=true", json!({})).ok();
-    server.kill();
-    agent.put("/v1/agent/check/fail/service:1", json!({})).ok();
-    agent.restart();
-    agent.put("/v1/agent/service/deregister/2", json!({})).ok();
-    server.restart();
-    agent.wait_until_healthy();
-    wait_for_ids(&agent, "web", &["1"]);
-    wait_for_ids(&agent, "web?passing", &[]);
-    wait_for("the maintenance has ended", || {
-        server.json(&["get", "--prefix", "/maintenance/web/"])["count"] == 0
-    });
-}
-
-#[test]
-fn a_full_store_refuses_writes_and_keeps_reads() {
-    let server = Server::start_with(&[SMALL_QUOTA]);
-    let agent = Agent::start(&server, &[]);
-    register(&agent, with_ttl("1"));
-    wait_for_ids(&agent, "web", &["1"]);
-    fill_store(&server);
-    agent.put("/api/v1/config/shop", json!({"a": 1})).fails(507, "space exceeded");
-    agent.request("POST", "/api/v1/sessions").send().fails(507, "space exceeded");
-    submit(&agent, with_ttl("2"));
-    agent.process.stderr.wait_for("space exceeded");
-    assert_eq!(ids(&agent, "web?passing"), ["1"]);
-    free_store(&server);
     wait_for_ids(&agent, "web?passing", &["1", "2"]);
 }
 

@@ -4,7 +4,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Agent, Cluster, Endpoints, Reply, Server, wait_for};
+use crate::harness::{Agent, Endpoints, Reply, Server};
 
 /// Whether the write has taken effect.
 #[track_caller]
@@ -130,62 +130,6 @@ fn folders_are_listed_across_pages() {
 }
 
 #[test]
-fn a_query_blocks_until_its_own_keys_change() {
-    let server = Server::start();
-    let (one, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
-    let waiting = [one.block("/v1/kv/a/1?raw"), one.block("/v1/kv/a/?keys")];
-    assert!(put(&other, "b", "x") && put(&other, "a/1", "new"));
-    assert_eq!(waiting.map(|query| query.reply().text()), ["new", r#"["a/1"]"#]);
-
-    assert!(put(&other, "a/2", "x"));
-    for path in ["a/1?raw", "a/?recurse", "a/?keys&separator=/", "a/3?raw"] {
-        let before = one.get(&format!("/v1/kv/{path}"));
-        assert!(put(&other, "b", path));
-        let after = other.get(&format!("/v1/kv/{path}&index={}&wait=50ms", before.index()));
-        assert_eq!((after.index(), after.text()), (before.index(), before.text()), "{path}");
-    }
-
-    // No watch of this agent sees the deletion.
-    let (third, before) = (Agent::start(&server, &["--node=c"]), one.get("/v1/kv/a?recurse").index());
-    server.done(&["del", "/consul/kv/a/1"]);
-    let after = third.get(&format!("/v1/kv/a?keys&index={before}"));
-    assert!(after.index() > before && after.json() == json!(["a/2"]));
-    assert_eq!(third.get(&format!("/v1/kv/a/1?index={before}")).status, 404);
-    // Such an index comes from Consul, or from an older agent.
-    assert!(third.get("/v1/kv/a/2?index=1700000000000").ok().index() <= before);
-}
-
-#[test]
-fn a_query_with_an_older_index_hides_no_change_from_another() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    let before = agent.get("/v1/kv/a").index();
-    assert!(put(&agent, "a", "x"));
-    let during = agent.get("/v1/kv/a").index();
-    agent.delete("/v1/kv/a").ok();
-    assert_eq!(agent.get(&format!("/v1/kv/a?index={before}&wait=200ms")).status, 404);
-    assert!(agent.get(&format!("/v1/kv/a?index={during}")).index() > during);
-}
-
-#[test]
-fn queries_see_the_changes_of_a_cluster_that_has_replaced_the_first() {
-    let mut server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    (0..50).for_each(|n| assert!(put(&agent, "a", &n.to_string())));
-    let waiting = agent.block("/v1/kv/a?raw");
-    assert!(put(&agent, "a", "old"));
-    waiting.reply().ok();
-    server.replace(&[]);
-    wait_for("the agent to block again", || {
-        let reply = agent.get("/v1/kv/a");
-        reply.status == 404 && agent.get(&format!("/v1/kv/a?index={}&wait=1s", reply.index())).status == 404
-    });
-    let waiting = agent.block("/v1/kv/a?raw");
-    assert!(put(&agent, "a", "new"));
-    assert_eq!(waiting.reply().text(), "new");
-}
-
-#[test]
 fn a_compaction_does_not_end_the_wait_for_a_key() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
@@ -298,19 +242,4 @@ fn a_user_gets_the_keys_that_it_may_use() {
     agent.put("/v1/session/create", json!({})).fails(403, "permission denied");
     server.user("root").done(&["role", "allow", "staff", "--consul"]);
     agent.put("/v1/session/create", json!({})).ok();
-}
-
-#[test]
-fn keys_work_while_a_member_hangs() {
-    let cluster = Cluster::start(3, &[]);
-    let agent = Agent::start(&cluster, &[]);
-    for at in 0..3 {
-        let waiting = agent.block("/v1/kv/k?raw&stale");
-        cluster.pause(at);
-        wait_for("the write succeeds", || {
-            agent.request("PUT", "/v1/kv/k").body(at.to_string()).send().status == 200
-        });
-        assert_eq!(waiting.reply().text(), at.to_string());
-        cluster.resume(at);
-    }
 }

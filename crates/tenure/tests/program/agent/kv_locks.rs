@@ -4,16 +4,12 @@ use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::{Duration, Instant},
 };
 
 use serde_json::{Value, json};
 
-use super::{
-    kv::{entry, names, put, txn},
-    register, with_ttl,
-};
-use crate::harness::{Agent, Endpoints, Proxy, SMALL_QUOTA, Server, fill_store, wait_for};
+use super::kv::{entry, names, put, txn};
+use crate::harness::{Agent, Endpoints, Server, wait_for};
 
 #[track_caller]
 fn create(agent: &Agent, terms: Value) -> String {
@@ -151,29 +147,6 @@ fn the_end_of_a_session_releases_or_deletes_its_keys() {
 }
 
 #[test]
-fn nobody_gets_a_key_during_its_lock_delay() {
-    let server = Server::start();
-    let (one, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
-    let next = create(&other, json!({}));
-    for behavior in ["release", "delete"] {
-        let id = create(&one, json!({"Behavior": behavior, "LockDelay": "2s"}));
-        let [wanted, forgotten] = ["wanted", "forgotten"].map(|name| format!("{behavior}/{name}"));
-        assert!(acquire(&one, &wanted, &id) && acquire(&one, &forgotten, &id));
-        let ended = Instant::now();
-        destroy(&one, &id);
-        other.delete(&format!("/v1/kv/{wanted}")).ok();
-        wait_for("the delay is over", || acquire(&other, &wanted, &next));
-        assert!(ended.elapsed() >= Duration::from_secs(2));
-        assert!(acquire(&other, &forgotten, &next), "the delay counts from the end of the session");
-    }
-    let id = create(&one, json!({"LockDelay": "1m"}));
-    assert!(acquire(&one, "k", &id));
-    one.delete("/v1/kv/k").ok();
-    destroy(&one, &id);
-    assert!(acquire(&other, "k", &next), "the session did not hold the key at its end");
-}
-
-#[test]
 fn the_deletion_of_a_prefix_neither_ends_nor_starts_a_lock_delay() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
@@ -184,58 +157,6 @@ fn the_deletion_of_a_prefix_neither_ends_nor_starts_a_lock_delay() {
     assert!(!acquire(&agent, "a/running", &next));
     agent.delete("/v1/kv/a/?recurse").ok();
     assert_eq!(["a/due", "a/running", "a/held"].map(|key| acquire(&agent, key, &next)), [false, false, true]);
-}
-
-#[test]
-fn a_query_with_the_index_of_a_list_sees_the_end_of_a_session() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    let id = create(&agent, json!({"Checks": null}));
-    assert_eq!(agent.get("/v1/session/list?stale").json()[0]["NodeChecks"], json!([]));
-    assert!(acquire(&agent, "k", &id) && put(&agent, "other", "1") && put(&agent, "other", "2"));
-    let index = agent.get("/v1/kv/?keys").index();
-    destroy(&agent, &id);
-    assert_eq!(agent.get(&format!("/v1/kv/k?index={index}")).json()[0].get("Session"), None);
-}
-
-#[test]
-fn a_session_can_depend_on_the_node_of_another_user() {
-    let server = Server::start();
-    server.add_users(&["/consul/"]);
-    server.user("root").done(&["user", "add", "bob:bob", "--role=staff"]);
-    let one = Agent::start(&server.user("ann"), &[]);
-    let mut other = Agent::start(&server.user("bob"), &["--node=b", "--ttl=3s"]);
-    create(&other, json!({}));
-    wait_for("the node", || one.put("/v1/session/create", json!({"Node": "b", "TTL": "1h"})).status == 200);
-    let id = create(&one, json!({"Node": "b"}));
-    other.process.kill();
-    wait_for("the end of the session", || !exists(&one, &id));
-}
-
-#[test]
-fn an_agent_does_not_trust_what_it_has_last_seen_of_a_lock() {
-    let server = Server::start();
-    let (one, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
-    let [mine, theirs, ended] = [&one, &other, &one].map(|agent| create(agent, json!({"LockDelay": "1m"})));
-    let release = |agent, key: &str, session: &str| put(agent, &format!("{key}?release={session}"), "");
-    for key in ["taken", "delayed", "free"] {
-        assert!(acquire(&one, key, &mine) && release(&one, key, &mine));
-        assert_eq!(entry(&one, key).get("Session"), None);
-    }
-    destroy(&other, &ended);
-    one.request("PUT", &format!("/v1/kv/free?acquire={ended}")).send().fails(500, "invalid session");
-
-    assert!(acquire(&other, "taken", &theirs) && !acquire(&one, "taken", &mine));
-    assert_eq!(entry(&one, "taken")["Session"], theirs);
-    assert!(release(&other, "taken", &theirs) && acquire(&one, "taken", &mine));
-    assert_eq!(entry(&one, "taken")["LockIndex"], 3);
-
-    assert!(acquire(&other, "delayed", &theirs));
-    assert_eq!(entry(&one, "delayed")["Session"], theirs);
-    destroy(&other, &theirs);
-    assert!(!release(&one, "delayed", &theirs));
-    assert_eq!(entry(&one, "delayed").get("Session"), None);
-    assert!(!acquire(&one, "delayed", &mine));
 }
 
 #[test]
@@ -269,164 +190,4 @@ fn the_largest_transactions_with_deleted_trees_fit_into_a_request() {
         txn(&agent, trees.chain((tree_count..64).map(lock))).ok();
         assert_eq!(names(&agent, "k?"), json!((tree_count..64).map(key).collect::<BTreeSet<_>>()));
     }
-}
-
-#[test]
-fn the_rate_limit_slows_the_agent_down_but_ends_no_session() {
-    let server = Server::start_open(&["--max-client-request-rate=10"]);
-    let mut agent = Agent::start(&server, &[]);
-    let id = create(&agent, json!({"TTL": "1h"}));
-    agent.restart();
-    agent.wait_until_healthy();
-    wait_for("the agent is limited", || {
-        assert!((0..10).all(|_| acquire(&agent, "k", &id)));
-        assert_eq!(agent.put(&format!("/v1/session/renew/{id}"), json!({})).json()[0]["TTL"], "1h");
-        server.metric("tenure_requests_limited_total") >= 5.0
-    });
-}
-
-#[test]
-fn reads_write_nothing_to_the_log() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    let (holder, other) = (create(&agent, json!({})), create(&agent, json!({})));
-    assert!(acquire(&agent, "k", &holder));
-    let entry_count =
-        || server.json(&["endpoint", "status"])[0]["status"]["raft_index"].as_u64().expect("an index");
-    let before = entry_count();
-    for _ in 0..50 {
-        assert!(exists(&agent, &holder) && !acquire(&agent, "k", &other));
-        assert_eq!(entry(&agent, "k")["Session"], holder);
-        txn(&agent, (0..64).map(|n| json!({"Verb": "get-or-empty", "Key": n.to_string()}))).ok();
-    }
-    // Renewals and the leader's clock write a few entries too.
-    assert!(entry_count() - before < 50);
-}
-
-#[test]
-fn the_delays_that_nobody_needs_are_removed() {
-    let server = Server::start();
-    let mut agent = Agent::start(&server, &[]);
-    let ids =
-        ["dead", "live"].map(|key| (key, create(&agent, json!({"Behavior": "delete", "LockDelay": "1ms"}))));
-    assert!(ids.iter().all(|(key, id)| acquire(&agent, key, id)));
-    destroy(&agent, &ids[0].1);
-    // An agent sweeps at its start, and then once a minute.
-    agent.restart();
-    let delays = || server.json(&["get", "--prefix", "/consul/lock-delays/"]);
-    wait_for("one record is left", || delays()["count"] == 1);
-    assert_eq!(delays()["kvs"][0]["key"], "/consul/lock-delays/live");
-    assert!(exists(&agent, &ids[1].1), "sessions survive a restart");
-}
-
-#[test]
-fn sessions_end_with_their_agent_unless_they_have_no_checks() {
-    let server = Server::start();
-    let (mut dying, other) = (Agent::start(&server, &["--ttl=3s"]), Agent::start(&server, &["--node=b"]));
-    let bound = [create(&dying, json!({})), create(&dying, json!({"TTL": "1h"}))];
-    let free = [create(&dying, json!({"Checks": []})), create(&other, json!({"TTL": "1h"}))];
-    dying.process.kill();
-    wait_for("they end", || bound.iter().all(|id| !exists(&other, id)));
-    assert!(free.iter().all(|id| exists(&other, id) && acquire(&other, id, id)));
-    assert!(
-        server.done(&["lease", "explain", &lease(&bound[1])]).contains("the agent of its node has stopped")
-    );
-}
-
-#[test]
-fn a_session_ends_when_one_of_its_checks_fails_or_is_removed() {
-    let server = Server::start();
-    let (owner, other) = (Agent::start(&server.admin(), &[]), Agent::start(&server.admin(), &["--node=b"]));
-    register(&owner, with_ttl("1"));
-    for name in ["disk", "memory"] {
-        owner.put("/v1/agent/check/register", json!({"Name": name, "TTL": "1h", "Status": "passing"})).ok();
-    }
-    let checks = || other.get("/v1/health/node/a").json();
-    wait_for("the other agent knows them", || checks().as_array().map(Vec::len) == Some(4));
-    let on_disk = json!({"Node": "a", "Checks": ["disk"]});
-    let ends = [
-        ("warn/disk", vec![]),
-        (
-            "fail/service:1",
-            vec![create(&other, json!({"Node": "A", "ServiceChecks": [{"ID": "service:1"}], "TTL": "1h"}))],
-        ),
-        ("deregister/memory", vec![create(&owner, json!({"NodeChecks": ["serfHealth", "memory"]}))]),
-        ("fail/disk", vec![create(&owner, on_disk.clone()), create(&other, on_disk.clone())]),
-    ];
-    register(&owner, with_ttl("1"));
-    for (at, (change, sessions)) in ends.iter().enumerate() {
-        assert!(ends[at..].iter().flat_map(|(_, ids)| ids).all(|id| exists(&other, id)), "before {change}");
-        owner.put(&format!("/v1/agent/check/{change}"), json!({})).ok();
-        wait_for("they end", || sessions.iter().all(|id| !exists(&other, id)));
-    }
-    assert!(
-        server
-            .admin()
-            .done(&["lease", "explain", &lease(&ends[3].1[0])])
-            .contains("its check disk is critical")
-    );
-    owner.put("/v1/session/create", on_disk).fails(500, "Check 'disk' is in critical state");
-}
-
-#[test]
-fn a_holder_learns_that_its_agent_is_cut_off_before_another_gets_the_key() {
-    let server = Server::start();
-    let proxy = Proxy::to(&server.endpoint);
-    let (cut_off, other) = (Agent::start(&proxy, &["--ttl=3s"]), Agent::start(&server, &["--node=b"]));
-    let (holder, next) =
-        (create(&cut_off, json!({"TTL": "1h", "LockDelay": "3s"})), create(&other, json!({})));
-    assert!(acquire(&cut_off, "k", &holder));
-    let monitor = cut_off.block("/v1/kv/k?consistent");
-    proxy.set_paused(true);
-    monitor.reply().fails(500, "the agent has lost the lease of its node");
-    // A retry does not wait for the cluster.
-    cut_off.get("/v1/kv/k?consistent").fails(500, "the agent has lost the lease of its node");
-    assert!(!acquire(&other, "k", &next));
-    wait_for("the other gets the key", || acquire(&other, "k", &next));
-    proxy.set_paused(false);
-    wait_for("the agent is a node again", || cut_off.put("/v1/session/create", json!({})).status == 200);
-}
-
-#[test]
-fn locks_survive_an_outage_of_the_cluster() {
-    let mut server = Server::start_durable(&[]);
-    let agent = Agent::start(&server, &["--ttl=1m"]);
-    let id = create(&agent, json!({}));
-    assert!(acquire(&agent, "k", &id));
-    let monitor = agent.block("/v1/kv/k");
-    server.kill();
-    assert_eq!(monitor.reply().status, 500);
-    server.restart();
-    agent.wait_until_healthy();
-    assert_eq!(entry(&agent, "k")["Session"], id);
-}
-
-#[test]
-fn a_full_store_keeps_reads_renewals_and_deletions() {
-    let server = Server::start_with(&[SMALL_QUOTA]);
-    let agent = Agent::start(&server, &[]);
-    let id = create(&agent, json!({"TTL": "1h"}));
-    assert!(acquire(&agent, "k", &id) && put(&agent, "old", "x"));
-    fill_store(&server);
-    agent.request("PUT", "/v1/kv/new").send().fails(507, "space exceeded");
-    agent.put("/v1/session/create", json!({})).fails(507, "space exceeded");
-    agent.put(&format!("/v1/session/renew/{id}"), json!({})).ok();
-    assert_eq!(agent.delete("/v1/kv/old").json(), true);
-    destroy(&agent, &id);
-    assert_eq!(entry(&agent, "k").get("Session"), None);
-}
-
-#[test]
-fn an_agent_that_a_full_store_keeps_out_ends_the_sessions_of_dead_nodes() {
-    let server = Server::start_with(&[SMALL_QUOTA]);
-    server.allow(&["--list=service"]);
-    let mut dead = Agent::start(&server, &["--node=b", "--ttl=3s"]);
-    let id = create(&dead, json!({"TTL": "1h"}));
-    fill_store(&server);
-    dead.process.kill();
-    let agent = Agent::start(&server, &[]);
-    wait_for("the end of the session", || {
-        agent.get("/v1/catalog/nodes").ok();
-        !exists(&agent, &id)
-    });
 }

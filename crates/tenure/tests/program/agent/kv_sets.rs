@@ -128,21 +128,3 @@ fn any_change_ends_the_wait_for_a_prefix() {
     assert!(put(&agent, "config/web.yml", "a: 1"));
     assert_eq!(empty.reply().status, 404);
 }
-
-#[test]
-fn sets_need_neither_the_cluster_nor_a_permission_for_other_keys() {
-    let mut server = Server::start();
-    server.add_users(&[]);
-    let root = server.user("root");
-    root.done(&["config", "set", "shop", "workers", "4"]);
-    root.done(&["role", "allow", "staff", "--config=shop", "--config=common"]);
-    let agents = [Agent::start(&server.user("ann"), &[]), Agent::start(&root, &["--node=b"])];
-    let paths = ["shop/?recurse", "shop?recurse", "common/?recurse", "common?recurse", "common/a"];
-    let statuses = |agent: &Agent| paths.map(|path| agent.get(&format!("/v1/kv/config/{path}")).status);
-    assert_eq!(agents.each_ref().map(statuses), [[200, 200, 404, 404, 404]; 2]);
-    assert!(put(&agents[1], "config/web/data", "x"));
-    agents[1].get("/v1/kv/config/web/?recurse").ok();
-    server.kill();
-    assert_eq!(statuses(&agents[1]), [200, 200, 404, 404, 404]);
-    assert_eq!(agents[1].get("/v1/kv/config/web/?recurse").status, 500);
-}

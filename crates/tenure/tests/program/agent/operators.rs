@@ -77,15 +77,6 @@ fn leases_are_counted_and_found_by_state_and_holder() {
 }
 
 #[test]
-fn there_is_no_summary_without_a_quorum() {
-    let mut cluster = Cluster::start(2, &[]);
-    let agent = Agent::start(&cluster.admin(), &[]);
-    agent.get("/api/v1/summary").ok();
-    cluster.kill(1);
-    assert_eq!(agent.get("/api/v1/summary").status, 503);
-}
-
-#[test]
 fn keys_form_a_tree_and_keep_their_bytes_and_leases() {
     let server = Server::start();
     let agent = Agent::start(&server.admin(), &[]);

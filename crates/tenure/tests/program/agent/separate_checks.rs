@@ -4,7 +4,6 @@ use std::{
     fs,
     io::{Read, Write},
     net::TcpStream,
-    thread,
 };
 
 use serde_json::{Value, json};
@@ -35,52 +34,6 @@ fn wait_for_state(server: &Server, state: &str) {
     wait_for(&format!("the instance is {state}"), || {
         server.json(&["service", "get", "web"])[0]["state"] == state
     });
-}
-
-#[test]
-fn a_separate_check_counts_survives_a_restart_and_is_listed_by_every_agent() {
-    let server = Server::start();
-    server.allow(&["--list=service"]);
-    let (mut agent, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
-    register(&agent, with_ttl("1"));
-    add(
-        &agent,
-        json!({"ID": "open", "Name": "Sealed?", "Notes": "unseal it", "ServiceID": "1", "TTL": "1h"}),
-    );
-    wait_for_state(&server, "critical");
-    put(&agent, "check/fail/open?note=sealed");
-    put(&agent, "check/pass/service:1");
-    let expected = json!([
-        ["service:1", "Service 'web' check", "", "passing", "", "ttl", "1"],
-        ["open", "Sealed?", "unseal it", "critical", "sealed", "ttl", "1"],
-    ]);
-    let listed = |query: &str| {
-        let checks = other.get(&format!("/v1/health/checks/{query}")).json();
-        let fields = ["CheckID", "Name", "Notes", "Status", "Output", "Type", "ServiceID"];
-        checks
-            .as_array()
-            .expect("a list")
-            .iter()
-            .map(|one| json!(fields.map(|name| &one[name])))
-            .collect::<Value>()
-    };
-    wait_for("the other agent lists both checks", || listed("web") == expected);
-    assert_eq!(listed("WEB?consistent"), expected);
-    assert_eq!(server.json(&["service", "get", "web"])[0]["meta"], json!({}));
-
-    agent.restart();
-    agent.wait_until_healthy();
-    assert_eq!(own(&agent), json!({"service:1": "passing", "open": "critical"}));
-    // The instance does not change, because the other check decides.
-    put(&agent, "check/warn/service:1");
-    wait_for("the other agent lists the warning", || listed("web")[0][3] == "warning");
-    put(&agent, "check/deregister/open");
-    wait_for_state(&server, "healthy");
-    put(&agent, "check/deregister/service:1");
-    agent.restart();
-    agent.wait_until_healthy();
-    assert_eq!(own(&agent), json!({}));
-    wait_for("the other agent lists no checks", || listed("web") == json!([]));
 }
 
 #[test]
@@ -134,42 +87,6 @@ fn wrong_checks_are_refused() {
 }
 
 #[test]
-fn the_checks_and_the_maintenance_of_the_node_count_for_its_instances() {
-    let server = Server::start();
-    server.allow(&["--list=service"]);
-    let (mut agent, other) = (Agent::start(&server, &[]), Agent::start(&server, &["--node=b"]));
-    ["1", "2"].into_iter().for_each(|id| register(&agent, with_ttl(id)));
-    register(&other, with_ttl("3"));
-    add(&agent, json!({"Name": "disk", "TTL": "1h"}));
-    wait_for_state(&server, "critical");
-    wait_for_ids(&other, "web?passing", &["3"]);
-    let critical = other.get("/v1/health/state/critical").json();
-    assert_eq!(
-        json!([critical[0]["CheckID"], critical[0]["ServiceID"], critical[1]]),
-        json!(["disk", "", null])
-    );
-    put(&agent, "check/pass/disk");
-    wait_for_ids(&other, "web?passing", &["1", "2", "3"]);
-
-    put(&agent, "maintenance?enable=true&reason=new+kernel");
-    agent.restart();
-    agent.wait_until_healthy();
-    assert_eq!(agent.get("/v1/agent/checks").json()["_node_maintenance"]["Notes"], "new kernel");
-    assert_eq!(own(&agent)["disk"], "passing");
-    register(&agent, json!({"Name": "db"}));
-    assert!(ids(&agent, "db?passing").is_empty());
-    wait_for_ids(&other, "web?passing", &["3"]);
-    assert_eq!(server.json(&["service", "get", "web"])[0]["output"], "Node Maintenance Mode: new kernel");
-    put(&agent, "maintenance?enable=false");
-    wait_for_ids(&other, "web?passing", &["1", "2", "3"]);
-
-    add(&agent, json!({"Name": "disk", "TTL": "100ms", "DeregisterCriticalServiceAfter": "100ms"}));
-    wait_for_ids(&other, "web?passing", &["3"]);
-    put(&agent, "check/deregister/disk");
-    wait_for_ids(&other, "web?passing", &["1", "2", "3"]);
-}
-
-#[test]
 fn the_status_code_tells_the_health_of_own_instances() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
@@ -195,64 +112,6 @@ fn the_status_code_tells_the_health_of_own_instances() {
     let found = get("id/a/2").json();
     assert_eq!(json!([found["AggregatedStatus"], found["Service"]["ID"]]), json!(["passing", "a/2"]));
     assert_eq!([get("id/a/3").status, get("name/db").status], [404, 404]);
-}
-
-#[test]
-fn neither_a_restart_nor_another_check_revives_an_expired_ttl() {
-    let server = Server::start();
-    let (mut agent, clock) = (Agent::start(&server, &["--ttl=1h"]), Agent::start(&server, &["--node=b"]));
-    let short = json!({"Name": "web", "Check": {"TTL": "3s", "Status": "passing"}});
-    add(&agent, json!({"Name": "disk", "TTL": "3s", "Status": "passing"}));
-    register(&agent, short.clone());
-    agent.process.kill();
-    register(&clock, short);
-    wait_for("the TTL has ended", || {
-        add(&clock, json!({"Name": "other", "ServiceID": "web", "TTL": "1h"}));
-        register(&clock, json!({"Name": "web"}));
-        own(&clock)["service:web"] == "critical"
-    });
-    agent.restart();
-    agent.wait_until_healthy();
-    assert_eq!(own(&agent), json!({"service:web": "critical", "disk": "critical"}));
-}
-
-#[test]
-fn a_late_instance_whose_ttl_has_ended_is_not_healthy_for_a_moment_after_a_restart() {
-    let server = Server::start();
-    let mut agent = Agent::start(&server, &["--ttl=3s", "--grace=1h"]);
-    let other = Agent::start(&server, &["--node=b"]);
-    (0..20).for_each(|id| register(&agent, with_ttl(&id.to_string())));
-    agent.process.kill();
-    let all_are = |state: &str| {
-        let instances = server.json(&["service", "get", "web"]);
-        instances.as_array().expect("a list").iter().all(|one| one["state"] == state)
-    };
-    wait_for("all are late", || all_are("late"));
-    fs::remove_dir_all(agent.state_file("reports")).expect("a directory");
-    thread::scope(|scope| {
-        let restart = scope.spawn(|| {
-            agent.restart();
-            wait_for("all are critical", || all_are("critical"));
-        });
-        while !restart.is_finished() {
-            assert!(ids(&other, "web?passing&consistent").is_empty());
-        }
-    });
-}
-
-#[test]
-fn each_report_is_saved_and_without_its_time_a_ttl_has_ended() {
-    let server = Server::start();
-    let mut agent = Agent::start(&server, &[]);
-    ["1", "2"].into_iter().for_each(|id| register(&agent, with_ttl(id)));
-    for file in fs::read_dir(agent.state_file("reports")).expect("a directory").flatten() {
-        fs::write(file.path(), "").expect("a file");
-    }
-    put(&agent, "check/pass/service:1");
-    agent.restart();
-    agent.wait_until_healthy();
-    assert_eq!(own(&agent), json!({"service:1": "passing", "service:2": "critical"}));
-    wait_for_ids(&agent, "web?passing", &["1"]);
 }
 
 #[test]

@@ -118,37 +118,6 @@ fn an_output_that_looks_like_a_warning_changes_neither_the_status_nor_itself() {
 }
 
 #[test]
-fn a_change_ends_only_the_blocked_queries_for_its_service() {
-    let server = Server::start();
-    let agent = Agent::start(&server.admin(), &[]);
-    let (web, db) = (agent.block("/v1/health/service/web?passing"), agent.block("/v1/health/service/db"));
-    let (names, mut events) = (agent.block("/v1/catalog/services"), agent.events("/api/v1/services/web"));
-    assert_eq!(events.event(), json!([]));
-    register(&agent, with_ttl("1"));
-    assert_eq!(
-        (web.reply().json()[0]["Service"]["ID"].clone(), names.reply().json()),
-        (json!("1"), json!({"web": []}))
-    );
-    assert_eq!(events.event()[0]["id"], "1@a");
-
-    let (names, states) = (agent.block("/v1/catalog/services"), agent.block("/v1/health/state/any"));
-    agent.put("/v1/agent/check/fail/service:1", json!({})).ok();
-    assert_eq!(
-        (states.reply().json()[0]["Status"].clone(), events.event()[0]["state"].clone()),
-        (json!("critical"), json!("critical"))
-    );
-    // Had these been woken before, they would not show `db`.
-    register(&agent, json!({"Name": "db"}));
-    assert_eq!(db.reply().json()[0]["Service"]["ID"], "db");
-    assert_eq!(names.reply().json(), json!({"db": [], "web": []}));
-
-    let index = agent.get("/v1/health/service/db").index();
-    assert_eq!(agent.get(&format!("/v1/health/service/db?index={index}&wait=10ms")).index(), index);
-    // An index of another agent must not block.
-    assert_eq!(agent.get(&format!("/v1/health/service/db?index={}", u64::MAX)).index(), index);
-}
-
-#[test]
 fn a_second_registration_keeps_the_lease_and_the_health() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
@@ -185,27 +154,6 @@ fn any_agent_deregisters_an_instance_unless_its_id_is_ambiguous() {
     wait_for("its agent forgets the instance", || b.get("/v1/agent/services").json() == json!({}));
     assert_eq!(fs::read_dir(b.state_file("instances")).expect("a directory").count(), 0);
     wait_for_ids(&c, "web", &[]);
-}
-
-#[test]
-fn an_agent_never_looks_elsewhere_for_an_id_that_it_has_refused_or_removed() {
-    let server = Server::start();
-    let [mut a, b] = ["a", "b"].map(|node| Agent::start(&server.admin(), &["--node", node]));
-    let all = ["invalid", "large", "removed"];
-    all.into_iter().for_each(|id| register(&b, with_ttl(id)));
-    a.put("/v1/agent/service/register", json!({"Name": "invalid", "Port": -1})).fails(400, "Port");
-    a.put("/v1/agent/service/register", json!({"Name": "large", "Tags": ["a".repeat(70_000)]}))
-        .fails(413, "64 KiB");
-    register(&a, with_ttl("removed"));
-    a.put("/v1/agent/service/deregister/removed", json!({})).ok();
-    a.restart();
-    a.wait_until_healthy();
-    wait_for_ids(&a, "web", &all);
-    for id in all {
-        a.put(&format!("/v1/agent/service/deregister/{id}"), json!({})).fails(404, "Unknown service ID");
-    }
-    a.put("/v1/agent/service/deregister/removed@b", json!({})).ok();
-    wait_for_ids(&a, "web", &all[..2]);
 }
 
 #[test]
