@@ -102,7 +102,7 @@ export COMPAT_ETCDCTL="$tools/etcdctl" COMPAT_JAVA="$classpath" COMPAT_TENURE="$
 export TENURE_WAL_SEGMENT_BYTES=8388608 TENURE_BALLAST_BYTES=0
 
 # Tests of locks, elections and caches in Rust. Skipped are `run`, which tests commands of the `tenure` program, and `tenure_only`, which
-# needs requests that etcd does not have.
+# always starts Tenure.
 recipes() {
 	local etcd=() test=(nice cargo test --locked --package tenure --test program --) names
 	[ "$server" = tenure ] || etcd=("TENURE_TEST_ETCD=$binary")

@@ -6,6 +6,7 @@ mod faults;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
@@ -20,6 +21,8 @@ use crate::network::Network;
 use crate::scheduler::Process;
 use crate::wait::eventually;
 
+/// The request timeout of [`TestCluster::patient_client`].
+pub const PATIENCE: Duration = Duration::from_secs(60);
 const MEMBERS: [&str; 7] = ["m1", "m2", "m3", "m4", "m5", "m6", "m7"];
 
 /// A cluster with the members `m1`, `m2` and so on. It works only within [`simulate`](crate::simulate).
@@ -55,10 +58,15 @@ impl TestCluster {
         for (name, member) in cluster.members.clone() {
             cluster.run(name, move || Rc::clone(&member).run());
         }
-        for client in cluster.admin().each() {
+        cluster.wait_until_serving().await;
+        cluster
+    }
+
+    /// Waits until all members serve, for example after a restart.
+    pub async fn wait_until_serving(&self) {
+        for client in self.admin().each() {
             eventually("the cluster has formed", async || client.member_list(true).await).await;
         }
-        cluster
     }
 
     pub fn members(&self) -> &'static [&'static str] {
@@ -69,6 +77,11 @@ impl TestCluster {
     /// use it only in [`TestCluster::spawn`] or [`TestCluster::run`].
     pub fn client(&self, host: &str) -> Client {
         self.client_with(host, self.members(), Options::default())
+    }
+
+    /// Like [`TestCluster::client`], but its requests outlast most faults.
+    pub fn patient_client(&self, host: &str) -> Client {
+        self.client_with(host, self.members(), Options { request_timeout: PATIENCE, ..Options::default() })
     }
 
     /// A client that knows these members, and tries them in this order.

@@ -25,7 +25,7 @@ mod wait;
 
 pub use agent::TestAgent;
 pub use agent::http::{Events, Pending, Reply, Request};
-pub use cluster::TestCluster;
 pub use cluster::admin::SMALL_QUOTA;
+pub use cluster::{PATIENCE, TestCluster};
 pub use simulation::{simulate, simulate_seed};
 pub use wait::{Checked, eventually, eventually_within, in_time};

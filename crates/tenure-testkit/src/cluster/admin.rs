@@ -53,6 +53,11 @@ impl TestCluster {
         Login::password(name, name)
     }
 
+    /// A client of a user from [`TestCluster::add_user`], on a host with the name of the user.
+    pub fn user(&self, name: &str) -> Client {
+        self.patient_client(name).with_login(Login::password(name, name)).expect("the login is valid")
+    }
+
     /// Writes until the alarm NOSPACE is on. The cluster needs [`SMALL_QUOTA`].
     pub async fn fill_store(&self) {
         let admin = self.admin();

@@ -1,13 +1,11 @@
 //! Users, roles and logins: the commands `user`, `role` and `auth`, and other commands while the server requires a login.
 
 mod denials;
-mod failover;
 mod features;
 mod hidden_leases;
 mod leases;
 mod logins;
 mod recovery;
-mod taken_ids;
 mod users;
 
 use crate::harness::{Endpoints, Server};

@@ -15,7 +15,7 @@ const SAMPLE: [&str; 12] = [
     "missed_times_run_once_or_are_skipped",
     "a_deleted_or_overwritten_key_is_repaired_until_the_instance_is_deregistered",
     "a_semaphore_has_as_many_holders_as_permits",
-    "concurrent_requests_keep_their_changes_after_a_compaction",
+    "concurrent_requests_of_a_visitor_lose_nothing",
     "status_and_log_warn_of_history_until_it_is_compacted",
     "situations::authentication_is_enabled",
 ];

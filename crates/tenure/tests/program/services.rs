@@ -4,7 +4,6 @@
 
 mod checks;
 mod lists;
-mod outages;
 mod repairs;
 mod run;
 mod urls;

@@ -3,5 +3,4 @@
 mod commands;
 mod library;
 mod memory;
-mod store;
 mod web;

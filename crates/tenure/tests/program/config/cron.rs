@@ -2,12 +2,11 @@
 
 mod repairs;
 
-use std::{collections::BTreeSet, fs, time::Duration};
+use std::{collections::BTreeSet, fs};
 
 use serde_json::{Value, json};
-use tenure_agent::cron::{Job, Missed, Schedule};
 
-use crate::harness::{Endpoints, Process, Server, Signal, block_on, is_alive, wait_for};
+use crate::harness::{Endpoints, Process, Server, Signal, is_alive, wait_for};
 
 const EVERY_SECOND: &str = "* * * * * *";
 
@@ -54,31 +53,6 @@ fn a_time_has_one_run_whatever_the_number_of_machines() {
     let record = server.json(&["get", &format!("/cron/tick/{}", runs[0]["scheduled"])]);
     let lease = record["kvs"][0]["lease"].as_str().expect("a lease").to_owned();
     assert_eq!(server.json(&["lease", "get", &lease])["ttl_ms"], 8 * 24 * 60 * 60 * 1000);
-}
-
-/// Once it reported each failed attempt, and callers that reacted to the report started the next one at once.
-#[test]
-fn an_outage_is_reported_once() {
-    let mut server = Server::start();
-    block_on(async {
-        let schedule = Schedule::parse(EVERY_SECOND, "UTC").expect("a schedule");
-        let mut job =
-            Job::open(&server.client(), "tick", schedule, Missed::Skip, "a").await.expect("it runs");
-        server.kill();
-        let mut outage = job.outage();
-        let mut reports = 0;
-        let _ = tokio::time::timeout(Duration::from_secs(3), async {
-            loop {
-                tokio::select! {
-                    biased;
-                    _ = outage.changed() => reports += 1,
-                    run = job.next() => drop(run.expect("it waits")),
-                }
-            }
-        })
-        .await;
-        assert!(reports <= 1, "{reports} reports");
-    });
 }
 
 #[test]

@@ -1,13 +1,11 @@
-//! Programs that follow a set: they always have a complete one, also while there is no server.
+//! Programs that follow a set: they always have a complete one.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
-use serde_json::json;
 use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
-use tenure_client::Options;
 use tokio::time::timeout;
 
-use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually};
+use crate::harness::{Endpoints, PATIENCE, Server, block_on};
 
 async fn wait(reader: &mut Reader, is_it: impl Fn(&Latest) -> bool) -> Latest {
     timeout(PATIENCE, async {
@@ -88,59 +86,5 @@ fn a_reader_follows_overrides_and_the_sets_that_it_extends() {
         assert_eq!(latest.get::<u16>("port").expect("a number"), Some(80));
         config(&["rollback", "shop", "1"]);
         wait(&mut reader, |latest| latest.problem().is_none()).await;
-    });
-}
-
-#[test]
-fn the_last_copy_stays_while_there_is_no_server() {
-    let mut server = Server::start();
-    server.done(&["config", "set", "shop", "workers", "8"]);
-    let copy = server.file("copy.json");
-    block_on(async {
-        let set = ConfigSet::new(&server.client(), "shop").expect("a name");
-        let mut reader = set.follow(Some(&copy)).await.expect("it exists");
-        server.kill();
-        let latest = wait(&mut reader, |latest| latest.problem().is_some()).await;
-        assert_eq!(latest.get::<u32>("workers").expect("a number"), Some(8));
-        assert!(reader.latest().age() > Duration::ZERO);
-
-        // A new process starts with the copy.
-        let impatient = Options { request_timeout: Duration::from_secs(2), ..Options::default() };
-        let client = server.client_with(impatient);
-        let set = ConfigSet::new(&client, "shop").expect("a name");
-        assert!(set.follow(Some(&server.file("none.json"))).await.is_err());
-        let mut second = set.follow(Some(&copy)).await.expect("there is a copy");
-        assert_eq!(second.latest().get::<u32>("workers").expect("a number"), Some(8));
-        assert!(second.latest().problem().is_some());
-
-        server.restart();
-        server.done(&["config", "set", "shop", "workers", "9"]);
-        for reader in [&mut reader, &mut second] {
-            let is_new = |latest: &Latest| latest.get::<u32>("workers").expect("a number") == Some(9);
-            assert_eq!(wait(reader, is_new).await.problem(), None);
-        }
-    });
-    let saved: serde_json::Value = serde_json::from_slice(&fs::read(copy).expect("it exists")).expect("JSON");
-    assert_eq!(saved, json!({"workers": 9}));
-}
-
-/// The new cluster has the same ID, and revisions that the watch has already passed.
-#[test]
-fn a_reader_notices_replaced_data_and_a_deleted_copy() {
-    let mut server = Server::start();
-    for workers in ["6", "7", "8"] {
-        server.done(&["config", "set", "shop", "workers", workers]);
-    }
-    let copy = server.file("copy.json");
-    block_on(async {
-        let set = ConfigSet::new(&server.client(), "shop").expect("a name");
-        let mut reader = set.follow(Some(&copy)).await.expect("it exists");
-        fs::remove_file(&copy).expect("it exists");
-        eventually("the copy is back", async || copy.exists()).await;
-        server.kill();
-        fs::remove_dir_all(server.data_dir()).expect("it exists");
-        server.restart();
-        server.done(&["config", "set", "shop", "workers", "1"]);
-        wait(&mut reader, |latest| latest.items["workers"] == 1).await;
     });
 }

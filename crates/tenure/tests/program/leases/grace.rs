@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tenure_client::{Client, Compare, Get, LeaseId, Put, SessionState, Txn};
+use tenure_client::{Client, Compare, LeaseId, Txn};
 
 use super::grant;
-use crate::harness::{Endpoints, Proxy, Server, block_on, eventually, in_time, run_with_input, wait_for};
+use crate::harness::{Endpoints, Proxy, Server, block_on, run_with_input, wait_for};
 
 async fn holds(client: &Client, compare: Compare) -> bool {
     client.txn(Txn::new().when(compare)).await.expect("a transaction").succeeded
@@ -41,38 +41,6 @@ fn keepalive_gets_a_late_lease_back_without_its_locks() {
     server.done(&["lease", "revoke", &id, "--reason=gone for good"]);
     proxy.set_reachable(true);
     assert_eq!(holder.wait().code(), Some(75));
-}
-
-#[test]
-fn a_recovered_session_has_its_keys_and_can_lock_again() {
-    let server = Server::start();
-    let proxy = Proxy::to(&server.endpoint);
-    block_on(async {
-        let client = server.client();
-        let options = proxy.client().session("holder").ttl(Duration::from_secs(3)).holder_only();
-        let session = options.grace(Duration::from_secs(3600)).open().await.expect("a session");
-        let id = session.id();
-        let lock = session.lock("a").acquire().await.expect("the lock");
-        client.put(Put::new("k", "kept").lease(id)).await.expect("a put");
-        proxy.set_reachable(false);
-        in_time("the lock is lost", lock.lost()).await;
-        eventually("the lease is late", async || !holds(&client, Compare::lease_is_active(id)).await).await;
-
-        proxy.set_reachable(true);
-        let recovered = in_time("it is back", session.recover()).await.expect("it has not ended");
-        assert!(matches!(session.state(), SessionState::Lost(_)));
-        assert!(recovered.id() == id && holds(&client, Compare::lease_is_active(id)).await);
-        assert_eq!(client.get(Get::prefix("a/")).await.expect("keys").kvs, []);
-        let token = lock.token();
-        drop((lock, session));
-        let lock = in_time("it has the lock", recovered.lock("a").acquire()).await.expect("the lock");
-        assert!(lock.token() > token);
-        assert_eq!(client.get(Get::key("k")).await.expect("keys").kvs.len(), 1);
-
-        client.revoke(id).await.expect("a revocation");
-        let error = in_time("it gives up", recovered.recover()).await.expect_err("it has ended");
-        assert!(error.is_lease_not_found(), "{error}");
-    });
 }
 
 #[test]

@@ -1,47 +1,15 @@
-//! Renewals and watches continue through a hanging member, blocked output and compactions.
+//! Renewals and watches continue through blocked output and compactions.
 
 use std::{
     io::{self, Write},
     os::{fd::OwnedFd, unix::net::UnixStream},
     process::Stdio,
-    time::Duration,
 };
 
-use tenure_client::{LeaseId, Session, leases::ListRequest};
-use tokio::task::JoinSet;
+use tenure_client::{LeaseId, leases::ListRequest};
 
 use super::grant;
-use crate::harness::{Cluster, Endpoints, Process, Proxy, Server, TENURE, block_on, eventually, wait_for};
-
-#[test]
-fn no_session_is_at_risk_while_a_follower_or_the_leader_hangs() {
-    for choose in [Cluster::follower, Cluster::leader] {
-        let cluster = Cluster::start(3, &[]);
-        let hung = choose(&cluster);
-        cluster.add_users(&["locks/"]);
-        let endpoints = [0, 1, 2].map(|step| cluster.members[(hung + step) % 3].endpoint.clone()).join(",");
-        block_on(async {
-            let client = endpoints.user("ann").client();
-            let mut sessions = Vec::new();
-            for _ in 0..20 {
-                sessions.push(
-                    client.session("ann").ttl(Duration::from_secs(15)).open().await.expect("a session"),
-                );
-            }
-            cluster.pause(hung);
-            let before: Vec<_> = sessions.iter().map(Session::deadline).collect();
-            let mut at_risk = JoinSet::new();
-            for session in sessions.clone() {
-                at_risk.spawn(async move { session.at_risk().await });
-            }
-            eventually("all sessions are renewed", async || {
-                assert!(at_risk.try_join_next().is_none(), "{sessions:?}");
-                sessions.iter().zip(&before).all(|(session, before)| session.deadline() > *before)
-            })
-            .await;
-        });
-    }
-}
+use crate::harness::{Endpoints, Process, Proxy, Server, TENURE, block_on, eventually, wait_for};
 
 #[test]
 fn keepalive_renews_and_exits_while_its_output_is_blocked() {

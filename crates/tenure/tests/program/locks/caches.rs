@@ -196,22 +196,13 @@ fn if_a_caller_fails_gives_up_or_dies_another_one_fills() {
 
 #[test]
 fn a_cache_is_loaded_again_from_another_cluster_with_a_higher_revision() {
-    replace_the_server_of_a_cache(&["--initial-cluster-token=new"]);
-}
-
-#[test]
-fn a_cache_is_loaded_again_if_the_new_cluster_has_the_same_id() {
-    replace_the_server_of_a_cache(&[]);
-}
-
-fn replace_the_server_of_a_cache(flags: &[&str]) {
     let mut server = Server::start();
     let proxy = Proxy::to(&server.endpoint);
     block_on(async {
         put(&server.client(), "a/old", "one").await;
         let cache = proxy.client().cache("a/").max_stale(LONG).open().await.expect("opened");
         proxy.set_reachable(false);
-        server.replace(flags);
+        server.replace(&["--initial-cluster-token=new"]);
         for key in ["a/new", "b", "b", "b"] {
             put(&server.client(), key, "two").await;
         }

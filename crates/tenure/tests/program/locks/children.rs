@@ -1,18 +1,9 @@
-//! Tasks that share a session, and leases that a program has given up. They need children, which etcd does not have.
+//! Tasks that share a session. They need children, which etcd does not have.
 
-use std::time::Duration;
-
-use tenure_client::{
-    Client, ClientError, LeaseId, LockError, Txn,
-    leases::{ListRequest, NewLease},
-};
-use tokio::time::timeout;
+use tenure_client::{Client, LeaseId, LockError, Txn, leases::ListRequest};
 
 use super::{open, queued};
-use crate::harness::{Endpoints, Proxy, Server, block_on, eventually, in_time};
-
-/// No lease expires during a test.
-const HOUR: Duration = Duration::from_secs(3600);
+use crate::harness::{Endpoints, Server, block_on, eventually, in_time};
 
 async fn only_these_live(client: &Client, ids: &[LeaseId]) {
     eventually("the other leases have ended", async || client.leases().await.expect("leases") == ids).await;
@@ -87,47 +78,5 @@ fn a_waiter_whose_child_is_revoked_queues_again() {
         queued(&client, 2).await;
         drop(held);
         drop(in_time("it is next", waiter).await.expect("no panic").expect("the lock"));
-    });
-}
-
-#[test]
-fn cancelled_lock_calls_and_grants_leave_no_child() {
-    let server = Server::start();
-    block_on(async {
-        let client = server.client();
-        let session = open(&client).await;
-        let _held = session.lock("a").acquire().await.expect("it is free");
-        for delay in 0..20 {
-            let _ = timeout(Duration::from_micros(delay * 500), session.lock("a").acquire()).await;
-        }
-        let proxy = Proxy::to(&server.endpoint);
-        let slow = proxy.client();
-        slow.status().await.expect("connected");
-        proxy.delay_answers(Duration::from_secs(1));
-        let child = NewLease { parent: session.id().0, resource: "b".into(), ..NewLease::default() };
-        let mut grant = Box::pin(slow.grant_lease(child));
-        // After this, nothing reads its result.
-        timeout(Duration::from_millis(100), &mut grant).await.expect_err("the answer is delayed");
-        eventually("it is granted", async || client.first_holder("b").await.expect("an answer")).await;
-        drop(grant);
-        only_these_live(&client, &[session.id()]).await;
-    });
-}
-
-#[test]
-fn a_close_that_fails_is_repeated() {
-    let server = Server::start();
-    let proxy = Proxy::to(&server.endpoint);
-    block_on(async {
-        let impatient = proxy.client().with_request_timeout(Duration::from_secs(2));
-        let open = async || impatient.session("tester").ttl(HOUR).open().await.ok();
-        let session = eventually("a session", open).await;
-        let lock = session.lock("a").acquire().await.expect("it is free");
-        proxy.set_reachable(false);
-        session.close().await.expect_err("nothing passes the proxy");
-        proxy.set_reachable(true);
-        queued(&server.client(), 0).await;
-        let released = lock.release().await;
-        assert!(!matches!(released, Err(ClientError::LockLost { .. })), "the program gave it up");
     });
 }

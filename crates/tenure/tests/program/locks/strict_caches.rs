@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use tenure_client::{
-    Cache, Client, Delete, LeaseId, Options, Put, Reason,
+    Cache, Client, Delete, Put, Reason,
     leases::{Lease, ListRequest},
 };
 
-use crate::harness::{
-    Cluster, Endpoints, Proxy, SMALL_QUOTA, Server, block_on, eventually, fill_store, free_store, in_time,
-};
+use crate::harness::{Cluster, Endpoints, Proxy, Server, block_on, eventually};
 
 const PREFIX: &str = "k/";
 const KEY: &str = "k/1";
@@ -71,36 +69,6 @@ fn no_read_is_stale_after_a_write_through_another_member() {
 }
 
 #[test]
-fn a_cache_that_is_cut_off_stops_answering_before_a_write_returns() {
-    let server = start();
-    let proxy = Proxy::to(&server.endpoint);
-    block_on(async {
-        let writer = server.client();
-        put(&writer, "old").await;
-        let options = Options { request_timeout: Duration::from_secs(3), ..Options::default() };
-        let reader = proxy.client_with(options);
-        let full = open(&reader).await;
-        let partial = reader.cache(PREFIX).strict_with_ttl("reader", TTL).open_partial(1 << 20).await;
-        let partial = partial.expect("a cache");
-        partial.get(KEY).await.expect("an answer");
-        proxy.set_paused(true);
-        assert_eq!(value(&full).await, "old", "it answers from memory");
-
-        in_time("the deadlines have passed", put(&writer, "new")).await;
-        let (of_full, of_partial) = tokio::join!(full.get(KEY), partial.get(KEY));
-        assert!(of_full.is_err() && of_partial.is_err(), "{of_full:?} {of_partial:?}");
-
-        proxy.set_paused(false);
-        let answer = eventually("it answers again", async || full.get(KEY).await).await;
-        assert_eq!(answer.value.expect("the key").value, "new");
-        eventually("both have leases", async || leases(&writer, false).await.len() == 2).await;
-        put(&writer, "newer").await;
-        assert_eq!(value(&full).await, "newer");
-        assert_eq!(partial.get(KEY).await.expect("an answer").value.expect("the key").value, "newer");
-    });
-}
-
-#[test]
 fn closing_or_dropping_a_cache_releases_its_lease() {
     let server = start();
     block_on(async {
@@ -119,32 +87,6 @@ fn closing_or_dropping_a_cache_releases_its_lease() {
         put(&client, "later").await;
         assert_eq!(value(&clone).await, "later", "it asks the server");
         assert_eq!(leases(&client, false).await, [], "it takes no new lease");
-    });
-}
-
-#[test]
-fn a_cache_stays_exact_when_its_lease_or_its_prefix_is_taken_away() {
-    let server = start();
-    let proxy = Proxy::to(&server.endpoint);
-    block_on(async {
-        let client = server.client();
-        let cache = open(&proxy.client()).await;
-        proxy.delay_answers(Duration::from_millis(50));
-        let first = leases(&client, false).await[0].id;
-        client.revoke(LeaseId(first)).await.expect("a revocation");
-        put(&client, "revoked").await;
-        assert_eq!(value(&cache).await, "revoked");
-        let has_new_lease = async || leases(&client, false).await.iter().any(|lease| lease.id != first);
-        eventually("it has a new lease", has_new_lease).await;
-
-        client.disallow_caches(PREFIX).await.expect("it was allowed");
-        assert_eq!(leases(&client, false).await, []);
-        for round in ["disallowed", "still disallowed"] {
-            put(&client, round).await;
-            assert_eq!(value(&cache).await, round);
-        }
-        client.allow_caches(PREFIX).await.expect("it is allowed");
-        eventually("it has a lease again", has_new_lease).await;
     });
 }
 
@@ -191,45 +133,4 @@ fn prefixes_are_allowed_listed_and_disallowed() {
 
     let older = Server::start_open(&["--announce-oldest-format"]);
     assert!(older.fails(&["cache", "allow", PREFIX]).1.contains("older version"));
-}
-
-#[test]
-fn on_a_full_store_a_cache_opens_without_a_lease_and_gets_one_later() {
-    let server = Server::start_with(&[SMALL_QUOTA]);
-    server.done(&["cache", "allow", PREFIX]);
-    server.done(&["put", KEY, "old"]);
-    fill_store(&server);
-    block_on(async {
-        let client = server.client();
-        let cache = open(&client).await;
-        assert_eq!((value(&cache).await.as_str(), leases(&client, false).await.len()), ("old", 0));
-        free_store(&server);
-        eventually("the cache has a lease", async || leases(&client, false).await.pop()).await;
-        put(&client, "new").await;
-        assert_eq!(value(&cache).await, "new");
-    });
-}
-
-#[test]
-fn without_a_lease_a_cache_does_not_answer_from_data_that_was_replaced() {
-    let mut server = Server::start_open(&[]);
-    server.done(&["cache", "allow", PREFIX]);
-    server.done(&["put", KEY, "old"]);
-    let proxy = Proxy::to(&server.endpoint);
-    block_on(async {
-        let cache = open(&proxy.client()).await;
-        proxy.set_reachable(false);
-        server.kill();
-        std::fs::remove_dir_all(server.data_dir()).expect("it exists");
-        server.restart();
-        // The cluster has the same ID, and a higher revision than the copy.
-        for _ in 0..5 {
-            server.done(&["put", "other", "v"]);
-        }
-        proxy.set_reachable(true);
-        eventually("the key is gone", async || {
-            cache.get(KEY).await.is_ok_and(|answer| answer.value.is_none())
-        })
-        .await;
-    });
 }

@@ -1,47 +1,12 @@
-//! What needs Tenure: etcd has no renewals that return the lease, and none that change the TTL. A test restarts the server.
+//! What needs a process of Tenure: a restart on the same socket file, and a limit of streams.
 
 use std::time::Duration;
 
-use tenure_client::{Client, Options, Put, Watch, leases::ListRequest};
+use tenure_client::{Client, Options, Put, Watch};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::open;
-use crate::harness::{Endpoints, PATIENCE, Proxy, Server, ServerProcess, block_on, eventually, in_time};
-
-#[test]
-fn another_process_can_resume_a_session() {
-    let server = Server::start();
-    block_on(async {
-        let client = server.client();
-        let id = client.session("tester").open().await.expect("a session").detach();
-        let resumed = client.session("tester").resume(id).await.expect("it lives");
-        assert!(resumed.id() == id && resumed.remaining() > Duration::from_secs(5));
-        resumed.close().await.expect("closed");
-        assert!(client.session("tester").resume(id).await.is_err());
-    });
-}
-
-#[test]
-fn the_ttl_rises_while_the_network_is_slow_and_falls_again() {
-    let server = Server::start();
-    block_on(async {
-        let proxy = Proxy::to(&server.endpoint);
-        let client = proxy.client();
-        // A renewal that takes 600 ms must not take a third of this, but be worth a change.
-        let (low, high) = (Duration::from_millis(2600), Duration::from_secs(30));
-        let session = client.session("tester").ttl(low).adapt(low..=high).open().await.expect("a session");
-        let direct = server.client();
-        let request = ListRequest { ids: vec![session.id().0], ..ListRequest::default() };
-        let ttl_ms = async || {
-            let leases = direct.list_leases(request.clone()).await.expect("leases").leases;
-            leases.first().unwrap_or_else(|| panic!("{session:?}")).ttl_ms
-        };
-        proxy.delay_answers(Duration::from_millis(600));
-        eventually("the TTL is six times the delay", async || ttl_ms().await >= 3600).await;
-        proxy.delay_answers(Duration::ZERO);
-        eventually("the TTL falls", async || ttl_ms().await < 3600).await;
-    });
-}
+use crate::harness::{Endpoints, PATIENCE, Server, ServerProcess, block_on, in_time};
 
 #[test]
 fn a_cache_answers_while_the_server_is_down_and_follows_it_again_afterwards() {

@@ -152,28 +152,6 @@ fn commands_are_judged_by_their_exit_code_and_their_output_is_kept() {
 }
 
 #[test]
-fn a_service_reports_its_own_health_and_silence_is_a_failure() {
-    let server = Server::start();
-    block_on(async {
-        let services = Services::new(server.client());
-        let web = register(&services, vec![Check::reports(PATIENCE)], 1);
-        listed(&services, "web", &[State::Critical]).await;
-        web.report(Ok("warm"));
-        assert_eq!(listed(&services, "web", &[State::Healthy]).await[0].record.output, "warm");
-        web.report(Err(&"x".repeat(10_000)));
-        assert_eq!(listed(&services, "web", &[State::Critical]).await[0].record.output.len(), 4096);
-        web.deregister().await;
-
-        let web = register(&services, vec![Check::reports(Duration::from_millis(500))], 1);
-        web.report(Ok(""));
-        fails_with(&services, "no result within").await;
-        let two = vec![Check::reports(PATIENCE), Check::reports(PATIENCE)];
-        let refused = services.register(Service { checks: two, ..Service::new("web", "127.0.0.1") });
-        assert!(refused.is_err_and(|error| error.to_string().contains("only one check")));
-    });
-}
-
-#[test]
 fn a_check_that_hangs_has_failed_and_leaves_nothing_running() {
     let server = Server::start();
     let file = server.file("processes");

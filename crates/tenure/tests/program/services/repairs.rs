@@ -6,9 +6,7 @@ use tenure_agent::services::{Check, Registration, Service, Services, State, Stat
 use tenure_client::{Delete, Put};
 
 use super::listed;
-use crate::harness::{
-    Cluster, Endpoints, Proxy, SMALL_QUOTA, Server, block_on, eventually, fill_store, free_store, in_time,
-};
+use crate::harness::{Cluster, Endpoints, Server, block_on, eventually, in_time};
 
 const KEY: &str = "/services/web/a";
 
@@ -93,29 +91,6 @@ fn one_deleted_key_among_many_is_repaired() {
 }
 
 #[test]
-fn failing_and_stopping_instances_leave_a_full_store_and_return_unless_deregistered() {
-    let server = Server::start_with(&[SMALL_QUOTA]);
-    block_on(async {
-        let services = Services::new(server.client());
-        let failing = healthy(&services, "failing").await;
-        let stopping = Service { id: Some("b".into()), checks: Vec::new(), ..web("stopping") };
-        let stopping = services.register(stopping).expect("valid");
-        listed(&services, "web", &[State::Healthy; 2]).await;
-        fill_store(&server);
-        failing.report(Err("down"));
-        stopping.set_stopping(true);
-        listed(&services, "web", &[]).await;
-        reports(&failing, "space exceeded").await;
-
-        services.deregister("web", "b").await.expect("it has a lease");
-        becomes(&stopping, Status::Deregistered).await;
-        failing.report(Ok(""));
-        free_store(&server);
-        healthy_at(&services, "failing").await;
-    });
-}
-
-#[test]
 fn an_instance_is_replaced_only_while_its_successor_is_healthy() {
     let server = Server::start_any();
     block_on(async {
@@ -132,43 +107,6 @@ fn an_instance_is_replaced_only_while_its_successor_is_healthy() {
         healthy_at(&services, "new").await;
         new.deregister().await;
         healthy_at(&services, "old").await;
-    });
-}
-
-#[test]
-fn a_replaced_instance_returns_when_its_successor_is_late() {
-    let server = Server::start();
-    block_on(async {
-        let (services, proxy) = (Services::new(server.client()), Proxy::to(&server.endpoint));
-        let old = healthy(&services, "old").await;
-        let new = Service { ttl: Duration::from_secs(1), grace: LONG, checks: Vec::new(), ..web("new") };
-        let _new = Services::new(proxy.client()).register(new).expect("valid");
-        becomes(&old, Status::Replaced).await;
-        proxy.set_reachable(false);
-        healthy_at(&services, "old").await;
-    });
-}
-
-#[test]
-fn an_instance_that_was_cut_off_leaves_its_successor_listed_and_is_deregistered_with_it() {
-    let server = Server::start();
-    block_on(async {
-        let (services, proxy) = (Services::new(server.client()), Proxy::to(&server.endpoint));
-        let old =
-            Service { ttl: Duration::from_secs(3), grace: Duration::ZERO, checks: Vec::new(), ..web("old") };
-        let old = Services::new(proxy.client()).register(old).expect("valid");
-        eventually("it is registered", async || matches!(*old.status().borrow(), Status::Registered { .. }))
-            .await;
-        proxy.set_reachable(false);
-        listed(&services, "web", &[]).await;
-        let new = healthy(&services, "new").await;
-        proxy.set_reachable(true);
-        becomes(&old, Status::Replaced).await;
-        healthy_at(&services, "new").await;
-
-        services.deregister("web", "a").await.expect("it exists");
-        becomes(&old, Status::Deregistered).await;
-        becomes(&new, Status::Deregistered).await;
     });
 }
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
-use tenure_agent::web_session::{Content, DATA_BYTES_MAX, Token, WebSession, WebSessionError, WebSessions};
-use tenure_client::{Get, Put, leases::ListRequest};
-use tokio::{task::JoinSet, time::sleep};
+use tenure_agent::web_session::{Content, DATA_BYTES_MAX, Token, WebSessionError, WebSessions};
+use tenure_client::{Get, Put};
+use tokio::task::JoinSet;
 
-use crate::harness::{Endpoints, Server, block_on, eventually};
+use crate::harness::{Endpoints, Server, block_on};
 
 fn content(user: &str, data: Value) -> Content {
     let Value::Object(data) = data else { panic!("not an object: {data}") };
@@ -21,33 +21,6 @@ async fn create(sessions: &WebSessions, user: &str) -> Token {
 async fn data(sessions: &WebSessions, token: &Token) -> Option<Value> {
     let session = sessions.get(token.id()).await.expect("an answer")?;
     Some(session.content.data.into())
-}
-
-#[test]
-fn a_session_is_read_changed_and_ended_and_stays_so_after_a_restart() {
-    let mut server = Server::start();
-    block_on(async {
-        let sessions = WebSessions::new(server.client());
-        let (token, _) =
-            sessions.create(content("alice", json!({"cart": [1]})), None).await.expect("created");
-        let other = create(&sessions, "alice").await;
-        server.restart();
-        assert_eq!(data(&sessions, &token).await, Some(json!({"cart": [1]})));
-        let session = sessions.get(token.id()).await.expect("an answer").expect("it lives");
-        let change = |content: &mut Content| drop(content.data.insert("theme".to_owned(), "dark".into()));
-        let changed = sessions.change(session, change).await.expect("an answer").expect("it lives");
-        assert_eq!(Some(changed.clone()), sessions.get(token.id()).await.expect("an answer"));
-        assert!(sessions.end(token.id()).await.expect("ended"));
-        assert_eq!(data(&sessions, &token).await, None);
-
-        server.restart();
-        assert_eq!(data(&sessions, &token).await, None, "an ended session does not come back");
-        assert_eq!(data(&sessions, &other).await, Some(json!({})));
-        assert!(!sessions.end(token.id()).await.expect("an answer"));
-        assert_eq!(sessions.change(changed.clone(), |_| ()).await.expect("an answer"), Some(changed.clone()));
-        assert_eq!(sessions.change(changed.clone(), change_nothing_but("a")).await.expect("an answer"), None);
-        assert!(sessions.rotate(changed).await.expect("an answer").is_none());
-    });
 }
 
 fn change_nothing_but(name: &str) -> impl FnMut(&mut Content) {
@@ -145,84 +118,6 @@ fn more_sessions_than_fit_into_a_request_are_listed() {
         }
         assert_eq!(sessions.of_user("a").await.expect("a list").len(), 130);
         assert_eq!(sessions.end_all("a").await.expect("ended"), 130);
-    });
-}
-
-#[test]
-fn a_session_ends_if_it_is_not_used_and_at_the_end_of_its_lifetime() {
-    let server = Server::start();
-    block_on(async {
-        let sessions = WebSessions::new(server.client());
-        let second = Duration::from_secs(1);
-        let short = Content { idle: second, ..content("a", json!({})) };
-        let (idle, _) = sessions.create(short.clone(), None).await.expect("created");
-        let (old, session) = sessions.create(short, Some(3 * second)).await.expect("created");
-        eventually("the idle session ends", async || data(&sessions, &idle).await.is_none()).await;
-        eventually("the session ends although it is used", async || {
-            let has_ended = data(&sessions, &old).await.is_none();
-            if !has_ended {
-                sessions.touch(&session).await.expect("touched");
-            }
-            has_ended
-        })
-        .await;
-        assert!(
-            sessions.of_user("a").await.expect("a list").is_empty(),
-            "the index has no entries that are left over"
-        );
-        let ended = ListRequest { ended: true, ..ListRequest::default() };
-        assert!(
-            server.client().list_leases(ended).await.expect("leases").leases.is_empty(),
-            "they are forgotten"
-        );
-    });
-}
-
-pub async fn left_ms(server: &Server, sessions: &[WebSession]) -> Vec<u64> {
-    let ids = sessions.iter().map(|session| session.lease.0).collect();
-    let listed = server.client().list_leases(ListRequest { ids, ..ListRequest::default() }).await;
-    listed.expect("leases").leases.iter().map(|lease| lease.remaining_ms).collect()
-}
-
-#[test]
-fn touches_are_collected_and_sent_together() {
-    let server = Server::start();
-    block_on(async {
-        let sessions = WebSessions::new(server.client());
-        let mut created = Vec::new();
-        for user in ["a", "b"] {
-            let content = Content { idle: Duration::from_secs(30), ..content(user, json!({})) };
-            created.push(sessions.create(content, None).await.expect("created").1);
-            sleep(Duration::from_millis(10)).await;
-        }
-        let left = left_ms(&server, &created).await;
-        assert_ne!(left[0], left[1], "they were created one after the other");
-        // Those that are renewed together end together.
-        eventually("both are renewed together", async || {
-            for session in &created {
-                sessions.touch(session).await.expect("touched");
-            }
-            let left = left_ms(&server, &created).await;
-            left[0] == left[1]
-        })
-        .await;
-    });
-}
-
-#[test]
-fn a_session_that_may_be_about_to_expire_is_renewed_at_once() {
-    let server = Server::start();
-    block_on(async {
-        let content = Content { idle: Duration::from_secs(100_000), ..Content::default() };
-        let created = [WebSessions::new(server.client()).create(content, None).await.expect("created").1];
-        eventually("the session is renewed", async || {
-            let before = left_ms(&server, &created).await;
-            sleep(Duration::from_millis(20)).await;
-            // Another process does not know how long it lasts.
-            WebSessions::new(server.client()).touch(&created[0]).await.expect("touched");
-            left_ms(&server, &created).await > before
-        })
-        .await;
     });
 }
 

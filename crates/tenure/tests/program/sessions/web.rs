@@ -7,7 +7,8 @@ use axum::{
     extract::{Path, State},
     routing::get,
 };
-use tenure_agent::web_session::{Token, TowerStore, WebSessions};
+use tenure_agent::web_session::{Token, TowerStore, WebSession, WebSessions};
+use tenure_client::leases::ListRequest;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -16,7 +17,6 @@ use tokio::{
 };
 use tower_sessions::{Expiry, Session, SessionManagerLayer};
 
-use super::library::left_ms;
 use crate::harness::{Endpoints, Server, block_on, eventually};
 
 #[derive(Clone)]
@@ -204,6 +204,12 @@ fn a_request_does_not_bring_an_ended_session_back() {
         assert_eq!(WebSessions::new(server.client()).get(id).await.expect("an answer"), None);
         assert_eq!(alice.items().await, "");
     });
+}
+
+async fn left_ms(server: &Server, sessions: &[WebSession]) -> Vec<u64> {
+    let ids = sessions.iter().map(|session| session.lease.0).collect();
+    let listed = server.client().list_leases(ListRequest { ids, ..ListRequest::default() }).await;
+    listed.expect("leases").leases.iter().map(|lease| lease.remaining_ms).collect()
 }
 
 #[test]

@@ -1,21 +1,17 @@
 //! The contract of `SessionStore`, which the store for `tower-sessions` implements. Each `Session` is one request.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_agent::web_session::{Token, TowerStore, WebSession, WebSessions};
-use tenure_client::{
-    Client, Get,
-    leases::{Lease, ListRequest},
-};
-use tower_sessions::{
-    Expiry, Session, SessionStore,
-    cookie::time::{self, OffsetDateTime},
-    session::{Id, Record},
-    session_store::Error,
-};
-
-use crate::harness::{Endpoints, Random, SMALL_QUOTA, Server, block_on, eventually, fill_store, runtime};
+use tenure_client::leases::{Lease, ListRequest};
+use tenure_client::{Client, Get, KeyRange};
+use tenure_testkit::{SMALL_QUOTA, TestCluster, eventually, simulate};
+use tower_sessions::cookie::time::{self, OffsetDateTime};
+use tower_sessions::session::{Id, Record};
+use tower_sessions::session_store::Error;
+use tower_sessions::{Expiry, Session, SessionStore};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -29,13 +25,14 @@ struct Site {
 }
 
 impl Site {
-    async fn on(server: &impl Endpoints) -> Site {
-        let client = server.client();
+    async fn on(cluster: &TestCluster) -> Site {
+        cluster.add_user("ann", ["/sessions/", "/sessions-by-user/"].map(KeyRange::prefix)).await;
+        let client = cluster.user("ann");
         let sessions = WebSessions::new(client.clone());
         let store = Arc::new(TowerStore::new(sessions.clone()).user_in("user").lifetime(24 * HOUR));
         let first = Session::new(None, Arc::clone(&store), Some(idle(HOUR)));
         save(&first, "user", "ann").await;
-        Site { client, admin: server.admin().client(), sessions, store, id: first.id().expect("it is saved") }
+        Site { client, admin: cluster.admin(), sessions, store, id: first.id().expect("it is saved") }
     }
 
     async fn request(&self) -> Session {
@@ -69,9 +66,11 @@ impl Site {
     }
 }
 
-fn with_site(test: impl AsyncFnOnce(Site)) {
-    let server = Server::start();
-    block_on(async { test(Site::on(&server).await).await });
+fn with_site(test: impl AsyncFnOnce(Site) + Send + 'static) {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        test(Site::on(&cluster).await).await;
+    });
 }
 
 fn idle(time: Duration) -> Expiry {
@@ -90,10 +89,7 @@ async fn remove(request: &Session, name: &str) {
 
 #[test]
 fn a_shorter_expiry_applies_and_does_not_restart_the_lifetime() {
-    let server = Server::start();
-    server.add_users(&["/sessions/", "/sessions-by-user/"]);
-    block_on(async {
-        let site = Site::on(&server.user("ann")).await;
+    with_site(async |site| {
         eventually("the session ages", async || site.lease().await.remaining_ms < 3_599_000).await;
         site.expire(idle(HOUR / 4)).await;
         let lease = site.lease().await;
@@ -206,8 +202,7 @@ fn create_chooses_another_id_after_a_collision() {
 #[test]
 fn numbers_do_not_change() {
     with_site(async |site| {
-        let mut random = Random(1);
-        let doubles: Vec<_> = (0..500).map(|_| random.below(1 << 53) as f64 / 7e9).collect();
+        let doubles: Vec<_> = (0..500).map(|_| rand::random_range(0..1_u64 << 53) as f64 / 7e9).collect();
         let numbers = json!([doubles, u64::MAX, i64::MIN, f64::MAX, f64::MIN_POSITIVE, 1.0]);
         save(&site.request().await, "numbers", numbers.clone()).await;
         assert!(site.load().await.expect("it lives").data["numbers"] == numbers);
@@ -226,11 +221,10 @@ fn data_that_could_not_be_loaded_is_not_saved() {
 
 #[test]
 fn sessions_are_extended_and_deleted_while_the_store_is_full() {
-    let server = Server::start_with(&[SMALL_QUOTA]);
-    let runtime = runtime();
-    let site = runtime.block_on(Site::on(&server));
-    fill_store(&server);
-    runtime.block_on(async {
+    simulate(async || {
+        let cluster = TestCluster::start_with(1, &[SMALL_QUOTA]).await;
+        let site = Site::on(&cluster).await;
+        cluster.fill_store().await;
         site.expire(idle(HOUR)).await;
         site.store.delete(&site.id).await.expect("deleted");
         assert_eq!(site.load().await, None);

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use tenure_agent::services::{Service, Services, State, Status};
-use tenure_client::{LeaseId, Options, Put};
-use tokio::{sync::watch::Receiver, time::timeout};
+use tenure_client::{LeaseId, Put};
+use tenure_testkit::{PATIENCE, TestCluster, eventually, in_time, simulate};
+use tokio::sync::watch::Receiver;
+use tokio::time::timeout;
 
 use super::listed;
-use crate::harness::{Endpoints, PATIENCE, Proxy, Server, block_on, eventually};
 
 fn web() -> Service {
     let (ttl, grace) = (Duration::from_secs(1), Duration::ZERO);
@@ -26,22 +27,21 @@ async fn registered(status: &mut Receiver<Status>, before: Option<LeaseId>) -> L
 
 #[test]
 fn a_service_whose_lease_is_lost_is_registered_again() {
-    let server = Server::start();
-    block_on(async {
-        let proxy = Proxy::to(&server.endpoint);
-        let services = Services::new(proxy.client());
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let services = Services::new(cluster.patient_client("far"));
         let registration = services.register(web()).expect("valid");
         let mut status = registration.status();
         let first = registered(&mut status, None).await;
 
         // Nobody has deregistered it, although someone has revoked its lease.
-        server.client().revoke(first).await.expect("revoked");
+        cluster.patient_client("a").revoke(first).await.expect("revoked");
         let second = registered(&mut status, Some(first)).await;
 
         // The lease expires while the cluster is unreachable.
-        proxy.set_reachable(false);
-        listed(&Services::new(server.client()), "web", &[]).await;
-        proxy.set_reachable(true);
+        cluster.refuse("far");
+        listed(&Services::new(cluster.patient_client("a")), "web", &[]).await;
+        cluster.heal("far");
         registered(&mut status, Some(second)).await;
         listed(&services, "web", &[State::Healthy]).await;
         registration.deregister().await;
@@ -51,26 +51,27 @@ fn a_service_whose_lease_is_lost_is_registered_again() {
 
 #[test]
 fn a_service_can_start_before_the_cluster_and_outlive_its_data() {
-    let mut server = Server::start();
-    server.kill();
-    block_on(async {
-        let services = Services::new(server.client());
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        cluster.kill("m1");
+        let services = Services::new(cluster.patient_client("a"));
         // Its first attempt fails soon.
-        let client = server.client_with(Options::default());
+        let client = cluster.client("a");
         let registration = Services::new(client).register(web()).expect("valid");
         let mut status = registration.status();
         let is_told = |status: &Status| matches!(status, Status::Registering { error: Some(_) });
         timeout(PATIENCE, status.wait_for(is_told)).await.expect("in time").expect("it runs");
-        server.restart();
+        cluster.restart("m1");
+        cluster.wait_until_serving().await;
         let first = registered(&mut status, None).await;
 
-        server.restart();
+        cluster.restart("m1");
+        cluster.wait_until_serving().await;
         listed(&services, "web", &[State::Healthy]).await;
 
         // A new cluster at the same address knows nothing of the old leases.
-        server.kill();
-        std::fs::remove_dir_all(server.data_dir()).expect("removed");
-        server.restart();
+        cluster.replace_data();
+        cluster.wait_until_serving().await;
         registered(&mut status, Some(first)).await;
         listed(&services, "web", &[State::Healthy]).await;
     });
@@ -78,59 +79,63 @@ fn a_service_can_start_before_the_cluster_and_outlive_its_data() {
 
 #[test]
 fn readers_keep_their_last_copy_and_its_age_while_the_cluster_is_unreachable() {
-    let mut server = Server::start();
-    block_on(async {
-        let proxy = Proxy::to(&server.endpoint);
-        let services = Services::new(proxy.client());
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let services = Services::new(cluster.patient_client("far"));
         let registration = services.register(Service { ttl: PATIENCE, ..web() }).expect("valid");
         registered(&mut registration.status(), None).await;
         let mut follower = services.follow(Some("web")).await.expect("reachable");
         assert_eq!(follower.healthy().await.value.len(), 1);
 
-        proxy.set_reachable(false);
+        cluster.refuse("far");
         let old = Duration::from_secs(8);
         eventually("the copy is old", async || follower.healthy().await.age >= old).await;
         assert_eq!(follower.healthy().await.value.len(), 1);
-        proxy.set_reachable(true);
+        cluster.heal("far");
         eventually("the copy is fresh", async || follower.healthy().await.age < old).await;
 
         // Changes arrive again, also from a server that has restarted, and from another cluster.
         services.start_maintenance("web", "a", "disk").await.expect("it exists");
         while follower.instances().await.value[0].state != State::Maintenance {
-            timeout(PATIENCE, follower.changed()).await.expect("a change");
+            in_time("the list changes", follower.changed()).await;
         }
-        server.restart();
-        Services::new(server.client()).end_maintenance("web", "a").await.expect("it is in maintenance");
+        cluster.restart("m1");
+        cluster.wait_until_serving().await;
+        Services::new(cluster.patient_client("a"))
+            .end_maintenance("web", "a")
+            .await
+            .expect("it is in maintenance");
         while follower.healthy().await.value.is_empty() {
-            timeout(PATIENCE, follower.changed()).await.expect("a change");
+            in_time("the list changes", follower.changed()).await;
         }
-        server.client().put(Put::new("/services/web/b", r#"{"address":"::1"}"#)).await.expect("written");
+        cluster
+            .patient_client("a")
+            .put(Put::new("/services/web/b", r#"{"address":"::1"}"#))
+            .await
+            .expect("written");
         while follower.instances().await.value.len() < 2 {
-            timeout(PATIENCE, follower.changed()).await.expect("a change");
+            in_time("the list changes", follower.changed()).await;
         }
-        server.kill();
-        std::fs::remove_dir_all(server.data_dir()).expect("removed");
-        server.restart();
+        cluster.replace_data();
+        cluster.wait_until_serving().await;
         while follower.instances().await.value.iter().any(|instance| instance.id == "b") {
-            timeout(PATIENCE, follower.changed()).await.expect("a change");
+            in_time("the list changes", follower.changed()).await;
         }
     });
 }
 
 #[test]
 fn an_instance_that_is_not_renewed_is_late_for_followers_too() {
-    let server = Server::start();
-    server.allow(&["--list=service"]);
-    // When its runtime ends, nothing renews the lease any more.
-    block_on(async {
-        let web = Service { grace: PATIENCE, ..web() };
-        let registration = Services::new(server.client()).register(web).expect("valid");
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let services = Services::new(cluster.patient_client("web"));
+        let register = async move { services.register(Service { grace: PATIENCE, ..web() }) };
+        let registration = cluster.spawn("web", register).await.expect("no panic").expect("valid");
         registered(&mut registration.status(), None).await;
-    });
-    block_on(async {
-        let mut follower = Services::new(server.client()).follow(None).await.expect("reachable");
+        cluster.kill("web");
+        let mut follower = Services::new(cluster.patient_client("a")).follow(None).await.expect("reachable");
         while follower.instances().await.value[0].state != State::Late {
-            timeout(PATIENCE, follower.changed()).await.expect("a change");
+            in_time("the list changes", follower.changed()).await;
         }
     });
 }
