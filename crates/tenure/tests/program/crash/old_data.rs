@@ -1,5 +1,7 @@
 //! Checks that data of earlier versions opens without loss. `old_data/README.md` lists the contents of each folder.
 
+mod format_8;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -34,7 +36,11 @@ fn folders() -> Vec<PathBuf> {
 
 /// Creates the directory `data` in `parent`.
 fn unpack(folder: &Path, parent: &Path) {
-    done(program("tar", &["-xzf", text(&folder.join("data.tar.gz")), "-C", text(parent)]));
+    extract(&folder.join("data.tar.gz"), parent);
+}
+
+fn extract(archive: &Path, parent: &Path) {
+    done(program("tar", &["-xzf", text(archive), "-C", text(parent)]));
 }
 
 /// Logs in if the export has users.
@@ -95,6 +101,8 @@ async fn keys_at(client: &Client, revision: i64) -> Vec<Value> {
 
 /// Reads the keys at the last compaction, and applies all later changes to them.
 async fn keys_by_history(client: &Client, compacted: i64, last: i64) -> Vec<Value> {
+    // A store that was never compacted reports -1, and begins at revision 1.
+    let compacted = compacted.max(1);
     let mut keys = keys_at(client, compacted).await;
     let watch = Watch::new(KeyRange::all()).start_revision(compacted + 1);
     let mut watcher = client.watch(watch).await.expect("it serves");
@@ -279,7 +287,7 @@ fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
     shows(server, &["lease", "ls", "--ended"], &["00e1", "expired", "sleeper"]);
 
     let dir = tempfile::tempdir().expect("a directory");
-    done(program("tar", &["-xzf", text(&folder.join("agent.tar.gz")), "-C", text(dir.path())]));
+    extract(&folder.join("agent.tar.gz"), dir.path());
     let (state, services) = (dir.path().join("agent/state"), dir.path().join("agent/services.yaml"));
     let [admin, app, read, sessions] =
         ["admin", "app", "read", "sessions"].map(|role| (role, token(&state.join("tokens").join(role))));
@@ -327,12 +335,17 @@ fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
     assert_eq!(session.send().ok().header("tenure-user"), Some("alice"));
 }
 
-/// [`rows`] has only the fields of all versions.
 #[test]
 fn the_directory_and_the_export_of_format_6_keep_every_field() {
-    let (folder, dir) = (old_data().join("format-6"), tempfile::tempdir().expect("a directory"));
-    let (file, imported) = (folder.join("export.jsonl"), dir.path().join("imported"));
-    unpack(&folder, dir.path());
+    assert_keeps_every_field(&old_data().join("format-6"), "export.jsonl");
+}
+
+/// Checks the data directory, and an import of the export. [`rows`] has only the fields of all versions.
+fn assert_keeps_every_field(folder: &Path, export: &str) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = folder.join(export);
+    let imported = dir.path().join("imported");
+    unpack(folder, dir.path());
     run(&["import", text(&file), "--data-dir", text(&imported)]);
     let old = fs::read_to_string(&file).expect("a file");
     let without_passwords = old.replace(r#"password":true"#, r#"password":false"#);
