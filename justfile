@@ -55,7 +55,15 @@ bench *args:
 ci *stages:
     .ci/run {{ stages }}
 
-# Run the long tests with new seeds, or some of their stages. Example: just long crash
+# Run the checks for a release that this commit has not passed yet. To see the results: just release status
+release *args:
+    .ci/run release {{ args }}
+
+# Search for failures with new seeds, for some minutes. Example: just search 10 seeds
+search *args:
+    .ci/run search {{ args }}
+
+# Run the long stages and the searches, or only some stages. Example: just long crash
 long *stages:
     .ci/run long {{ stages }}
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets `target` and `tools`.
-# The stages of the gate. They use the build of stage `test`, because another selection of packages or features would rebuild
+# The stages of the gate. They use the result of stage `build`, because another selection of packages or features would rebuild
 # most dependencies.
 #
 # `stage_NAME` is a stage. `fetch_NAME` downloads what it needs: in stage `downloads`, or else right before the stage.
@@ -48,6 +48,11 @@ fetch_lint() {
 	need_node
 	scripts/console.sh install
 }
+
+# Tests .ci/run itself.
+stage_runner() { .ci/test.sh; }
+
+stage_build() { build; }
 
 # The command from the README. It does not stop at the first failure, so that one run shows all failures.
 stage_test() { cargo test --locked --workspace --no-fail-fast --config "target.'cfg(unix)'.runner=['$PWD/.ci/timed']"; }

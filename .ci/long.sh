@@ -1,23 +1,29 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets `target` and `tools`.
-# The stages of `.ci/run long`, which look for new failures.
+# The stages that take too long for the gate. versions.sh has those that need earlier versions. TENURE_SEED replaces the fixed seeds of
+# `random`, `requests`, `cluster`, `clocks` and `holders`, to repeat a failure of a search.
 
-# Runs the simulator with new seeds. For a failed seed, it prints the command to repeat it.
-stage_seeds() { scripts/sim.sh long "${SIM_MINUTES:-8}"; }
+# Runs all workloads of the simulator. For a failed seed, it prints the command to repeat it.
+stage_seeds() { scripts/sim.sh ci; }
 
-# Runs the tests with random input, with new input.
+# Runs the tests with random input. Stage `test` uses the seed 1.
 stage_random() {
-	for _ in 1 2 3 4 5; do
-		PROPTEST_RNG_SEED="$(date +%s%N)"
-		export PROPTEST_RNG_SEED
-		if ! cargo test --locked --workspace --lib --test state; then
-			echo "repeat it: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED cargo test --workspace"
-			return 1
-		fi
-	done
+	local seed
+	for seed in ${TENURE_SEED:-2 3 4 5 6}; do TENURE_SEED="$seed" test_properties; done
 }
 
-# Sends generated requests to real servers, with new seeds, for REQUESTS_MINUTES. For a failed seed, it prints the command to repeat it.
-stage_requests() { cargo test --locked --workspace --test program -- --ignored generated::new_seeds; }
+test_properties() {
+	if PROPTEST_RNG_SEED="$TENURE_SEED" cargo test --locked --workspace --lib --test state; then return; fi
+	echo "repeat it: TENURE_SEED=$TENURE_SEED .ci/run random"
+	return 1
+}
+
+# Sends generated requests to real servers. Odd seeds have one member, and even seeds have three.
+stage_requests() {
+	local seed
+	for seed in ${TENURE_SEED:-1 2 3 4}; do TENURE_SEED="$seed" send_requests; done
+}
+
+send_requests() { cargo test --locked --workspace --test program -- --ignored generated::new_seeds; }
 
 # SIGKILL, failed system calls, full disks, and damage to each byte of a log.
 stage_crash() {
@@ -28,8 +34,11 @@ stage_crash() {
 
 # Clusters of processes that are killed, paused, stalled and reconfigured. They mostly wait, so several tests run at
 # once.
-stage_cluster() {
-	TENURE_CLUSTER=full cargo test --locked --workspace --no-fail-fast --test program -- cluster:: snapshots:: \
+stage_cluster() { test_clusters cluster:: snapshots::; }
+
+# test_clusters FILTER…
+test_clusters() {
+	TENURE_CLUSTER=full TENURE_SEED="${TENURE_SEED:-1}" cargo test --locked --workspace --no-fail-fast --test program -- "$@" \
 		--include-ignored --skip figures:: --skip locks::clocks --test-threads=3
 }
 
@@ -43,80 +52,8 @@ stage_secured() {
 # needs another build.
 stage_clocks() {
 	need faketime faketime
-	TENURE_FAKETIME="$(faketime now printenv LD_PRELOAD)" TENURE_CLUSTER=full \
+	TENURE_FAKETIME="$(faketime now printenv LD_PRELOAD)" TENURE_CLUSTER=full TENURE_SEED="${TENURE_SEED:-1}" \
 		cargo test --locked -p tenure --features rustix/use-libc --test program -- --ignored cluster::locks::clocks
-}
-
-# The last version that knows only the first format of log entries.
-oldest_version=1c56062
-# Rust programs that use the libraries of this version must still compile.
-earlier_version=9a5e332
-# Scripts and programs that work with this version must keep working.
-previous_version=e668221
-
-# Upgrades a cluster of each old version under load, one member at a time, with a downgrade before the last one.
-stage_upgrade() {
-	local version old
-	for version in "$oldest_version" "$earlier_version" "$previous_version"; do
-		find_old "$version"
-		TENURE_OLD="$old" cargo test --locked --workspace --test program -- cluster::upgrades
-	done
-}
-
-# Runs every command and route through the previous program and the new one, and the previous program against new servers.
-stage_previous() {
-	local old
-	find_old "$previous_version"
-	programs previous --previous="$old"
-}
-
-# Runs the tests and scenarios of the previous libraries for Rust, Go and Python against new servers.
-stage_libraries() {
-	local source="$tools/old-source"
-	build
-	extract_old "$previous_version"
-	export TENURE_BIN="$target/debug/tenure" CARGO_TARGET_DIR="$tools/old-target" TENURE_COMPAT_CACHE="${TENURE_COMPAT_CACHE:-$PWD/.compat}"
-	"$source/clients/scenarios/run.sh"
-	"$source/clients/go/test.sh"
-	"$source/clients/python/test.sh"
-}
-
-# find_old COMMIT: sets `old` to the program of this version. It is built, unless the variable TENURE_BIN_<COMMIT> names it.
-find_old() {
-	local variable="TENURE_BIN_$1"
-	if [ -n "${!variable:-}" ]; then
-		old="$(realpath -e "${!variable}")"
-		return
-	fi
-	old="$tools/tenure-$1"
-	[ ! -x "$old" ] || return 0
-	extract_old "$1"
-	# It has its own target directory, or Cargo could take the result for a build of the current version.
-	(cd "$tools/old-source" && cargo build --locked --release --bin tenure --target-dir "$tools/old-target")
-	cp "$tools/old-target/release/tenure" "$old"
-}
-
-extract_old() {
-	need_commit "$1"
-	rm -rf "$tools/old-source"
-	mkdir "$tools/old-source"
-	git archive "$1" | tar --extract --touch --directory "$tools/old-source"
-}
-
-need_commit() {
-	if git cat-file -e "$1^{commit}" 2>/dev/null; then return; fi
-	say "error: this clone has no commit $1. Get it with: git fetch --unshallow" >&2
-	return 1
-}
-
-# Compares the public API of the libraries. A newer Rust may need a newer cargo-semver-checks.
-stage_api() {
-	need_commit "$earlier_version"
-	# Optimizing the program would take longer than it saves.
-	has cargo-semver-checks ||
-		CARGO_PROFILE_DEV_DEBUG=false cargo install cargo-semver-checks --locked --debug --version 0.46.0 --root "$tools"
-	scripts/api.sh "$earlier_version" rust
-	scripts/api.sh "$previous_version"
 }
 
 # Checks that the fuzz targets compile, without building or linking them. The normal tests replay their corpora.
@@ -154,8 +91,8 @@ stage_consul() {
 	programs "${suites[@]}"
 }
 
-# The scenarios of the client libraries, with a new seed and more faults.
-stage_holders() { with_program clients/scenarios/run.sh --long; }
+# The scenarios of the client libraries, with more faults.
+stage_holders() { with_program clients/scenarios/run.sh --long --seed="${TENURE_SEED:-1}" "$@"; }
 
 # The Python library under uWSGI, which has no wheel. Needs micromamba.
 stage_uwsgi() {
@@ -179,11 +116,6 @@ stage_boot() { programs boot; }
 
 # The files of deploy/, and the release. They need micromamba.
 stage_compose() { in_namespaces compose; }
-stage_chart() {
-	local old
-	find_old "$previous_version"
-	in_namespaces chart --previous="$old"
-}
 stage_monitoring() { programs monitoring; }
 stage_package() {
 	need debootstrap debootstrap

@@ -41,6 +41,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[SEED] = default if config.getoption("seed") is None else config.getoption("seed")
     # The user's settings could lead a client to another server.
     for name in list(os.environ):
+        if name == "TENURE_TEST_NO_SKIP":
+            continue
         if name.startswith(("ETCD", "TENURE_")) or name.lower().endswith("_proxy"):
             del os.environ[name]
     # With files of the normal size, each member would first write 256 MiB of zeros.

@@ -1,5 +1,6 @@
 """While the cluster works, no lock is lost and no call stalls. After an outage, calls and leases continue."""
 
+import os
 import subprocess
 
 import pytest
@@ -41,6 +42,7 @@ def test_members_can_get_new_addresses(servers, start, new_proxy, languages, nam
     hosts.write_text("127.0.0.1 members.test\n")
     wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
     if subprocess.run([*wrapper, "true"]).returncode != 0:
+        assert "TENURE_TEST_NO_SKIP" not in os.environ, "this test needs a mount namespace"
         pytest.skip("this user cannot create a mount namespace")
     endpoints = [address.replace("127.0.0.1", "members.test") for address in proxy.addresses]
     drivers = [start(language, endpoints=endpoints, wrapper=wrapper) for language in languages]

@@ -13,7 +13,9 @@ from transcripts import Result, Step
 # Texts that differ between two runs of the same program. The IDs that cases choose begin with zeros, and stay.
 VOLATILE_TEXTS = [
     (r"\d{4}-\d\d-\d\d[T ]\d\d[:-]?\d\d[:-]?\d\d(\.\d+)?Z?|\b\d\d:\d\d:\d\d(\.\d+)?Z?", "<date>"),
+    (r"(?<=_)\d{8}T\d{6}Z(?=\.backup)", "<date>"),
     (r"\b[0-9a-f]{32}\b", "<session>"),
+    (r"\b(?!0000)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b", "<uuid>"),
     (r"\b(?!0000)[0-9a-f]{13,16}\b|\b\d{17,20}\b", "<id>"),
     (r"(?<![\w-])(?=[\w-]*[A-Z])(?=[\w-]*[a-z])([\w-]{21}[AQgw]|[A-Za-z0-9]{32})(?![\w=-])", "<token>"),
     (r"(?<![\w.])-?(\d+(\.\d+)? ?(d|h|ms|m|s|µs|ns))+\b", "<time>"),

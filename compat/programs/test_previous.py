@@ -12,6 +12,7 @@ from comparer import differences
 from ports import free_port
 from processes import Processes, run
 from transcripts import FOLDER, Case, Result, Step, cases, read_case, record, surprise
+from versions import lacks
 
 CRATES = FOLDER.parents[1] / "crates"
 CASES = cases()
@@ -29,16 +30,16 @@ def old(pytestconfig: pytest.Config) -> Path:
     return pytestconfig.getoption("previous") or pytest.skip("--previous must name the program of the previous version")
 
 
-def compare(processes: Processes, case: Case, old: Path, new: Path) -> Iterator[tuple[Step, str]]:
+def compare(processes: Processes, case: Case, old: Path, new: Path, previous_version: str) -> Iterator[tuple[Step, str]]:
     ports = [free_port() for _ in range(PORT_COUNT)]
     for variant in case.variants:
         before = record(processes, case, variant, old, old, ports)
         for step, result in zip(case.steps, before, strict=True):
-            if "new" not in step.marks and (text := surprise(step, result)):
+            if step.exists_in(previous_version) and (text := surprise(step, result)):
                 yield step, f"{variant}, old program: {text}"
         for name, client in ("new client", new), ("old client", old):
             for step, was, now in zip(case.steps, before, record(processes, case, variant, client, new, ports), strict=True):
-                if not step.marks & {"setup", "new"}:
+                if step.exists_in(previous_version) and "setup" not in step.marks:
                     yield from ((step, f"{variant}, {name}: {text}") for text in differences(step, variant, was, now))
                 elif (client == new or "setup" in step.marks) and (text := surprise(step, now)):
                     yield step, f"{variant}, {name}: {text}"
@@ -54,9 +55,9 @@ def unexplained(found: list[tuple[Step, str]], corrections: list[dict[str, str]]
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 @pytest.mark.timeout(3600)
-def test_only_additions_and_corrections(processes: Processes, case: Case, old: Path, new: Path) -> None:
-    corrections = [correction for correction in CORRECTIONS if correction["case"] == case.name]
-    if problems := unexplained(list(compare(processes, case, old, new)), corrections):
+def test_only_additions_and_corrections(processes: Processes, case: Case, old: Path, new: Path, previous_version: str) -> None:
+    corrections = [entry for entry in CORRECTIONS if entry["case"] == case.name and lacks(previous_version, entry["after"])]
+    if problems := unexplained(list(compare(processes, case, old, new, previous_version)), corrections):
         pytest.fail("\n".join(problems), pytrace=False)
 
 
@@ -153,12 +154,18 @@ def test_the_comparer_allows_only_additions(variant: str, before: str, after: st
     assert bool(list(differences(Step("step"), variant, Result(0, before), Result(0, after)))) == differs
 
 
-def test_a_changed_program_is_found(processes: Processes, new: Path) -> None:
+def test_a_step_is_compared_with_the_versions_that_have_it() -> None:
+    steps = read_case("sample", "first\nsecond # after e668221\nthird # after 540c66fa").steps
+    assert [step.command for step in steps if step.exists_in("e668221")] == ["first"]
+    assert [step.command for step in steps if step.exists_in("540c66fa")] == ["first", "second"]
+
+
+def test_a_changed_program_is_found(processes: Processes, new: Path, previous_version: str) -> None:
     changed = processes.directory / "changed"
     changed.write_text(f"#!/bin/bash\n'{new.resolve()}' \"$@\" | sed 's/KEY  *VALUE/VALUE  KEY/'\nexit $((!!PIPESTATUS))\n")
     changed.chmod(0o755)
     case = read_case("sample", "SERVER=tenure; cluster # setup\ntenure put a 1\ntenure get a\ntenure get b # fails")
-    found = list(compare(processes, case, new, changed))
+    found = list(compare(processes, case, new, changed, previous_version))
     assert [step.command for step, _ in found] == ["tenure get a", "tenure get b"], found
     correction = {"step": "tenure get b", "difference": "exit code 3 became 1", "reason": "a test"}
     assert len(unexplained(found, [correction])) == 1

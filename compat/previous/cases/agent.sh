@@ -28,8 +28,8 @@ api GET /v1/catalog/datacenters
 api GET /v1/health/service/web
 api GET /v1/health/checks/web
 api GET /v1/health/state/any
-api GET /v1/agent/health/service/id/w1 # new, fails
-api GET /v1/agent/health/service/name/web # new, fails
+api GET /v1/agent/health/service/id/w1 # after e668221, fails
+api GET /v1/agent/health/service/name/web # after e668221, fails
 api GET /api/v1/services
 api GET /api/v1/services/web
 api PUT '/v1/agent/service/maintenance/w1?enable=true&reason=disk'
@@ -50,7 +50,7 @@ api DELETE /api/v1/config/shop/overrides/workers
 api GET /api/v1/config
 api GET '/api/v1/config/shop?consistent=true'
 api GET /api/v1/config/shop/history
-api GET /api/v1/config/shop/expired # new
+api GET /api/v1/config/shop/expired # after e668221
 api GET '/v1/kv/config/shop/?recurse&consistent'
 api GET '/v1/kv/config/shop/?keys&consistent'
 api DELETE /api/v1/config/shop
@@ -81,13 +81,13 @@ api GET '/api/v1/keys?prefix=dir&separator=/'
 api GET '/api/v1/changes?prefix=dir' # shape
 api DELETE '/api/v1/key?key=dir/a'
 api GET /api/v1/cluster # shape
-api GET /api/v1/clients # new
-api GET '/api/v1/search?q=web' # new
-api GET /api/v1/removed-services # new
-api GET '/api/v1/removed-instances?service=web' # new
-api GET /api/v1/nodes # new
-api GET /api/v1/caches # new
-api GET /api/v1/consul-sessions # new
+api GET /api/v1/clients # after e668221, shape
+api GET '/api/v1/search?q=web' # after e668221
+api GET /api/v1/removed-services # after e668221
+api GET '/api/v1/removed-instances?service=web' # after e668221
+api GET /api/v1/nodes # after e668221
+api GET /api/v1/caches # after e668221
+api GET /api/v1/consul-sessions # after e668221
 api PUT /api/v1/cluster/leader '{"member":"n1"}'
 api GET /api/v1/cluster/backup '' --output backup
 server snapshot status backup -o json # shape
@@ -98,22 +98,22 @@ api GET /api/v1/jobs # shape
 api GET /api/v1/jobs/often # shape
 api GET /api/v1/jobs/often/timeline | jq 'map(select(tostring | contains("ann")))' # shape
 api GET /metrics | grep '^# TYPE' | sort
-api PUT /v1/agent/check/register '{"Name":"disk","TTL":"1h"}' # new
-api PUT /v1/agent/check/deregister/disk # new
-api PUT '/v1/agent/maintenance?enable=false' # new
-api GET /v1/agent/members # new
-api GET /v1/status/peers # new
-api GET /v1/catalog/nodes # new
-api GET /v1/catalog/node/a # new
-api GET /v1/catalog/node-services/a # new
-api GET /v1/health/node/a # new
-api PUT /v1/kv/app/color blue # new
-api PUT /v1/txn '[{"KV":{"Verb":"get","Key":"app/color"}}]' # new
-api DELETE /v1/kv/app/color # new
-holder="$(api PUT /v1/session/create '{"TTL":"1h"}' | jq -r .ID)" # new
-api PUT "/v1/session/renew/$holder" # new
-api GET "/v1/session/info/$holder" # new
-api GET /v1/session/list # new
-api GET /v1/session/node/a # new
-api PUT "/v1/session/destroy/$holder" # new
+api PUT /v1/agent/check/register '{"Name":"disk","TTL":"1h"}' # after e668221
+api PUT /v1/agent/check/deregister/disk # after e668221
+api PUT '/v1/agent/maintenance?enable=false' # after e668221
+api GET /v1/agent/members # after e668221
+api GET /v1/status/peers # after e668221
+api GET /v1/catalog/nodes # after e668221
+api GET /v1/catalog/node/a # after e668221
+api GET /v1/catalog/node-services/a # after e668221
+api GET /v1/health/node/a # after e668221
+api PUT /v1/kv/app/color blue # after e668221
+api PUT /v1/txn '[{"KV":{"Verb":"get","Key":"app/color"}}]' # after e668221
+api DELETE /v1/kv/app/color # after e668221
+holder="$(api PUT /v1/session/create '{"TTL":"1h"}' | jq -r .ID)" # after e668221
+api PUT "/v1/session/renew/$holder" # after e668221
+api GET "/v1/session/info/$holder" # after e668221
+api GET /v1/session/list # after e668221
+api GET /v1/session/node/a # after e668221
+api PUT "/v1/session/destroy/$holder" # after e668221
 stop agent

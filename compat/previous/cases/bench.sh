@@ -19,4 +19,4 @@ tenure bench watch --watchers 1 --streams 1 --events 4 --rounds 1 # shape
 tenure bench report put.json # shape
 plain tenure user add root:pw && plain tenure auth enable # setup
 tenure bench login "${few[@]}" --user root:pw # shape
-tenure bench cache --caches 2 --duration 200ms --user root:pw # new
+tenure bench cache --caches 2 --duration 200ms --user root:pw # after e668221, shape

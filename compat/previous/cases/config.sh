@@ -17,7 +17,7 @@ tenure config get shop --at 1
 tenure config get missing # fails
 tenure config rm shop workers --override
 printf 'price: 9.90\nlog: {level: info}\nhosts: [a, b]\n' | tenure config import shop --format yaml --merge --author ann
-printf 'a: 1' | tenure config import shop --format yaml --dry-run # new
+printf 'a: 1' | tenure config import shop --format yaml --dry-run # after e668221
 printf 'a: [' | tenure config import shop --format yaml # fails
 tenure config export shop # exact
 tenure config export shop --format docker # exact

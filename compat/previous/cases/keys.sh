@@ -44,6 +44,6 @@ tenure lease revoke 0xff # fails
 tenure lease explain 0xa1
 tenure lease ls --ended --holder ann
 tenure get a --endpoints "127.0.0.1:$PORT0" --command-timeout 1s # fails
-tenure cache allow flags/ # new
-tenure cache ls # new
-tenure cache disallow flags/ # new
+tenure cache allow flags/ # after e668221
+tenure cache ls # after e668221
+tenure cache disallow flags/ # after e668221

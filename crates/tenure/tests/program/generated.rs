@@ -44,7 +44,7 @@ fn no_request_makes_a_member_panic() {
 
 /// Runs new seeds for `REQUESTS_MINUTES`, or only `TENURE_SEED`. Every other seed has three members.
 #[test]
-#[ignore = "it takes an hour; `just long requests` runs it"]
+#[ignore = "it takes an hour; `just search requests` runs it"]
 fn new_seeds() {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let end = Instant::now() + Duration::from_secs(60 * number("REQUESTS_MINUTES").unwrap_or(60));
