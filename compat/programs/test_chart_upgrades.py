@@ -245,10 +245,12 @@ def test_a_release_of_the_previous_chart_keeps_its_values_and_registrations(plan
     values = {key: value for key, value in full_values().items() if key != "backup"}
     values |= {"members": 1, "extraArgs": SMALL_FILES, "resources": {"limits": {"memory": "1Gi"}}, "storage": {"size": "768Mi"}}
     values["backup"] = {"enabled": True, "keep": 1, "storage": {"size": "1Gi"}}
+    if previous_version != "e668221":
+        # Later charts have another default for the request, and refuse to install with such small values.
+        values["resources"]["requests"] = {"memory": "512Mi"}
+        values["allowUndersized"] = True
     (plane.directory / "values.yaml").write_text(json.dumps(values))
-    # Later charts refuse to install with such small values.
-    undersized = "" if previous_version == "e668221" else "--set allowUndersized=true"
-    plane.sh(f"helm install tenure old/deploy/helm/tenure -f values.yaml {undersized} --wait; {WAIT_FOR_BACKUPS}")
+    plane.sh(f"helm install tenure old/deploy/helm/tenure -f values.yaml --wait; {WAIT_FOR_BACKUPS}")
     token = ["--header", "Tenure-Token: " + plane.sh("kubectl get secret tenure-tokens -o jsonpath={.data.app} | base64 -d")]
     instance = json.dumps({"Name": "web", "ID": "web-1", "Address": "192.0.2.1"})
     old_agent = kubelet.pod("tenure-agent-0") if previous_version == "e668221" else agent_pod(kubelet)
