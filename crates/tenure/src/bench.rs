@@ -41,7 +41,13 @@ use self::{
     report::{Document, Figures},
     target::Target,
 };
-use crate::{abandoned, exit::Failure, global::Global, print::Out};
+use crate::{
+    abandoned,
+    exit::Failure,
+    global::Global,
+    print::{self, Out},
+    unoptimized,
+};
 
 pub fn run(bench: &Bench, global: &Global, out: &mut Out) -> Result<()> {
     let shared = match bench {
@@ -62,6 +68,9 @@ pub fn run(bench: &Bench, global: &Global, out: &mut Out) -> Result<()> {
         Bench::Cache(it) => &it.shared,
         Bench::Report(it) => return print_reports(it, out),
     };
+    if let Some(warning) = unoptimized::warning() {
+        print::warn(warning);
+    }
     let mut goals = if let Bench::Leases(it) = bench { it.goals() } else { Vec::new() };
     goals.extend_from_slice(&shared.goal);
     let unix_s = clock::unix_s();

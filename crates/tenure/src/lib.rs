@@ -22,6 +22,7 @@ mod pauses;
 mod print;
 mod prompt;
 mod serve;
+mod unoptimized;
 mod view;
 
 use std::{env, process::ExitCode};

@@ -31,7 +31,7 @@ use tokio::{
 use self::dev::Dev;
 use crate::{
     exit::{self, Failure},
-    memory, notify, pauses,
+    memory, notify, pauses, unoptimized,
 };
 
 /// A signal that is repeated within this time counts once: `timeout` and terminals send it to a process and to its group.
@@ -90,6 +90,9 @@ pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
         runtimes = config.runtimes,
         "starting Tenure"
     );
+    if let Some(warning) = unoptimized::warning() {
+        tracing::warn!("{warning}");
+    }
     for warning in warnings {
         tracing::warn!("{warning}");
     }

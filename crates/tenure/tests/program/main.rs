@@ -35,3 +35,4 @@ mod situations;
 mod snapshots;
 mod supervisor;
 mod top;
+mod unoptimized;
