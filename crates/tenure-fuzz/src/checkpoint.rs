@@ -1,7 +1,7 @@
 //! Fuzz targets for the checkpoint: its rows, the state that they make, and the LMDB file.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
@@ -390,8 +390,7 @@ fn change(cursor: &mut Cursor<'_>, bytes: &mut [u8]) {
 pub(crate) fn scratch() -> PathBuf {
     thread_local! {
         static DIR: TempDir = {
-            let memory = Path::new("/dev/shm");
-            let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
+            let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
             dir.expect("a scratch directory can be made")
         };
     }

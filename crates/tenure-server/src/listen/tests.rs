@@ -13,6 +13,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{HeaderMap, Request, Response};
 use tenure_state::ids::MemberId;
+use tenure_testenv::without_ipv6;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
@@ -146,6 +147,9 @@ fn get(mut stream: impl Read + Write, path: &str) -> String {
 
 #[test]
 fn http_over_ipv4_ipv6_localhost_and_a_socket_file() {
+    if without_ipv6() {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("s.sock");
     let urls = format!("http://127.0.0.1:0,http://[::1]:0,http://localhost:0,unix://{}", path.display());
@@ -174,6 +178,9 @@ fn http_over_ipv4_ipv6_localhost_and_a_socket_file() {
 
 #[test]
 fn the_wildcard_address_listens_on_ipv4_and_ipv6() {
+    if without_ipv6() {
+        return;
+    }
     for url in ["http://0.0.0.0:0", "http://[::]:0"] {
         let flag = |name| format!("--listen-{name}-urls={url}");
         let config = config(&[&flag("client"), &flag("metrics"), &flag("peer")]);
@@ -398,6 +405,9 @@ async fn an_endless_call_is_closed_at_the_end_of_a_drain() {
     assert_eq!(sample(&running.metrics, "tenure_connections "), 0.0);
 }
 
+/// For tests in which one connection must time out while another one works. A TLS handshake or a large response must fit on a busy machine.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
+
 const URL: &str = "--listen-client-urls=http://127.0.0.1:0";
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -422,7 +432,7 @@ fn read_to_end(mut stream: TcpStream) -> Vec<u8> {
 async fn silent_connections_are_closed_and_idle_ones_are_not() {
     let config = config(&[URL]);
     let mut bound = Bound::bind(&config).expect("free addresses");
-    bound.waits.opening = Duration::from_millis(300);
+    bound.waits.opening = SHORT_TIMEOUT;
     let running = serve(bound, &config);
     let (idle, _connection) = connect(&running.urls[0]).await;
     let address = address(&running.urls[0]);
@@ -646,7 +656,7 @@ async fn connections_that_do_not_read_a_large_response_are_closed() {
     const RESPONSES_HELD: &str = "tenure_responses_held_bytes";
     let config = config(&[URL]);
     let mut bound = Bound::bind(&config).expect("free addresses");
-    bound.waits.unread = Duration::from_millis(300);
+    bound.waits.unread = SHORT_TIMEOUT;
     let running = serve(bound, &config);
     let metrics = &running.metrics;
     let (reads, _connection) = connect(&running.urls[0]).await;
@@ -676,7 +686,7 @@ async fn tls_connections_are_served_and_stalled_handshakes_time_out() {
     let urls = "--listen-client-urls=https://127.0.0.1:0,http://127.0.0.1:0";
     let config = config(&[urls, "--listen-metrics-urls=https://127.0.0.1:0", "--auto-tls"]);
     let mut bound = Bound::bind(&config).expect("free addresses");
-    bound.waits.opening = Duration::from_millis(300);
+    bound.waits.opening = SHORT_TIMEOUT;
     let running = serve(bound, &config);
     let (secured, plain, metrics) = (&running.urls[0], &running.urls[1], &running.metrics_urls[0]);
     assert!(secured.to_string().starts_with("https://127.0.0.1:"));

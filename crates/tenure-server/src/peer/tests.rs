@@ -542,19 +542,21 @@ fn a_member_that_was_removed_is_told_to_stop() {
     a.expect(Heard::From(2, named(1)));
 }
 
+/// The election timeout of a joining member. It asks its sponsors at this interval, and they must answer within it on a busy machine too.
+const JOIN_TIMEOUT: Duration = Duration::from_millis(150);
+
 #[test]
 fn a_member_that_was_removed_before_anybody_called_it_stops() {
     let a = Node::start(1);
     let (listener, url) = listener();
     let sponsors = vec![a.url.clone()];
-    let mut joins =
-        Node::start_on(listener, Me { sponsors, election_timeout: Duration::from_millis(20), ..me(2, &url) });
+    let mut joins = Node::start_on(listener, Me { sponsors, election_timeout: JOIN_TIMEOUT, ..me(2, &url) });
     // Members that do not know the cluster cannot stop it, nor can others while they list it.
     a.peers.members(Vec::new());
-    thread::sleep(Duration::from_millis(300));
+    thread::sleep(15 * JOIN_TIMEOUT);
     a.peers.members(vec![member(1, &a.url), member(2, &url)]);
     joins.expect(Heard::Connected(1));
-    thread::sleep(Duration::from_millis(300));
+    thread::sleep(15 * JOIN_TIMEOUT);
     a.peers.members(vec![member(1, &a.url)]);
     joins.expect(Heard::Lost { member: 1, refused: false });
     let heard = joins.hear();
@@ -573,10 +575,9 @@ fn a_member_that_joins_is_not_stopped_by_one_of_three_that_is_behind() {
     let (listener, url) = listener();
     let (_silent, silent) = self::listener();
     let sponsors = vec![a.url.clone(), silent.clone(), silent];
-    let mut joins =
-        Node::start_on(listener, Me { sponsors, election_timeout: Duration::from_millis(20), ..me(2, &url) });
+    let mut joins = Node::start_on(listener, Me { sponsors, election_timeout: JOIN_TIMEOUT, ..me(2, &url) });
     // Twice as long as it would take if they were a majority.
-    thread::sleep(Duration::from_millis(1500));
+    thread::sleep(75 * JOIN_TIMEOUT);
     a.peers.members(vec![member(1, &a.url), member(2, &url)]);
     joins.expect(Heard::Connected(1));
 }

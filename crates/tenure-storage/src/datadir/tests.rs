@@ -1,6 +1,7 @@
 //! Opens data directories, and refuses others.
 
 use tenure_replica::checksum::crc32c;
+use tenure_testenv::skip;
 
 use super::*;
 
@@ -12,13 +13,6 @@ fn temporary() -> tempfile::TempDir {
 
 fn refusal(root: &Path) -> DirError {
     DataDir::open(root).expect_err("it is not to be used")
-}
-
-/// Reports that this machine cannot run a test. In CI, where every test can run, the test fails.
-fn left_out(why: &str) {
-    assert!(std::env::var_os("CI").is_none(), "this test must run in CI: {why}");
-    // Written directly, because the test harness hides the output of tests that pass.
-    let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!("left out: {why}\n"));
 }
 
 #[test]
@@ -210,7 +204,7 @@ fn a_directory_that_cannot_be_written_is_said_to_be_so() {
     if mounted {
         assert!(mount(&["umount"]));
     } else if rustix::process::geteuid().is_root() {
-        return left_out("no read-only file system can be mounted here");
+        return skip("no read-only file system can be mounted here");
     }
     let error = refused.expect_err("it is not to be used");
     assert!(matches!(error, DirError::ReadOnly { .. } | DirError::NotPermitted { .. }), "{error}");
@@ -224,7 +218,7 @@ fn another_users_directory_is_accepted_with_a_warning() {
     if !rustix::process::geteuid().is_root()
         || std::os::unix::fs::chown(dir.path(), Some(4711), None).is_err()
     {
-        return left_out("the owner of a directory cannot be changed here");
+        return skip("the owner of a directory cannot be changed here");
     }
     let warning = warning(dir.path());
     assert!(warning.contains("(user 4711, ") && warning.contains("chown -R 0 "), "{warning}");

@@ -1072,9 +1072,7 @@ impl SmallDisk {
         mount.args(["-t", "tmpfs", "-o", "size=4m,mode=0700", "tmpfs"]).arg(dir.path());
         let mounted = mount.stderr(std::process::Stdio::null()).status().is_ok_and(|status| status.success());
         if !mounted {
-            // Written directly, because the test harness hides the output of tests that pass.
-            let _ = io::Write::write_all(&mut io::stderr(), b"left out: no small disk can be mounted here\n");
-            assert!(std::env::var_os("CI").is_none(), "it can in CI");
+            tenure_testenv::skip("no file system can be mounted here");
         }
         mounted.then_some(SmallDisk(dir))
     }

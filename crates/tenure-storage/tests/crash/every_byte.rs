@@ -7,7 +7,7 @@ use std::path::Path;
 use tenure_replica::effect::Append;
 use tenure_storage::{OpenError, StorageOptions};
 
-use crate::ability::in_full;
+use crate::coverage::in_full;
 use crate::disk::{Image, lay_down};
 use crate::storage::{entry, judge, open, scratch};
 

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use tenure_replica::effect::{Append, HardState};
 use tenure_storage::StorageOptions;
+use tenure_testenv::without_strace;
 
-use crate::ability::{in_full, left_out, no_strace};
+use crate::coverage::in_full;
 use crate::disk::{Disk, Image, SUBSETS_OF, lay_down};
 use crate::storage::{ORIGIN, entry, judge, open, scratch, sent_by, vote};
 
@@ -148,22 +149,20 @@ impl Said {
 
 #[test]
 fn after_every_system_call_a_start_finds_all_that_was_acknowledged() {
-    let test = "after_every_system_call_a_start_finds_all_that_was_acknowledged";
-    let (said, changes, states) = match no_strace() {
-        Some(why) => return left_out(test, why),
-        None => cut_off_everywhere("child_that_works"),
-    };
+    if without_strace() {
+        return;
+    }
+    let (said, changes, states) = cut_off_everywhere("child_that_works");
     assert!(said.acknowledged > 180 && said.boot == LIVES, "{said:?}");
     assert!(changes > 350 && states > changes, "{changes} changes, {states} states");
 }
 
 #[test]
 fn after_every_system_call_a_snapshot_is_installed_or_not_and_nothing_is_lost() {
-    let test = "after_every_system_call_a_snapshot_is_installed_or_not_and_nothing_is_lost";
-    let (said, changes, states) = match no_strace() {
-        Some(why) => return left_out(test, why),
-        None => cut_off_everywhere("child_that_takes_snapshots"),
-    };
+    if without_strace() {
+        return;
+    }
+    let (said, changes, states) = cut_off_everywhere("child_that_takes_snapshots");
     assert!(said.acknowledged >= LIVES * 38 && said.boot == LIVES, "{said:?}");
     assert!(changes > 350 && states > changes, "{changes} changes, {states} states");
 }

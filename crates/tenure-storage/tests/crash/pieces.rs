@@ -6,8 +6,8 @@ use std::sync::mpsc;
 
 use tenure_replica::effect::Append;
 use tenure_storage::StorageOptions;
+use tenure_testenv::without_strace;
 
-use crate::ability::{left_out, no_strace};
 use crate::storage::{entry, judge, open, scratch, vote};
 
 const WORK_IN: &str = "TENURE_TEST_WORK_IN";
@@ -28,8 +28,8 @@ fn child_that_writes_much() {
 
 #[test]
 fn a_large_commit_and_a_defragmentation_are_synced_in_pieces() {
-    if let Some(why) = no_strace() {
-        return left_out("a_large_commit_and_a_defragmentation_are_synced_in_pieces", why);
+    if without_strace() {
+        return;
     }
     let dir = scratch();
     let (root, trace) = (dir.path().join("data"), dir.path().join("trace"));

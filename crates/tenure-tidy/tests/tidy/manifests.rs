@@ -11,6 +11,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tenure-replica", &["tenure-state", "tenure-proto"]),
     ("tenure-mailbox", &[]),
     ("tenure-strace", &[]),
+    ("tenure-testenv", &[]),
     ("tenure-text", &[]),
     ("tenure-tidy", &[]),
     ("tenure-x509", &["tenure-text"]),
@@ -155,7 +156,8 @@ fn arrows(repository: &Repository) -> Complaints {
         };
         for dependency in dependencies(manifest) {
             let ours = dependency.name == "tenure" || dependency.name.starts_with("tenure-");
-            let is_test_tool = dependency.dev && dependency.name == "tenure-strace";
+            let is_test_tool =
+                dependency.dev && matches!(dependency.name.as_str(), "tenure-strace" | "tenure-testenv");
             if ours && !is_test_tool && !allowed.contains(&dependency.name.as_str()) {
                 complaints.push(format!("{krate} must not depend on {}", dependency.name));
             }

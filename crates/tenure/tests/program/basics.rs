@@ -4,7 +4,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::harness::{
     Endpoints, Process, SMALL_QUOTA, Server, Signal, TENURE, done, fill_store, free_address, free_store,
-    output_of, program, send_signal, wait_for,
+    output_of, program, require_programs, send_signal, wait_for,
 };
 
 fn stderr(output: &Output) -> String {
@@ -138,6 +138,7 @@ fn streaming_commands_exit_when_the_pipe_closes_or_the_count_is_reached() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_keepalive_ends_with_the_script_that_started_it_unless_it_has_a_session_of_its_own() {
+    require_programs!("bash", "setsid");
     let server = Server::start();
     let run_script = |script: &str| {
         let lease = server.done(&["lease", "grant", "2", "-o", "name"]).trim().to_owned();

@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::harness::{
-    Endpoints, PATIENCE, Process, Signal, TENURE, done, free_address, output_of, program, tenure, wait_for,
-    wait_within,
+    Endpoints, PATIENCE, Process, Signal, TENURE, done, free_address, output_of, program, require_programs,
+    skip, succeeds, tenure, wait_for, wait_within,
 };
 
 fn run(arguments: &[&str]) -> Output {
@@ -283,6 +283,10 @@ fn each_command_has_a_manual_page_with_its_flags_and_examples() {
 
 #[test]
 fn an_archive_contains_the_program_licences_and_protos() {
+    require_programs!("bash", "cargo", "awk", "find", "gzip", "mktemp", "realpath", "sha256sum", "strip");
+    if !succeeds(&["sh", "-c", "tar --version | grep -q GNU"]) {
+        return skip("GNU tar is not installed");
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/archive.sh");
     let mut archive = Command::new(script);

@@ -24,7 +24,7 @@ use std::time::Instant;
 use history::{History, Told};
 use load::{Load, Wanted};
 
-use crate::harness::{Cluster, QUICK, Version, say};
+use crate::harness::{Cluster, QUICK, Version, Weight, reserve, say};
 
 /// Whether to run everything, as `just long` does. Otherwise, the tests do only what plain `cargo test` has time for.
 fn in_full() -> bool {
@@ -41,6 +41,7 @@ fn check_with_load(wanted: Wanted, harm: impl FnOnce(&mut Cluster, &Load)) {
 }
 
 fn check_version(version: &Version, wanted: Wanted, harm: impl FnOnce(&mut Cluster, &Load)) {
+    reserve(Weight::Heavy);
     let began = Instant::now();
     let mut cluster = Cluster::start_as(version, 3, &QUICK);
     let load = Load::start(&cluster, wanted);

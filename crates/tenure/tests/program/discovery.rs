@@ -10,7 +10,7 @@ use std::{
 use tempfile::TempDir;
 
 use crate::harness::{
-    Endpoints, QUICK, ServerProcess, block_on, eventually, free_port, left_out, put_when_possible, succeeds,
+    Endpoints, QUICK, ServerProcess, block_on, eventually, free_port, put_when_possible, skip, succeeds,
     wait_for,
 };
 
@@ -29,7 +29,7 @@ impl Domain {
         let Some(socket) =
             UdpSocket::bind((address, 53)).ok().filter(|_| succeeds(&["unshare", "-m", "true"]))
         else {
-            left_out("port 53 or mount namespaces are not available");
+            skip("port 53 or mount namespaces are not available");
             return None;
         };
         let domain = Domain { ports: Arc::default(), dir: tempfile::tempdir().expect("a directory") };

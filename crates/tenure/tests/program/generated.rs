@@ -22,7 +22,7 @@ use self::{
     keeper::Keeper,
     schema::{Method, SCHEMA},
 };
-use crate::harness::{Random, block_on, in_time, say};
+use crate::harness::{Random, Weight, block_on, in_time, reserve, say};
 
 /// Streams and waits for locks stay open while later requests change what they wait for.
 const OPEN_CALLS_MAX: usize = 32;
@@ -82,6 +82,7 @@ impl Drop for Trail {
 }
 
 fn run(seed: Seed, size: usize, rounds: &[Style], tally: &Tally) {
+    reserve(Weight::Heavy);
     let mut random = Random(seed.number);
     let mut trail = Trail { seed, calls: VecDeque::new() };
     let mut keeper = Keeper::start(size);

@@ -12,15 +12,19 @@
 //! | slow down or cut a connection | [`Proxy`] |
 //! | block the output of a command | [`Pipe`] |
 //! | run out of space | [`fill_store`], [`SmallDisk`] |
+//! | declare that a test causes much load | [`reserve`] |
+//! | skip a test that this machine cannot run | [`require_programs`], [`skip`] |
 //! | run tests with mutual TLS and a limited user | [`secured`] |
 
 mod agent;
+mod budget;
 mod certificates;
 mod cluster;
 mod endpoints;
 mod full_store;
 mod http;
 mod machine;
+mod machine_stalls;
 mod pipe;
 mod ports;
 mod process;
@@ -30,20 +34,23 @@ mod random;
 mod secured;
 mod server;
 mod server_process;
+mod signals;
 mod small_disk;
 mod stall;
 mod wait;
 
 pub use rustix::process::Signal;
+pub use tenure_testenv::{require_programs, say, skip, succeeds, without_ipv6, without_strace};
 
 pub use self::{
     agent::Agent,
+    budget::{Weight, reserve},
     certificates::{APP, MEMBER, ROOT},
     cluster::{Cluster, Member, QUICK, Version, put_when_possible},
     endpoints::Endpoints,
     full_store::{SMALL_QUOTA, fill_store, free_store},
     http::{Reply, Request},
-    machine::{in_full, left_out, say, succeeds, without_strace},
+    machine::{in_full, without_strace_attach},
     pipe::Pipe,
     ports::{free_address, free_port},
     process::{Process, is_alive, send_signal},

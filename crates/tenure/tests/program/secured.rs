@@ -2,7 +2,10 @@
 
 use std::env;
 
-use crate::harness::{Endpoints, PATIENCE, Process, SECURED, Server, is_secured, program, wait_within};
+use crate::harness::{
+    Endpoints, PATIENCE, Process, SECURED, Server, Weight, is_secured, program, require_programs, reserve,
+    wait_within,
+};
 
 /// Each is a part of the name of exactly one test.
 const SAMPLE: [&str; 12] = [
@@ -22,8 +25,11 @@ const SAMPLE: [&str; 12] = [
 
 #[test]
 fn a_sample_of_the_tests_passes_on_secured_clusters() {
+    // The situation in the sample needs it.
+    require_programs!("setsid");
+    reserve(Weight::Heavy);
     let mut command = program(env::current_exe().expect("a path"), &SAMPLE);
-    let mut tests = Process::start(command.arg("--test-threads=3").env(SECURED, "1"));
+    let mut tests = Process::start(command.arg("--test-threads=2").env(SECURED, "1"));
     wait_within(10 * PATIENCE, "the tests end", || !tests.is_running());
     let report = tests.stdout.rest();
     assert!(report.contains(&format!("ok. {} passed", SAMPLE.len())), "{report}");

@@ -9,15 +9,23 @@ use std::{
     process::{Command, Output},
 };
 
-use crate::harness::{
-    Endpoints, PATIENCE, Process, ServerProcess, Signal, TENURE, free_address, output_of, program, tenure,
-    wait_for,
+use crate::{
+    harness::{
+        Endpoints, PATIENCE, Process, ServerProcess, Signal, TENURE, free_address, output_of, program, skip,
+        succeeds, tenure, wait_for,
+    },
+    unoptimized,
 };
 
 const DEV: [&str; 4] = ["dev", "--listen-client-urls=http://127.0.0.1:0", "--agent-port=0", "--dns-port=0"];
 
 fn run(arguments: &[&str]) -> Output {
     output_of(tenure(arguments))
+}
+
+/// The lines that a release build would log too.
+fn log_lines(log: &str) -> impl Iterator<Item = &str> {
+    log.lines().filter(|line| !line.contains(unoptimized::WARNING))
 }
 
 fn stderr(output: &Output) -> String {
@@ -112,9 +120,8 @@ fn dev_starts_an_agent_on_a_free_port_if_its_own_is_taken() {
 #[test]
 fn a_server_with_only_the_rights_of_a_group_starts_on_a_mount_point_of_root() {
     let as_user = ["--reuid=4711", "--regid=4711", "--groups=4712", TENURE];
-    if !output_of(program("setpriv", &as_user).arg("version")).status.success() {
-        // The test needs root to change the user, and that user must be able to read the program.
-        return;
+    if !succeeds(&[&["setpriv"], &as_user[..], &["version"]].concat()) {
+        return skip("it needs root and setpriv, and other users must be able to run the program");
     }
     let volume = tempfile::tempdir().expect("a directory");
     let data = volume.path().join("data");
@@ -343,7 +350,7 @@ fn a_failed_start_exits_with_1_and_the_reason() {
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     assert!(stderr(&output).contains("the port is in use"), "{}", stderr(&output));
     assert!(stderr(&output).trim_end().ends_with("choose another port with --port"), "{}", stderr(&output));
-    assert_eq!(stderr(&output).lines().count(), 1, "said once: {}", stderr(&output));
+    assert_eq!(log_lines(&stderr(&output)).count(), 1, "said once: {}", stderr(&output));
 
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().to_str().expect("text");
@@ -417,7 +424,7 @@ fn a_start_logs_the_recovered_state_and_a_truncated_record() {
     let log = server.process.stderr.rest();
     // Slow requests are normal on a busy machine.
     let is_slow = |line: &str| line.contains("slow request") || line.contains("took long");
-    let wrong: Vec<_> = log.lines().filter(|line| !is_slow(line)).collect();
+    let wrong: Vec<_> = log_lines(&log).filter(|line| !is_slow(line)).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
     // Damage the last record of the log. Its segment is new, without remains of older records.
     let segment = dir.path().join("log/0000000000000001.wal");

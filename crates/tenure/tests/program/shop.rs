@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use crate::harness::{TENURE, done, free_port, program};
+use crate::harness::{TENURE, done, free_port, program, require_programs};
 
 #[test]
 fn the_shop_sells_tea() {
+    require_programs!("bash", "curl", "mktemp");
     let tenure = Path::new(TENURE);
     let shop = tenure.with_file_name("examples").join("shop");
     assert!(shop.exists(), "build it first: cargo build -p tenure --example shop");

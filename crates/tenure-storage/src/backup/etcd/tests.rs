@@ -3,11 +3,12 @@
 mod damage;
 mod unusual;
 
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+use flate2::read::GzDecoder;
 use serde_json::Value;
 use tenure_state::State;
 use tenure_state::command::Access;
@@ -35,9 +36,10 @@ impl Sample {
     }
 
     fn real(name: &str) -> Sample {
-        let unpacked = Command::new("gzip").arg("-dc").arg(fixture(&format!("{name}.db.gz"))).output();
+        let packed = File::open(fixture(&format!("{name}.db.gz"))).expect("a fixture");
         let sample = Sample::new();
-        fs::write(&sample.path, unpacked.expect("gzip is installed").stdout).expect("a file");
+        let mut unpacked = File::create(&sample.path).expect("a file");
+        io::copy(&mut GzDecoder::new(packed), &mut unpacked).expect("it is intact");
         sample
     }
 

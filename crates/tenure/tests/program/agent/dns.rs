@@ -22,7 +22,7 @@ use hickory_proto::{
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Endpoints, PATIENCE, Process, Server, wait_for};
+use crate::harness::{Agent, Endpoints, PATIENCE, Process, Server, wait_for, without_ipv6};
 
 fn query(name: &str, kind: RecordType) -> Message {
     let mut message = Message::query();
@@ -556,6 +556,9 @@ fn an_agent_without_a_copy_denies_no_name() {
 fn a_reply_comes_from_the_address_that_was_asked() {
     let server = Server::start();
     for all in ["--dns=0.0.0.0:0", "--dns=[::]:0"] {
+        if all.contains("::") && without_ipv6() {
+            continue;
+        }
         let dir = tempfile::tempdir().expect("a directory");
         let mut command = server.command(&["agent", "--listen=0", all, "--allow-remote-dns"]);
         let agent = Process::start(command.current_dir(&dir));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::Shell;
-use crate::harness::{Process, TENURE, done, free_port, program, run, wait_for};
+use crate::harness::{Process, TENURE, done, free_port, program, require_programs, run, wait_for};
 
 const PAGE: &str = include_str!("../../../../../docs/operations/rotating-the-ca.md");
 
@@ -58,6 +58,7 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn the_ca_is_rotated_without_an_outage() {
+    require_programs!("bash", "curl");
     let mut shell = Shell::new();
     let (port, peer_port, agent_port) = (free_port(), free_port(), free_port());
     done(shell.command(&format!(

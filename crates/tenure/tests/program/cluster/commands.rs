@@ -20,8 +20,8 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn endpoints_but(cluster: &Cluster, left_out: usize) -> String {
-    let others = cluster.members.iter().enumerate().filter(|(at, _)| *at != left_out);
+fn endpoints_but(cluster: &Cluster, skip: usize) -> String {
+    let others = cluster.members.iter().enumerate().filter(|(at, _)| *at != skip);
     others.map(|(_, member)| member.endpoint.clone()).collect::<Vec<_>>().join(",")
 }
 

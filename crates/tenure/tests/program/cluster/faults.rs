@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{check, check_with_load, in_full, load::Wanted};
-use crate::harness::{Cluster, Endpoints, Random, say, wait_for, without_strace};
+use crate::harness::{Cluster, Endpoints, Random, say, wait_for, without_strace_attach};
 
 const BETWEEN: Duration = Duration::from_secs(1);
 
@@ -81,7 +81,7 @@ fn all_members_paused_for_three_times_a_ttl() {
 
 #[test]
 fn a_leader_whose_disk_stalls() {
-    if without_strace() {
+    if without_strace_attach() {
         return;
     }
     check(Wanted::default(), |cluster| {
@@ -99,7 +99,7 @@ fn a_leader_whose_disk_stalls() {
 #[test]
 #[ignore = "`just long cluster` runs it"]
 fn a_follower_whose_disk_stalls() {
-    if without_strace() {
+    if without_strace_attach() {
         return;
     }
     check(Wanted::default(), |cluster| {
@@ -206,7 +206,7 @@ fn overlapping_faults_in_random_order() {
     let seed = std::env::var("TENURE_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     say(&format!("TENURE_SEED={seed}"));
-    let strace = !without_strace();
+    let strace = !without_strace_attach();
     let wanted = Wanted { kept_ttl: Duration::from_secs(6), ..Wanted::default() };
     check(wanted, |cluster| {
         let mut random = Random(seed);

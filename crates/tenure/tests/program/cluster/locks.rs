@@ -16,7 +16,7 @@ use super::{
     in_full,
     overlaps::{self, Run},
 };
-use crate::harness::{Cluster, Endpoints, QUICK, Random, block_on, say};
+use crate::harness::{Cluster, Endpoints, QUICK, Random, Weight, block_on, reserve, say};
 
 const HOLDERS: usize = 10;
 
@@ -43,6 +43,7 @@ fn clocks_of_holders_run_at_different_rates() {
 }
 
 fn compete(ttl: Duration, faketime: Option<&str>) {
+    reserve(Weight::Heavy);
     let seed = std::env::var("TENURE_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(|| if in_full() { u64::from(std::process::id()) } else { 1 });
     say(&format!("TENURE_SEED={seed}"));

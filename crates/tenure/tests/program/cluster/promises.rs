@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use super::in_full;
 use crate::harness::{
     Cluster, Endpoints, PATIENCE, QUICK, block_on, eventually, eventually_within, put_when_possible, say,
-    without_strace,
+    without_strace_attach,
 };
 
 const AT_ONCE: i64 = 64;
@@ -173,7 +173,7 @@ async fn renew_all(channel: tonic::transport::Channel, first: i64, many: i64) ->
 /// The fsync takes longer than the request timeout of the server.
 #[test]
 fn a_write_waits_for_a_slow_fsync_as_long_as_its_client() {
-    if without_strace() {
+    if without_strace_attach() {
         return;
     }
     let cluster = Cluster::start_durable(1, &QUICK);
@@ -199,7 +199,7 @@ async fn put_on_a_stream(channel: Channel) -> tonic::Result<Option<pb::TxnRespon
 /// Runtimes run turns, but heartbeats and expiries must not depend on them.
 #[test]
 fn a_leader_whose_runtime_is_busy_keeps_its_role() {
-    if without_strace() {
+    if without_strace_attach() {
         return;
     }
     let cluster = Cluster::start(3, &["--runtimes=1", "--election-timeout=2000"]);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Cluster, Endpoints, Member, QUICK, wait_for, without_strace};
+use crate::harness::{Agent, Cluster, Endpoints, Member, QUICK, wait_for, without_strace_attach};
 
 #[test]
 fn a_follower_with_a_hung_disk_is_shown_with_its_lag() {
-    if without_strace() {
+    if without_strace_attach() {
         return;
     }
     let cluster = Cluster::start_durable(3, &QUICK);

@@ -15,7 +15,7 @@ use tenure_agent::config::{
     items::{Items, leaves, merge},
 };
 
-use crate::harness::{Endpoints, Server, left_out};
+use crate::harness::{Endpoints, Server, skip, succeeds};
 
 /// Texts that have a meaning in some format.
 #[rustfmt::skip]
@@ -92,10 +92,6 @@ fn from_json(output: &str) -> Vec<Items> {
     serde_json::from_str(output).expect("a list of objects")
 }
 
-fn works(command: &[&str]) -> bool {
-    Command::new(command[0]).args(&command[1..]).output().is_ok_and(|output| output.status.success())
-}
-
 #[test]
 fn python_reads_our_yaml_and_toml() {
     for (format, module, load) in
@@ -105,17 +101,17 @@ fn python_reads_our_yaml_and_toml() {
             "import json, sys, {module}; print(json.dumps([{module}.{load}(open(path, 'rb')) for path in sys.argv[1:]]))"
         );
         let commands = ["/usr/bin/python3", "python3"].map(|python| [python, "-c", &script]);
-        match commands.iter().find(|command| works(*command)) {
+        match commands.iter().find(|command| succeeds(*command)) {
             Some(command) => compare(format, command, from_json),
-            None => left_out(&format!("Python with the module {module} is missing")),
+            None => skip(&format!("Python with the module {module} is missing")),
         }
     }
 }
 
 #[test]
 fn java_reads_our_properties() {
-    if !works(&["javac", "--version"]) {
-        return left_out("a JDK is missing");
+    if !succeeds(&["javac", "--version"]) {
+        return skip("a JDK is missing");
     }
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/program/config/files/Read.java");
     compare(FileFormat::Properties, &["java", source], from_json);
@@ -136,9 +132,9 @@ fn shells_read_our_variables() {
     };
     for shell in ["sh", "bash"] {
         let command = ["env", "-i", shell, "-c", script, shell];
-        match works(&command) {
+        match succeeds(&command) {
             true => compare(FileFormat::Env, &command, variables),
-            false => left_out(&format!("{shell} is missing")),
+            false => skip(&format!("{shell} is missing")),
         }
     }
 }

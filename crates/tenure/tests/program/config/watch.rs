@@ -5,7 +5,7 @@ use std::{
     os::unix::fs::{PermissionsExt, symlink},
 };
 
-use crate::harness::{Endpoints, Process, Server, TENURE, left_out, program, succeeds, wait_for};
+use crate::harness::{Endpoints, Process, Server, TENURE, program, skip, succeeds, wait_for};
 
 const LOAD: [&str; 3] = ["sh", "-c", "test ! -e busy && cat shop.env >> loaded"];
 
@@ -111,7 +111,7 @@ fn the_command_waits_until_the_file_can_be_written() {
 #[cfg_attr(feature = "portable", ignore = "only Linux tells that a file of the same disk is mounted")]
 fn a_mounted_file_is_written_in_place_and_loaded_at_each_start() {
     if !succeeds(&["unshare", "--mount", "true"]) {
-        return left_out("it needs a mount namespace");
+        return skip("it needs a mount namespace");
     }
     let server = start();
     fs::write(server.file("outside"), "a text that is longer than the set").expect("a file");

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tenure_client::{Get, KeyRange, Put};
 
 use super::refusals::crc32c;
-use crate::harness::{ServerProcess, TENURE, block_on, done, output_of, program, tenure};
+use crate::harness::{ServerProcess, TENURE, block_on, done, output_of, program, require_programs, tenure};
 
 const DAMAGED: Option<i32> = Some(65);
 
@@ -32,6 +32,7 @@ fn keys_after(server: &mut ServerProcess, new: &[&'static str]) -> Vec<String> {
 /// the last entry, a Proclaim that puts the empty key.
 #[test]
 fn an_entry_that_stopped_an_older_version_is_refused() {
+    require_programs!("tar", "gzip");
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/program/crash/bad_entries/empty-key.tar.gz");
     for flags in [&[][..], &["--force-new-cluster"]] {
         let dir = tempfile::tempdir().expect("a directory");

@@ -11,7 +11,7 @@ use tenure_client::{Client, ClientError, Delete, Get, Grant, KeepAlive, Put};
 use tonic::Code;
 
 use super::in_full;
-use crate::harness::{ServerProcess, SmallDisk, block_on, eventually, left_out, wait_for};
+use crate::harness::{ServerProcess, SmallDisk, block_on, eventually, skip, wait_for};
 
 const HELD: usize = 100;
 const HELD_TTL: Duration = Duration::from_secs(10);
@@ -92,7 +92,7 @@ async fn lease(client: &Client, key: &str, ttl: Duration) -> Grant {
 #[test]
 fn a_full_disk_costs_no_lease_and_is_over_as_soon_as_there_is_space() {
     let Some(disk) = SmallDisk::mount() else {
-        return left_out("no file system can be mounted here");
+        return skip("no file system can be mounted here");
     };
     let full_for = Duration::from_secs(if in_full() { 60 } else { 4 });
     let (mut server, client) = start(&disk.root().join("data"));
@@ -166,7 +166,7 @@ fn a_full_disk_costs_no_lease_and_is_over_as_soon_as_there_is_space() {
 #[test]
 fn the_alarm_of_a_full_disk_does_not_outlive_it_in_the_next_process() {
     let Some(disk) = SmallDisk::mount() else {
-        return left_out("no file system can be mounted here");
+        return skip("no file system can be mounted here");
     };
     let data = disk.root().join("data");
     let (server, client) = start(&data);

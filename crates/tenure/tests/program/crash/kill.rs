@@ -9,7 +9,7 @@ use std::{
 use tenure_client::{Client, ClientError, Delete, Get, LeaseId, Put};
 
 use super::in_full;
-use crate::harness::{Random, ServerProcess, block_on, eventually};
+use crate::harness::{Random, ServerProcess, Weight, block_on, eventually, reserve};
 
 const WRITERS: usize = 6;
 const KEYS: usize = 8;
@@ -195,6 +195,7 @@ async fn read(client: &Client, prefix: &str) -> (HashMap<String, u64>, i64) {
 
 #[test]
 fn repeated_kills_lose_no_write_and_expire_no_lease_early() {
+    reserve(Weight::Heavy);
     let rounds = if in_full() { 200 } else { 12 };
     let dir = tempfile::tempdir().expect("a directory");
     let mut random = Random(7);

@@ -9,7 +9,7 @@ use std::{
 
 use tenure_client::Put;
 
-use crate::harness::{ServerProcess, SmallDisk, block_on, done, left_out, program, run, succeeds, tenure};
+use crate::harness::{ServerProcess, SmallDisk, block_on, done, program, run, skip, succeeds, tenure};
 
 const FIRST: &str = "log/0000000000000001.wal";
 const MIDDLE: &str = "log/0000000000000002.wal";
@@ -147,7 +147,7 @@ fn a_damaged_or_lost_checkpoint_is_refused_by_name() {
 #[test]
 fn a_disk_that_cannot_be_written_is_refused() {
     let Some(disk) = SmallDisk::mount() else {
-        return left_out("no file system can be mounted here");
+        return skip("no file system can be mounted here");
     };
     let dir = disk.root().join("data");
     let mut server = ServerProcess::spawn(&dir, &[]);
@@ -160,7 +160,7 @@ fn a_disk_that_cannot_be_written_is_refused() {
 #[test]
 fn a_start_and_an_export_that_do_not_fit_say_so_and_leave_the_space_free() {
     let Some(disk) = SmallDisk::mount() else {
-        return left_out("no file system can be mounted here");
+        return skip("no file system can be mounted here");
     };
     let (status, log) =
         ServerProcess::spawn(&disk.root().join("data"), &["--wal-segment-bytes=67108864"]).ends();

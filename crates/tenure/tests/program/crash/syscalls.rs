@@ -11,7 +11,7 @@ use std::{
 use tenure_client::{Get, Put};
 
 use super::in_full;
-use crate::harness::{ServerProcess, block_on, wait_for, without_strace};
+use crate::harness::{ServerProcess, Weight, block_on, reserve, wait_for, without_strace};
 
 /// A number of puts that none of these tests reaches before the injected error occurs.
 const PUTS_MAX: u64 = 2_000;
@@ -119,6 +119,7 @@ fn a_failed_sync_ends_the_process_and_loses_nothing_that_was_acknowledged() {
     if without_strace() {
         return;
     }
+    reserve(Weight::Medium);
     // The first syncs belong to the start, the others to the log.
     let all: Vec<u64> = if in_full() { (1..=50).collect() } else { vec![2, 7, 16, 30] };
     let next = AtomicU64::new(0);

@@ -14,6 +14,7 @@ use tenure_client::{Client, Options, Put, etcdserverpb as pb};
 use tonic::transport::Channel;
 
 use super::{
+    budget::{Weight, reserve},
     endpoints::{Endpoints, secure},
     program::{TENURE, done, program, tenure},
     proxy::Proxy,
@@ -92,6 +93,7 @@ impl Cluster {
     }
 
     fn spawn_on(&self, dir: &Path, member: &Member, more: &[&str]) -> ServerProcess {
+        reserve(if self.members.len() > 1 { Weight::Medium } else { Weight::Light });
         let mut flags = member.identity_flags().to_vec();
         flags.push(format!("--listen-client-urls={}", member.endpoint));
         flags.push(format!("--listen-peer-urls={}", member.listen_peer_url));

@@ -11,7 +11,10 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::wait::wait_for;
+use super::{
+    budget::{Weight, reserve},
+    wait::wait_for,
+};
 
 /// A failed test prints this many lines of each stream.
 const SHOWN_LINES_MAX: usize = 200;
@@ -32,6 +35,7 @@ impl Process {
 
     /// Starts a command whose streams the caller has set. Collects only those that are `Stdio::piped()`.
     pub fn start_redirected(command: &mut Command) -> Process {
+        reserve(Weight::Light);
         let command_line = format!("{command:?}");
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command_line}: {error}"));
         let (stdout, stderr) = (Stream::collect(child.stdout.take()), Stream::collect(child.stderr.take()));

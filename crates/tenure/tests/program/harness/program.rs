@@ -12,6 +12,7 @@ use super::{
     certificates::APP,
     process::Process,
     secured::{DIAL_TIMEOUT, is_secured},
+    signals,
 };
 
 /// The path of the program that was built with these tests.
@@ -21,11 +22,12 @@ pub fn tenure(arguments: &[&str]) -> Command {
     program(TENURE, arguments)
 }
 
-/// A command without input, without our environment variables, and without ignored signals. Under `nohup` or in the
-/// background of a script, it would inherit some. In the secured pass, it has the certificate of the limited user.
+/// A command without input, without our environment variables, and without ignored signals. In the secured pass, it has
+/// the certificate of the limited user.
 pub fn program(name: impl AsRef<OsStr>, arguments: &[&str]) -> Command {
-    let mut command = Command::new("/usr/bin/env");
-    command.arg("--default-signal").arg(name).args(arguments).stdin(Stdio::null()).env("USER", "tester");
+    signals::reset_for_children();
+    let mut command = Command::new(name);
+    command.args(arguments).stdin(Stdio::null()).env("USER", "tester");
     for (name, _) in std::env::vars() {
         if ["ETCD_", "ETCDCTL_", "TENURE_"].iter().any(|prefix| name.starts_with(prefix)) {
             command.env_remove(name);

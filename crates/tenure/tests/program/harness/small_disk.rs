@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use super::machine::succeeds;
+use tenure_testenv::succeeds;
 
 /// Unmounted when it is dropped.
 pub struct SmallDisk(tempfile::TempDir);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{grant, revoker};
-use crate::harness::{Endpoints, Process, Server, TENURE, free_address, program, wait_for};
+use crate::harness::{Endpoints, Process, Server, TENURE, free_address, program, require_programs, wait_for};
 
 fn next_json(process: &Process) -> Value {
     serde_json::from_str(&process.stdout.line()).expect("JSON")
@@ -26,7 +26,10 @@ fn a_live_list_counts_down_in_a_pipe_and_on_a_terminal() {
         assert_eq!(table.stdout.line(), "");
     }
 
+    assert_eq!(free_address().run(&list).0, Some(69));
+
     // `script` provides the terminal.
+    require_programs!("script");
     let line = format!("stty rows 4; exec $TENURE --endpoints {} lease ls --watch", server.endpoint);
     for _ in 0..3 {
         grant(&server, &["50s"]);
@@ -39,8 +42,6 @@ fn a_live_list_counts_down_in_a_pipe_and_on_a_terminal() {
     assert!(terminal.stdout.line().starts_with("There are more leases."));
     let next = terminal.stdout.line();
     assert!(next.contains("\u{1b}[3F\u{1b}[J") && next.contains("LEASE "), "{next:?}");
-
-    assert_eq!(free_address().run(&list).0, Some(69));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::{
     commands::COMMANDS,
     store::Store,
 };
-use crate::harness::{Cluster, Endpoints, SMALL_QUOTA, Signal, wait_for};
+use crate::harness::{Cluster, Endpoints, SMALL_QUOTA, Signal, Weight, require_programs, reserve, wait_for};
 
 /// How many commands start at once. They exit if an overloaded server misses the time limit of their start.
 const STARTING_MAX: usize = 5;
@@ -22,6 +22,8 @@ pub struct Table {
 
 impl Table {
     pub fn run(setup: Setup, situation: impl FnOnce(&mut Table)) {
+        require_programs!("setsid");
+        reserve(Weight::Heavy);
         let flags = [SMALL_QUOTA, "--checkpoint-interval=10s"];
         let cluster = Cluster::start(setup.member_count, &flags);
         prepare_users(&cluster, setup);

@@ -2,25 +2,27 @@
 //! snapshots shows their content.
 
 use std::{
-    fs,
-    os::unix::fs::{PermissionsExt, symlink},
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    os::unix::fs::{MetadataExt, PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::Command,
 };
 
+use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
-use crate::harness::{
-    Endpoints, Server, ServerProcess, TENURE, done, left_out, program, run, succeeds, tenure,
-};
+use crate::harness::{Endpoints, Server, ServerProcess, TENURE, done, program, run, skip, succeeds, tenure};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tenure-storage/src/backup/etcd/snapshots").join(name)
 }
 
 fn unpack(name: &str, to: &Path) {
-    let unpacked = Command::new("gzip").arg("-dc").arg(fixture(&format!("{name}.db.gz"))).output();
-    fs::write(to, unpacked.expect("gzip is installed").stdout).expect("a file");
+    let packed = File::open(fixture(&format!("{name}.db.gz"))).expect("a fixture");
+    let mut unpacked = File::create(to).expect("a file");
+    io::copy(&mut GzDecoder::new(packed), &mut unpacked).expect("it is intact");
 }
 
 /// Replaces the data of a server. Returns what the restore printed.
@@ -185,6 +187,19 @@ fn a_conversion_that_fails_changes_no_file() {
     assert_eq!(convert("backup", &["--overwrite"]).0, Some(0));
 }
 
+/// The mode and the time of the last change, for this path and all paths below it.
+fn listing(path: &Path) -> BTreeMap<PathBuf, String> {
+    let metadata = path.metadata().expect("it exists");
+    let state = format!("{:o} {}.{:09}", metadata.mode(), metadata.ctime(), metadata.ctime_nsec());
+    let mut states = BTreeMap::from([(path.to_owned(), state)]);
+    if metadata.is_dir() {
+        for entry in fs::read_dir(path).expect("a directory") {
+            states.extend(listing(&entry.expect("an entry").path()));
+        }
+    }
+    states
+}
+
 #[test]
 fn a_directory_of_etcd_is_never_changed_and_the_error_converts_it() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -192,8 +207,7 @@ fn a_directory_of_etcd_is_never_changed_and_the_error_converts_it() {
     fs::create_dir_all(root.join("member/snap")).expect("a directory");
     unpack("stopped", &root.join("member/snap/db"));
     unpack("3.7", &snapshot);
-    let listing = || done(program("find", &[]).arg(&root).args(["-printf", "%p %m %C@\n"]));
-    let before = listing();
+    let before = listing(&root);
 
     let (status, said) = ServerProcess::spawn(&root, &[]).ends();
     assert!(status.code() == Some(1) && said.contains("clean stop"), "{said}");
@@ -211,7 +225,7 @@ fn a_directory_of_etcd_is_never_changed_and_the_error_converts_it() {
         said.split_once("`tenure ").and_then(|(_, rest)| rest.split('`').next()).expect("a command");
     done(tenure(&command.split(' ').collect::<Vec<_>>()).current_dir(&dir));
     done(tenure(&["check", "NEW"]).current_dir(&dir));
-    assert_eq!(listing(), before);
+    assert_eq!(listing(&root), before);
 }
 
 #[test]
@@ -285,7 +299,7 @@ fn etcdutl_prints_the_status_as_the_real_one_does() {
 #[test]
 fn etcdutl_prints_only_json_on_a_terminal() {
     if !succeeds(&["script", "-qec", "true", "/dev/null"]) {
-        return left_out("it needs script(1)");
+        return skip("it needs script(1)");
     }
     let etcdutl = Etcdutl::new();
     // This file has no SHA-256, which is worth a warning in other formats.

@@ -9,7 +9,8 @@ use std::{
 
 use super::rotate::put_mebibytes;
 use crate::harness::{
-    Endpoints, Process, Server, Signal, TENURE, left_out, program, run, succeeds, tenure, wait_for,
+    Endpoints, Process, Server, Signal, TENURE, done, program, require_programs, run, skip, succeeds, tenure,
+    wait_for,
 };
 
 /// Runs a script in the directory of the server, with `tenure` and `etcdutl` as clients of it.
@@ -33,6 +34,7 @@ fn passes(server: &Server, script: &str) {
 
 #[test]
 fn a_pipe_gives_the_same_results_as_a_file() {
+    require_programs!("bash", "cmp", "gunzip");
     let server = Server::start();
     put_mebibytes(&server, 2);
     passes(
@@ -73,6 +75,7 @@ fn a_pipe_gives_the_same_results_as_a_file() {
 
 #[test]
 fn a_pipe_that_ends_early_is_an_error_on_both_sides() {
+    require_programs!("bash", "gzip", "gunzip");
     let server = Server::start();
     put_mebibytes(&server, 2);
     passes(&server, r#"tenure snapshot save backup; gunzip < "$FIXTURES/3.6.db.gz" > etcd.db"#);
@@ -115,7 +118,7 @@ fn a_member_that_dies_fails_the_pipe_and_no_other_one_starts_again() {
 fn a_signal_ends_a_restore_from_a_silent_pipe() {
     let server = Server::start();
     put_mebibytes(&server, 1);
-    passes(&server, "tenure snapshot save backup");
+    done(server.command(&["snapshot", "save"]).arg(server.file("backup")));
     let (reader, mut writer) = io::pipe().expect("a pipe");
     let mut restore = Process::start(
         tenure(&["snapshot", "restore", "-", "--data-dir"]).arg(server.file("new")).stdin(reader),
@@ -128,8 +131,9 @@ fn a_signal_ends_a_restore_from_a_silent_pipe() {
 
 #[test]
 fn a_terminal_is_refused() {
+    require_programs!("bash");
     if !succeeds(&["script", "-qec", "true", "/dev/null"]) {
-        return left_out("there is no `script`");
+        return skip("there is no `script`");
     }
     let server = Server::start();
     for command in ["save -", "status -", "restore /dev/stdin", "convert --to etcd backup -"] {
@@ -142,7 +146,7 @@ fn a_terminal_is_refused() {
 fn a_verification_does_not_keep_the_data_in_memory() {
     let server = Server::start();
     put_mebibytes(&server, 100);
-    passes(&server, "tenure snapshot save backup");
+    done(server.command(&["snapshot", "save"]).arg(server.file("backup")));
     let (reader, mut writer) = io::pipe().expect("a pipe");
     let mut status = Process::start(tenure(&["snapshot", "status", "-"]).stdin(reader));
     writer.write_all(&fs::read(server.file("backup")).expect("a file")).expect("it reads");

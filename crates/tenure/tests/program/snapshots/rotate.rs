@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tenure_client::Put;
 
 use crate::harness::{
-    Cluster, Endpoints, SMALL_QUOTA, Server, SmallDisk, block_on, done, fill_store, left_out, tenure,
+    Cluster, Endpoints, SMALL_QUOTA, Server, SmallDisk, block_on, done, fill_store, skip, tenure,
 };
 
 const OTHERS: &str = "backups that are never deleted";
@@ -204,7 +204,7 @@ fn a_run_as_root_gives_its_files_to_the_owner_of_the_directory() {
     let dir = server.file("backups");
     fs::create_dir(&dir).expect("a directory");
     if chown(&dir, Some(54321), None).is_err() {
-        return left_out("it needs root");
+        return skip("it needs root");
     }
     let paths = [rotate(&server, &dir, "1").0, dir.join(".tenure.list"), dir.join(".tenure.lock")];
     assert_eq!(paths.map(|path| path.metadata().expect("a file").uid()), [54321; 3]);
@@ -236,7 +236,7 @@ fn a_hung_member_is_passed_over_and_a_failed_run_deletes_nothing() {
 
 #[test]
 fn a_full_volume_costs_old_backups_but_not_the_last_good_one_or_those_of_another_cluster() {
-    let Some(disk) = SmallDisk::mount() else { return left_out("no file system can be mounted here") };
+    let Some(disk) = SmallDisk::mount() else { return skip("no file system can be mounted here") };
     let (mut server, dir) = (Server::start(), disk.root().join("backups"));
     let refused = |server: &Server| {
         let before = files(&dir);

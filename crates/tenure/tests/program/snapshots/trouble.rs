@@ -1,7 +1,7 @@
 //! Problems while a leader sends a snapshot to a member: slow, interrupted and stalled connections, and a full disk.
 
 use super::{LARGE, MUCH, RECEIVED, SHORT_LOG, steps::TRANSFER_TIME_MAX};
-use crate::harness::{Cluster, Member, SmallDisk, block_on, eventually_within, left_out};
+use crate::harness::{Cluster, Member, SmallDisk, block_on, eventually_within, skip};
 
 /// A busy machine cannot delay a heartbeat this long. Only a heartbeat that waits behind a snapshot can time out.
 const PATIENT: [&str; 2] = ["--heartbeat-interval=300", "--election-timeout=3000"];
@@ -121,7 +121,7 @@ fn a_stalled_snapshot_transfer_times_out_and_resumes() {
 fn a_follower_with_a_full_disk_keeps_its_data_and_gets_the_snapshot_later() {
     block_on(async {
         let Some(disk) = SmallDisk::mount() else {
-            return left_out("no file system can be mounted here");
+            return skip("no file system can be mounted here");
         };
         let small = Member::with_data_dir("small", disk.root().join("data"));
         let mut cluster = Cluster::start_of(vec![Member::new("n1"), Member::new("n2"), small], &settings());

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::process::ExitStatusExt};
 
 use super::{LOCK, SETSID, children, job, printed_id, signal_group, status, wait_for_end};
-use crate::harness::{Endpoints, Process, Server, Signal, is_alive, send_signal, wait_for};
+use crate::harness::{Endpoints, Process, Server, Signal, is_alive, require_programs, send_signal, wait_for};
 
 /// A start script that prints the ID of its background process.
 const WITH_LOGGER: [&str; 4] = ["sh", "-c", r#"sleep 600 >&- 2>&- & echo $!; exec "$@""#, "-"];
@@ -49,6 +49,7 @@ fn a_daemon_that_a_reload_has_started_keeps_running() {
 
 #[test]
 fn all_processes_of_a_check_end_with_it() {
+    require_programs!("setsid");
     let server = Server::start();
     for (name, rest, is_killed) in [
         ("exits", "true", false),

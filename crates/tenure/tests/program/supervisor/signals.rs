@@ -2,7 +2,8 @@
 
 use super::{LOCK, children, job, printed_id, signal_group, status};
 use crate::harness::{
-    Endpoints, Process, Server, Signal, TENURE, is_alive, left_out, program, send_signal, succeeds, wait_for,
+    Endpoints, Process, Server, Signal, TENURE, is_alive, program, require_programs, send_signal, skip,
+    succeeds, wait_for,
 };
 
 const SIGNALS: [Signal; 8] = [
@@ -54,6 +55,7 @@ impl Counter {
 
 #[test]
 fn signals_for_tenure_or_its_group_reach_the_command_once() {
+    require_programs!("setsid");
     for inner in ["", "setsid"] {
         let counter = Counter::start(&[], inner);
         counter.gets_each_signal_once(|signal| signal_group(&counter.tenure, signal));
@@ -64,6 +66,7 @@ fn signals_for_tenure_or_its_group_reach_the_command_once() {
 /// As systemd sends them.
 #[test]
 fn signals_for_all_processes_reach_the_command_once() {
+    require_programs!("setsid");
     for inner in ["", "setsid"] {
         let counter = Counter::start(&[], inner);
         let all = [children(counter.tenure.id()), vec![counter.tenure.id(), counter.command]].concat();
@@ -74,6 +77,7 @@ fn signals_for_all_processes_reach_the_command_once() {
 /// As `kill $(pidof tenure)` sends them.
 #[test]
 fn signals_for_all_copies_of_the_program_reach_the_command_once() {
+    require_programs!("setsid");
     let counter = Counter::start(&[], "");
     let copies = [counter.supervisor, counter.tenure.id()];
     counter.gets_each_signal_once(|signal| copies.iter().for_each(|id| send_signal(*id, signal)));
@@ -81,6 +85,7 @@ fn signals_for_all_copies_of_the_program_reach_the_command_once() {
 
 #[test]
 fn a_command_under_nohup_ignores_sighup() {
+    require_programs!("setsid");
     let counter = Counter::start(&["nohup"], "");
     signal_group(&counter.tenure, Signal::HUP);
     counter.tenure.signal(Signal::HUP);
@@ -90,12 +95,17 @@ fn a_command_under_nohup_ignores_sighup() {
 
 #[test]
 fn a_command_under_nohup_gets_sighup_if_it_installs_a_handler() {
+    require_programs!("setsid");
+    if !succeeds(&["env", "--default-signal", "true"]) {
+        return skip("env has no option --default-signal");
+    }
     let counter = Counter::start(&["nohup"], "env --default-signal");
     counter.gets_each_signal_once(|signal| counter.tenure.signal(signal));
 }
 
 #[test]
 fn sigtstp_pauses_the_command_and_sigcont_continues_it() {
+    require_programs!("setsid");
     for inner in ["", "setsid"] {
         let counter = Counter::start(&[], inner);
         let are_paused =
@@ -123,7 +133,7 @@ fn leftovers_get_no_second_sigterm() {
 fn as_pid_1_tenure_ends_on_sigterm() {
     let container = ["--pid", "--fork", "--mount-proc", "--kill-child"];
     if !succeeds(&[&["unshare"], &container[..], &["true"]].concat()) {
-        return left_out("it needs root and unshare");
+        return skip("it needs root and unshare");
     }
     let server = Server::start();
     server.done(&["config", "set", "shop", "workers", "4"]);

@@ -1,16 +1,16 @@
 //! No process of a command runs once its lock can pass on.
 
-use std::{io, os::unix::fs::symlink, process::Stdio};
+use std::{io, process::Stdio};
 
 use super::{LOCK, job, printed_id, signal_group, status};
 use crate::harness::{
-    Endpoints, Process, Proxy, Server, Signal, is_alive, left_out, run, send_signal, succeeds, tenure,
-    wait_for, without_strace,
+    Endpoints, Process, Proxy, Server, Signal, is_alive, require_programs, run, send_signal, skip, succeeds,
+    tenure, wait_for, without_strace,
 };
 
 /// Prints the IDs of the supervisor and of a worker. The worker has its own session, has lost its parent, and ignores SIGTERM.
-const DAEMON: &str =
-    r#"echo $PPID; ($SETSID sh -c 'trap "" TERM; echo $$; exec "${SLEEP:-sleep}" 600' &); exec sleep 600"#;
+/// It takes the name `$NAME`, and continues if only its child is killed.
+const DAEMON: &str = r#"echo $PPID; ($SETSID sh -c 'trap "" TERM; echo $$; printf %s "$NAME" > /proc/$$/comm; while [ $((n += 1)) -le 60 ]; do sleep 10; done' &); exec sleep 600"#;
 
 struct Holder {
     tenure: Process,
@@ -23,9 +23,8 @@ fn next_holder_is_alone_after(fault: impl FnOnce(&Holder)) -> Process {
     let server = Server::start();
     let proxy = Proxy::to(&server.endpoints());
     // Linux cuts this name in the middle of a character.
-    let sleep = server.file("резервная-копия");
-    symlink("/bin/sleep", &sleep).expect("a link");
-    let tenure = Process::start(job(&proxy, &[], "lock run a --ttl 6s", DAEMON).env("SLEEP", sleep));
+    let name = "резервная-копия";
+    let tenure = Process::start(job(&proxy, &[], "lock run a --ttl 6s", DAEMON).env("NAME", name));
     let (supervisor, worker) = (printed_id(&tenure), printed_id(&tenure));
     wait_for("the worker has its name", || status(worker, "Name").starts_with("рез"));
     let holder = Holder { tenure, supervisor, proxy };
@@ -38,17 +37,20 @@ fn next_holder_is_alone_after(fault: impl FnOnce(&Holder)) -> Process {
 
 #[test]
 fn a_command_is_killed_if_renewals_are_not_answered() {
+    require_programs!("setsid");
     let mut tenure = next_holder_is_alone_after(|holder| holder.proxy.set_paused(true));
     assert_eq!(tenure.wait().code(), Some(75));
 }
 
 #[test]
 fn a_command_is_killed_if_the_process_group_is_killed() {
+    require_programs!("setsid");
     next_holder_is_alone_after(|holder| signal_group(&holder.tenure, Signal::KILL));
 }
 
 #[test]
 fn a_command_is_killed_if_the_process_group_stays_paused() {
+    require_programs!("setsid");
     for signal in [Signal::STOP, Signal::TSTP] {
         let mut tenure = next_holder_is_alone_after(|holder| signal_group(&holder.tenure, signal));
         signal_group(&tenure, Signal::CONT);
@@ -59,6 +61,7 @@ fn a_command_is_killed_if_the_process_group_stays_paused() {
 
 #[test]
 fn leftovers_are_killed_if_tenure_is_killed_after_sigterm() {
+    require_programs!("setsid");
     next_holder_is_alone_after(|holder| {
         holder.tenure.signal(Signal::TERM);
         holder.tenure.stderr.wait_for("waiting for processes that it has started");
@@ -68,6 +71,7 @@ fn leftovers_are_killed_if_tenure_is_killed_after_sigterm() {
 
 #[test]
 fn a_command_is_killed_if_its_supervisor_is_killed() {
+    require_programs!("setsid");
     let mut tenure = next_holder_is_alone_after(|holder| send_signal(holder.supervisor, Signal::KILL));
     assert_eq!(tenure.wait().code(), Some(128 + 9));
     tenure.stderr.wait_for("the supervisor has ended");
@@ -75,6 +79,7 @@ fn a_command_is_killed_if_its_supervisor_is_killed() {
 
 #[test]
 fn a_command_is_killed_although_its_supervisor_is_paused() {
+    require_programs!("setsid");
     let mut tenure = next_holder_is_alone_after(|holder| {
         send_signal(holder.supervisor, Signal::STOP);
         holder.proxy.set_paused(true);
@@ -106,6 +111,7 @@ fn a_supervisor_does_not_start_a_command_after_its_deadline() {
 
 #[test]
 fn a_command_is_killed_on_a_system_without_pidfd() {
+    require_programs!("setsid");
     if without_strace() {
         return;
     }
@@ -122,7 +128,7 @@ fn a_command_is_killed_on_a_system_without_pidfd() {
 fn a_process_that_cannot_be_killed_is_reported_and_awaited() {
     let may_not_kill = ["setpriv", "--bounding-set=-kill"];
     if !succeeds(&[&may_not_kill[..], &["setpriv", "--reuid=65534", "true"]].concat()) {
-        return left_out("it needs root and setpriv");
+        return skip("it needs root and setpriv");
     }
     let server = Server::start();
     let other_user = "exec setpriv --reuid=65534 sh -c 'echo $$; exec sleep 600'";

@@ -3,12 +3,12 @@
 use std::process::Stdio;
 
 use super::LOCK;
-use crate::harness::{Endpoints, Process, Server, TENURE, left_out, program, succeeds};
+use crate::harness::{Endpoints, Process, Server, TENURE, program, skip, succeeds};
 
 /// Runs a script of bash in a new terminal, with `$LOCKED` to put in front of commands. `None` if this machine cannot.
 fn in_terminal(server: &Server, script: &str) -> Option<Process> {
-    if !succeeds(&["script", "-qec", "bash -c true", "/dev/null"]) {
-        left_out("it needs script(1) and bash");
+    if !succeeds(&["script", "-qec", "/bin/bash -c true", "/dev/null"]) {
+        skip("it needs script(1) and bash");
         return None;
     }
     let mut command = program("script", &["-qec", script, "/dev/null"]);

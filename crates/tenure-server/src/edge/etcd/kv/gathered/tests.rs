@@ -138,9 +138,12 @@ async fn an_answer_that_is_too_large_is_refused_while_it_is_collected() {
 async fn a_client_that_leaves_ends_its_transaction() {
     let forgotten = Arc::new(Mutex::new(Vec::new()));
     let heard = Arc::clone(&forgotten);
+    let (arrived, mut arrivals) = tokio::sync::mpsc::unbounded_channel();
     let fake = Fake::new(move |input| {
         if let Input::Forget { ticket } = input {
             heard.lock().expect("no panic").push(ticket);
+        } else {
+            arrived.send(()).expect("the test runs");
         }
         None
     });
@@ -152,7 +155,10 @@ async fn a_client_that_leaves_ends_its_transaction() {
                 _ => drop(kv.range(all()).await),
             }
         };
-        tokio::time::timeout(Duration::from_millis(100), asked).await.expect_err("nobody answers");
+        tokio::select! {
+            () = asked => panic!("nobody answers"),
+            _ = within(arrivals.recv()) => {}
+        }
         wait_for(&forgotten, left).await;
     }
 }
