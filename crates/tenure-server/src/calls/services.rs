@@ -1,7 +1,7 @@
 //! Finds the service of a call. There are few services, so a list is faster than tonic's router, which copies all of them for each call.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tonic::Status;
 use tonic::body::Body;
@@ -38,6 +38,19 @@ where
 /// An entry for [`Services::new`].
 pub(crate) fn named<S: Callable + NamedService + 'static>(service: S) -> Named {
     (S::NAME, Box::new(service))
+}
+
+/// Like [`named`], but the first call builds the service.
+pub(crate) fn named_lazily<S: Callable + NamedService + 'static>(build: fn() -> S) -> Named {
+    (S::NAME, Box::new(Lazy(LazyLock::new(build))))
+}
+
+struct Lazy<S>(LazyLock<S>);
+
+impl<S: Callable> Callable for Lazy<S> {
+    fn call(&self, request: Request) -> BoxFuture<Response, Infallible> {
+        S::call(&self.0, request)
+    }
 }
 
 impl Services {

@@ -41,6 +41,7 @@ fn config(dir: &Path, name: &str, peer: u16, more: &[&str]) -> Config {
         format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
         format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"),
         "--ballast-bytes=0".to_owned(),
+        "--bcrypt-cost=4".to_owned(),
         "--wal-spare-segments=0".to_owned(),
         "--wal-segment-bytes=1048576".to_owned(),
     ];

@@ -41,7 +41,7 @@ async fn check<T>(limit: Limit, refusal: &str, send: impl AsyncFn(usize) -> Resu
 
 /// The election timeout gives large requests time on a busy machine.
 async fn start() -> Served {
-    Served::start_with(&["--bcrypt-cost=4", "--election-timeout=50000"]).await
+    Served::start_with(&["--election-timeout=50000"]).await
 }
 
 /// What the server has accepted must not keep it from starting.

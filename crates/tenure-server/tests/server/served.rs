@@ -44,7 +44,7 @@ impl Served {
 
     async fn start_in(dir: TempDir, flags: &[&str]) -> Served {
         let data_dir = dir.path().join("data").display().to_string();
-        let args = ["--data-dir", &data_dir, "--listen-client-urls", "http://127.0.0.1:0"];
+        let args = ["--data-dir", &data_dir, "--listen-client-urls", "http://127.0.0.1:0", "--bcrypt-cost=4"];
         let args = args.iter().chain(flags).map(|arg| (*arg).to_owned());
         let Ok(Asked::Serve(mut config, _)) = Config::read(args, []) else { panic!("valid flags") };
         config.no_fsync = true;

@@ -118,7 +118,7 @@ async fn with_users() -> Served {
 
 /// The same with additional flags.
 async fn with_users_and(flags: &[&str]) -> Served {
-    let served = Served::start_with(&[&["--bcrypt-cost=4"], flags].concat()).await;
+    let served = Served::start_with(flags).await;
     let mut auth = AuthClient::new(served.channel());
     for name in ["root", "ann", "bob"] {
         let (name, role) = (name.to_owned(), name.to_owned());
@@ -199,7 +199,7 @@ async fn requests_need_a_login_and_a_role_that_allows_them() {
 
 #[tokio::test]
 async fn a_login_needs_the_right_password_of_an_existing_user() {
-    let served = Served::start_with(&["--bcrypt-cost=4"]).await;
+    let served = Served::start().await;
     check(
         log_in(&served, "root", "root").await,
         Code::FailedPrecondition,

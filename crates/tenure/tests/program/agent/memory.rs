@@ -30,7 +30,8 @@ fn send(agent: &Agent, line: &str, body: &str) -> Reply {
 
 /// An object with this field, whose value is a list of about this size.
 fn list(field: &str, element: &str, bytes: usize) -> String {
-    format!("{{\"{field}\":[{}]}}", vec![element; bytes / (element.len() + 1)].join(","))
+    let all_but_last = format!("{element},").repeat(bytes / (element.len() + 1) - 1);
+    format!("{{\"{field}\":[{all_but_last}{element}]}}")
 }
 
 /// The shape that takes the most memory per byte.

@@ -59,13 +59,19 @@ pub fn wait_for<C: Checked>(what: &str, check: impl FnMut() -> C) -> C::Value {
 /// Like [`wait_for`], for a condition that takes long even on an idle machine.
 #[track_caller]
 pub fn wait_within<C: Checked>(patience: Duration, what: &str, mut check: impl FnMut() -> C) -> C::Value {
-    let deadline = Instant::now() + patience;
+    let start = Instant::now();
+    let deadline = start + patience;
     loop {
         match next_step(what, deadline, Instant::now(), check()) {
             ControlFlow::Break(value) => return value,
-            ControlFlow::Continue(pause) => thread::sleep(pause),
+            ControlFlow::Continue(pause) => thread::sleep(pause.max(backoff(start.elapsed()))),
         }
     }
+}
+
+/// A long wait checks less often, which prolongs it by at most 5%. Async waits do not, because tests use them to measure when leases end.
+fn backoff(waited: Duration) -> Duration {
+    (waited / 20).min(PAUSE_MAX)
 }
 
 /// Like [`wait_for`], but other tasks run meanwhile.
