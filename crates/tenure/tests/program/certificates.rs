@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ffi::OsString, fs, os::unix::fs::PermissionsExt
 
 use tempfile::TempDir;
 
-use crate::harness::{Process, done, free_port, run, tenure};
+use crate::harness::{Process, Weight, done, free_port, reserve, run, tenure};
 
 /// A working directory, and the variables that were exported in it.
 struct Shell {
@@ -43,6 +43,7 @@ impl Shell {
 /// The commands are those of docs/operations/securing.md.
 #[test]
 fn ten_commands_start_a_secure_cluster_of_three() {
+    reserve(Weight::Medium);
     let mut shell = Shell::new();
     let (client_port, peer_port) = (free_port(), free_port());
     let (_, _, steps) = run(shell.command(&format!(

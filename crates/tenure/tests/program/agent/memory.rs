@@ -2,10 +2,16 @@
 
 use std::fs;
 
-use crate::harness::{Agent, Reply, Server, say};
+use crate::harness::{Agent, Reply, Server, Weight, reserve, say};
 
 const BODY_BYTES: usize = (3 << 20) - 5000;
 const SET_BYTES: usize = (512 << 10) - 5000;
+
+/// An unoptimized agent computes for a second or more on such a body. Meanwhile, its pings to the server must not time out.
+fn start_server() -> Server {
+    reserve(Weight::WholeCore);
+    Server::start()
+}
 
 fn peak_mib(agent: &Agent) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", agent.process.id())).expect("it runs");
@@ -47,7 +53,7 @@ fn long_names(count: usize, value: &str) -> String {
 
 #[test]
 fn bodies_with_too_many_values_are_refused_before_they_are_parsed() {
-    measure(&Server::start(), "too many values", 64, |agent| {
+    measure(&start_server(), "too many values", 64, |agent| {
         let routes = [
             "PUT config/shop",
             "PATCH config/shop",
@@ -71,7 +77,7 @@ fn bodies_with_too_many_values_are_refused_before_they_are_parsed() {
 /// Such a set takes 64 MiB once it is parsed. Storing it needs two copies, and a patch one more.
 #[test]
 fn the_most_complex_sets_are_still_stored() {
-    let server = Server::start();
+    let server = start_server();
     measure(&server, "nested objects", 256, |agent| {
         send(agent, "PUT config/shop", &list("a", &nested(), SET_BYTES)).ok();
         send(agent, "PATCH config/shop", &list("a", &nested(), SET_BYTES - 1000)).ok();
@@ -81,7 +87,7 @@ fn the_most_complex_sets_are_still_stored() {
 
 #[test]
 fn long_names_are_not_repeated_for_each_item() {
-    measure(&Server::start(), "long names", 128, |agent| {
+    measure(&start_server(), "long names", 128, |agent| {
         send(agent, "PUT config/shop", &long_names(50_000, "0")).ok();
         send(agent, "PATCH config/shop", r#"{"a": 1}"#).fails(413, "the limit is 524288");
         send(agent, "PATCH config/shop", &long_names(50_000, "null")).ok();
@@ -90,7 +96,7 @@ fn long_names_are_not_repeated_for_each_item() {
 
 #[test]
 fn concurrent_bodies_wait_for_memory() {
-    let server = Server::start();
+    let server = start_server();
     let body = list("value", &nested(), SET_BYTES).replacen('{', r#"{"for": "1m","#, 1);
     measure(&server, "concurrent bodies", 192, |agent| {
         // The requests wait for the server, and keep what they have parsed.

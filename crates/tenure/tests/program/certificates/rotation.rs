@@ -8,7 +8,9 @@ use std::{
 };
 
 use super::Shell;
-use crate::harness::{Process, TENURE, done, free_port, program, require_programs, run, wait_for};
+use crate::harness::{
+    Process, TENURE, Weight, done, free_port, program, require_programs, reserve, run, wait_for,
+};
 
 const PAGE: &str = include_str!("../../../../../docs/operations/rotating-the-ca.md");
 
@@ -59,6 +61,7 @@ impl Drop for Stop<'_> {
 #[test]
 fn the_ca_is_rotated_without_an_outage() {
     require_programs!("bash", "curl");
+    reserve(Weight::Medium);
     let mut shell = Shell::new();
     let (port, peer_port, agent_port) = (free_port(), free_port(), free_port());
     done(shell.command(&format!(

@@ -14,8 +14,8 @@ use tonic::transport::Channel;
 
 use super::in_full;
 use crate::harness::{
-    Cluster, Endpoints, PATIENCE, QUICK, block_on, eventually, eventually_within, put_when_possible, say,
-    without_strace_attach,
+    Cluster, Endpoints, PATIENCE, QUICK, Weight, block_on, eventually, eventually_within, put_when_possible,
+    reserve, say, without_strace_attach,
 };
 
 const AT_ONCE: i64 = 64;
@@ -65,6 +65,8 @@ fn a_new_leader_does_not_restart_the_ttl_of_a_lease() {
 /// Leases that expire together do not delay the renewal of others.
 #[test]
 fn leases_that_expire_together_do_not_delay_renewals() {
+    // Unoptimized members must answer 150 renewals per second, each on a new stream.
+    reserve(Weight::WholeCore);
     let many = if in_full() { 10_000 } else { 500 };
     let living = 200;
     let ttl = Duration::from_secs(if in_full() { 60 } else { 8 });

@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::{machine_stalls, wait::runtime};
 
 /// The processes of a test mostly wait, so it takes several tests to keep a core busy.
-const PERMITS_PER_CORE: usize = 8;
+const PERMITS_PER_CORE: usize = Weight::WholeCore as usize;
 
 static POOL: LazyLock<Semaphore> = LazyLock::new(|| {
     let core_count = thread::available_parallelism().map_or(1, usize::from);
@@ -31,9 +31,9 @@ pub enum Weight {
     Medium = 3,
     /// Dozens of processes, or clients that send requests as fast as they can.
     Heavy = 4,
+    /// Work that must keep up with a TTL or a timeout, and needs much of a core for that.
+    WholeCore = 8,
 }
-
-const _: () = assert!(Weight::Heavy as usize <= PERMITS_PER_CORE, "each test must fit on one core");
 
 /// Waits until the machine has capacity for this test. Only the first call of a test counts.
 ///
