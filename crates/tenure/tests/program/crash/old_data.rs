@@ -15,8 +15,8 @@ use tenure_client::{
 };
 
 use crate::harness::{
-    Endpoints, Request, Server, ServerProcess, block_on, done, free_address, in_time, program, tenure,
-    wait_for,
+    Endpoints, Request, Server, ServerProcess, block_on, done, free_address, in_time, program,
+    require_programs, tenure, wait_for,
 };
 
 /// Of `root`, in the folders that have users.
@@ -129,6 +129,7 @@ async fn keys_by_history(client: &Client, compacted: i64, last: i64) -> Vec<Valu
 
 #[test]
 fn data_of_earlier_versions_opens_completely() {
+    require_programs!("tar", "gzip");
     for folder in folders() {
         let dir = tempfile::tempdir().expect("a directory");
         unpack(&folder, dir.path());
@@ -238,6 +239,7 @@ fn token(file: &Path) -> String {
 
 #[test]
 fn commands_read_what_those_of_formats_5_and_6_wrote() {
+    require_programs!("tar", "gzip");
     for (name, maintained) in [("format-5", ["web", "web-2"]), ("format-6", ["db", "db-3"])] {
         let folder = old_data().join(name);
         let session = token(&folder.join("session-token"));
@@ -337,6 +339,7 @@ fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
 
 #[test]
 fn the_directory_and_the_export_of_format_6_keep_every_field() {
+    require_programs!("tar", "gzip");
     assert_keeps_every_field(&old_data().join("format-6"), "export.jsonl");
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{
     PASSWORD, assert_keeps_every_field, extract, old_data, on_each_store, run, shows, text, token, unpack,
 };
-use crate::harness::{Endpoints, Request, Server, done, free_address, wait_for};
+use crate::harness::{Endpoints, Request, Server, done, free_address, require_programs, wait_for};
 
 const TIMED_SESSION: &str = "392fb804-4fdd-9d23-32ea-e9b889efcf4f";
 const ENDLESS_SESSION: &str = "3db752ab-7979-caa0-8e4b-9af2948fbef8";
@@ -15,11 +15,13 @@ const CHECKED_SESSION: &str = "5b7f7f0f-aad9-1559-cdb0-ef91990c901b";
 
 #[test]
 fn the_directory_and_the_export_keep_every_field() {
+    require_programs!("tar", "gzip");
     assert_keeps_every_field(&folder(), "expected.jsonl");
 }
 
 #[test]
 fn commands_read_the_directory_and_the_backups() {
+    require_programs!("tar", "gzip");
     let session = token(&folder().join("django-token"));
     on_each_store(&folder(), |server, backup| {
         shows(server, &["session", "get", &session], &[r#""_auth_user_id":"7""#, "茶"]);
@@ -67,6 +69,7 @@ fn assert_needs_secret(server: &Server, lease: &str, secret: &str) {
 
 #[test]
 fn an_agent_continues_with_its_directory() {
+    require_programs!("tar", "gzip");
     let server = start_server();
     let dir = tempfile::tempdir().expect("a directory");
     extract(&folder().join("agent.tar.gz"), dir.path());
@@ -143,6 +146,7 @@ fn assert_keys(keys: &Value) {
 
 #[test]
 fn rotated_backups_are_restored_and_their_rotation_continues() {
+    require_programs!("tar", "gzip");
     let dir = tempfile::tempdir().expect("a directory");
     extract(&folder().join("rotated.tar.gz"), dir.path());
     let rotated = dir.path().join("rotated");
