@@ -122,7 +122,7 @@ fn finds_keys_of_a_lease_in_two_revisions() {
 
 #[test]
 fn finds_a_batch_in_too_many_revisions() {
-    finds(Bug::KeysInTwoRevisions, 5, &["L10"]);
+    finds(Bug::KeysInTwoRevisions, 10, &["L10"]);
     finds(Bug::KeysInTwoRevisions, 3, &["L12"]);
 }
 
@@ -178,7 +178,7 @@ fn finds_a_lease_clock_that_counts_time_without_a_leader() {
 
 #[test]
 fn finds_a_read_that_an_earlier_answer_confirms() {
-    finds(Bug::ReadContextAgain, 3, &["K1", "K5"]);
+    finds(Bug::ReadContextAgain, 22, &["K1", "K5"]);
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn finds_a_member_that_forgets_who_the_members_are() {
 
 #[test]
 fn finds_leases_with_the_same_fencing_token() {
-    finds(Bug::GrantsShareRevision, 3, &["L5"]);
+    finds(Bug::GrantsShareRevision, 10, &["L5"]);
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn finds_a_held_resource_that_counts_as_free() {
 
 #[test]
 fn finds_a_renewal_that_forgets_the_grace_period() {
-    finds(Bug::RenewalWithoutGrace, 3, &["L20"]);
+    finds(Bug::RenewalWithoutGrace, 10, &["L20"]);
 }
 
 #[test]

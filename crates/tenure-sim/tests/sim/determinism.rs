@@ -25,7 +25,8 @@ fn the_same_seed_is_the_same_run_in_two_processes() {
 #[test]
 fn the_same_seed_is_the_same_run_twice_in_one_process() {
     let mixed = |seed| run(Workload::Mixed, seed, None, false);
-    let (first, second) = (mixed(3), mixed(3));
+    let first = mixed(10);
+    let second = mixed(10);
     assert_eq!(first.hash, second.hash);
     assert_ne!(first.hash, mixed(4).hash);
 }
