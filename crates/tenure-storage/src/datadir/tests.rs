@@ -200,7 +200,9 @@ fn a_directory_that_cannot_be_written_is_said_to_be_so() {
     if !mounted {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o500)).expect("it is ours");
     }
-    let refused = DataDir::open(dir.path());
+    // `open` corrects the mode of its own directory, but not that of the parent.
+    let root = if mounted { dir.path().to_owned() } else { dir.path().join("data") };
+    let refused = DataDir::open(&root);
     if mounted {
         assert!(mount(&["umount"]));
     } else if rustix::process::geteuid().is_root() {
