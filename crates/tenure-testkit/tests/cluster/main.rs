@@ -2,15 +2,15 @@
 
 #![cfg(target_os = "linux")]
 
-mod failover;
 mod agent;
-mod faults;
-mod session_invalidation;
 mod auth;
 mod config;
+mod failover;
+mod faults;
 mod faults;
 mod leases;
 mod locks;
 mod promises;
 mod services;
+mod session_invalidation;
 mod sessions;

@@ -22,7 +22,7 @@ use self::{
     keeper::Keeper,
     schema::{Method, SCHEMA},
 };
-use crate::harness::{Random, block_on, in_time, say};
+use crate::harness::{Random, Weight, block_on, in_time, reserve, say};
 
 /// Streams and waits for locks stay open while later requests change what they wait for.
 const OPEN_CALLS_MAX: usize = 32;
@@ -44,7 +44,7 @@ fn no_request_makes_a_member_panic() {
 
 /// Runs new seeds for `REQUESTS_MINUTES`, or only `TENURE_SEED`. Every other seed has three members.
 #[test]
-#[ignore = "it takes an hour; `just long requests` runs it"]
+#[ignore = "it takes an hour; `just search requests` runs it"]
 fn new_seeds() {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let end = Instant::now() + Duration::from_secs(60 * number("REQUESTS_MINUTES").unwrap_or(60));
@@ -82,6 +82,7 @@ impl Drop for Trail {
 }
 
 fn run(seed: Seed, size: usize, rounds: &[Style], tally: &Tally) {
+    reserve(Weight::Heavy);
     let mut random = Random(seed.number);
     let mut trail = Trail { seed, calls: VecDeque::new() };
     let mut keeper = Keeper::start(size);

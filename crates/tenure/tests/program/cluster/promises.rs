@@ -11,8 +11,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::in_full;
 use crate::harness::{
-    Cluster, Endpoints, PATIENCE, QUICK, block_on, eventually, eventually_within, put_when_possible, say,
-    without_strace,
+    Cluster, Endpoints, PATIENCE, QUICK, Weight, block_on, eventually, eventually_within, put_when_possible,
+    reserve, say, without_strace_attach,
 };
 
 const AT_ONCE: i64 = 64;
@@ -20,6 +20,8 @@ const AT_ONCE: i64 = 64;
 /// Leases that expire together do not delay the renewal of others.
 #[test]
 fn leases_that_expire_together_do_not_delay_renewals() {
+    // Unoptimized members must answer 150 renewals per second, each on a new stream.
+    reserve(Weight::WholeCore);
     let many = if in_full() { 10_000 } else { 500 };
     let living = 200;
     let ttl = Duration::from_secs(if in_full() { 60 } else { 8 });
@@ -128,7 +130,7 @@ async fn renew_all(channel: tonic::transport::Channel, first: i64, many: i64) ->
 /// Runtimes run turns, but heartbeats and expiries must not depend on them.
 #[test]
 fn a_leader_whose_runtime_is_busy_keeps_its_role() {
-    if without_strace() {
+    if without_strace_attach() {
         return;
     }
     let cluster = Cluster::start(3, &["--runtimes=1", "--election-timeout=2000"]);
