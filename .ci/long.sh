@@ -5,6 +5,12 @@
 # Runs all workloads of the simulator. For a failed seed, it prints the command to repeat it.
 stage_seeds() { scripts/sim.sh ci; }
 
+# The real client and agent in the test cluster. Stage `test` has the first five seeds.
+stage_recipes() {
+	build
+	"$target/debug/tenure-testkit" --from 5 --seeds 100
+}
+
 # Runs the tests with random input. Stage `test` uses the seed 1.
 stage_random() {
 	local seed

@@ -6,6 +6,9 @@
 # The simulator.
 search_seeds() { with_new_seeds "$1" simulate; }
 
+# The real client and agent in the test cluster.
+search_recipes() { "$target/debug/tenure-testkit" --seconds $(($1 * 60)); }
+
 # The tests with random input.
 search_random() { with_new_seeds "$1" test_properties; }
 

@@ -22,7 +22,7 @@ use crate::scheduler::Process;
 use crate::wait::eventually;
 
 /// The request timeout of [`TestCluster::patient_client`].
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 const MEMBERS: [&str; 7] = ["m1", "m2", "m3", "m4", "m5", "m6", "m7"];
 
 /// A cluster with the members `m1`, `m2` and so on. It works only within [`simulate`](crate::simulate).
@@ -81,7 +81,11 @@ impl TestCluster {
 
     /// Like [`TestCluster::client`], but its requests outlast most faults.
     pub fn patient_client(&self, host: &str) -> Client {
-        self.client_with(host, self.members(), Options { request_timeout: PATIENCE, ..Options::default() })
+        self.client_with(
+            host,
+            self.members(),
+            Options { request_timeout: LONG_TIMEOUT, ..Options::default() },
+        )
     }
 
     /// A client that knows these members, and tries them in this order.

@@ -9,14 +9,15 @@ mod faults;
 mod holders;
 mod locks;
 mod registrations;
+mod sabotage;
 mod world;
 
 use clap::ValueEnum;
 
 pub use self::cli::main;
 use self::faults::Faults;
-use self::world::{Recipe, World};
-use crate::os;
+use self::sabotage::Sabotage;
+use self::world::{Recipe, Shape, World};
 
 /// How often the faults change in a run.
 const STEP_COUNT: usize = 12;
@@ -28,15 +29,6 @@ enum RecipeName {
     Caches,
     Registrations,
     Consul,
-}
-
-/// A fault that no recipe can tolerate. The checks must find it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Sabotage {
-    /// The clock of the clients is ten times too slow, so they rely on leases that have expired
-    SlowClock,
-    /// A client is cut off, but counts as healthy
-    HiddenPartition,
 }
 
 impl RecipeName {
@@ -58,14 +50,11 @@ impl RecipeName {
 }
 
 async fn run<R: Recipe>(sabotage: Option<Sabotage>) {
-    if sabotage == Some(Sabotage::SlowClock) {
-        os::slow_down_boot_clock(10);
+    if let Some(sabotage) = sabotage {
+        return sabotage.run::<R>().await;
     }
-    let world = World::start(R::keys()).await;
+    let world = World::start(Shape::random(), R::keys()).await;
     let recipe = R::start(&world).await;
-    if sabotage == Some(Sabotage::HiddenPartition) {
-        world.cluster.partition(world.hosts[0]);
-    }
     recipe.check_progress(&world, world.hosts).await;
 
     let mut faults = Faults::choose(&world);

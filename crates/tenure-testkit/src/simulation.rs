@@ -50,7 +50,11 @@ fn run_test_in_child(number: &str) {
     command.args([test.name().expect("a test has a name"), "--exact", "--nocapture", "--include-ignored"]);
     match run_child(command.env(NUMBER_VARIABLE, number)) {
         Ok(output) => print!("{output}"),
-        Err(output) => panic!("{output}"),
+        Err(output) => {
+            print!("{output}");
+            // Unlike `panic!`, this adds no second message and backtrace.
+            panic::resume_unwind(Box::new(output))
+        }
     }
 }
 

@@ -5,10 +5,11 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tenure_agent::serve::CONSUL_PREFIX;
 use tenure_agent::services;
-use tenure_client::KeyRange;
+use tenure_client::kv::records;
+use tenure_client::{Client, Get, KeyRange, Txn};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep_until};
 
@@ -49,7 +50,15 @@ impl Recipe for Consul {
     async fn check_progress(&self, world: &World, healthy: &[Host]) {
         let settled_at = Instant::now() + world.progress_time_max();
         self.acquired.expect(world, healthy, "each session gets the key").await;
-        if rand::random_bool(0.3) {
+        if !healthy.is_empty() {
+            let admin = world.cluster.admin();
+            world
+                .expect("the sessions of nodes that have left end", async || {
+                    all_sessions_have_nodes(&admin).await
+                })
+                .await;
+        }
+        if rand::random_bool(0.1) {
             sleep_until(settled_at).await;
             self.check_that_sessions_stay(healthy).await;
         }
@@ -61,7 +70,9 @@ impl Consul {
     async fn check_that_sessions_stay(&self, healthy: &[Host]) {
         let before = self.sessions.borrow().clone();
         for host in healthy {
-            self.agents[host].get(pick(&READS)).await;
+            for path in READS {
+                self.agents[host].get(path).await;
+            }
         }
         sleep_ms(5000..6000).await;
         for host in healthy {
@@ -138,4 +149,18 @@ async fn wait_until_free(agent: &TestAgent, session: &str) {
             return;
         }
     }
+}
+
+/// Reads the cluster's keys, because asking an agent for nodes would make it join their list.
+async fn all_sessions_have_nodes(admin: &Client) -> Result<(), String> {
+    let all = |kind| Get::prefix(format!("{CONSUL_PREFIX}{kind}/"));
+    let read = Txn::new().then(all("sessions")).then(all("nodes"));
+    let response = admin.txn(read).await.map_err(|error| error.to_string())?;
+    for session in records(&response, 0) {
+        let terms: Value = serde_json::from_slice(&session.value).expect("a session is JSON");
+        if !records(&response, 1).iter().any(|node| terms["NodeLease"] == node.lease) {
+            return Err(format!("the node of this session has left: {terms}"));
+        }
+    }
+    Ok(())
 }

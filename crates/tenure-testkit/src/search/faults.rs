@@ -54,6 +54,9 @@ impl Faults<'_> {
 
     /// Begins or ends a fault, and lets some time pass.
     pub(super) async fn step(&mut self) {
+        if rand::random_bool(0.05) {
+            return self.restart_all(pick(&[self.world.hosts, self.world.cluster.members()])).await;
+        }
         let fault = pick(&self.kinds);
         let host = match self.active.keys().choose(&mut rand::rng()) {
             Some(host) if rand::random_bool(0.4) => host,
@@ -85,6 +88,16 @@ impl Faults<'_> {
         while let Some(host) = self.active.keys().next() {
             self.end(host);
         }
+    }
+
+    /// Single faults rarely stop all members or all agents together.
+    async fn restart_all(&mut self, hosts: &[Host]) {
+        self.end_all();
+        for host in hosts {
+            self.begin(host, Fault::Kill);
+        }
+        sleep_ms(0..20_000).await;
+        self.end_all();
     }
 
     fn victim(&self, fault: Fault) -> Host {

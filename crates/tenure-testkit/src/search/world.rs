@@ -32,6 +32,29 @@ pub(super) trait Recipe {
     async fn check_progress(&self, world: &World, healthy: &[Host]);
 }
 
+#[derive(Debug)]
+pub(super) struct Shape {
+    member_count: usize,
+    host_count: usize,
+    ttl: Duration,
+    has_login: bool,
+}
+
+impl Shape {
+    /// The cheapest one in which hosts compete.
+    pub(super) const SMALL: Shape =
+        Shape { member_count: 1, host_count: 2, ttl: Duration::from_secs(4), has_login: false };
+
+    pub(super) fn random() -> Shape {
+        Shape {
+            member_count: pick(&[1, 3, 3, 3, 3, 5]),
+            host_count: pick(&[1, 2, 3, 3]),
+            ttl: Duration::from_secs(pick(&[4, 10])),
+            has_login: rand::random_bool(0.3),
+        }
+    }
+}
+
 pub(super) struct World {
     pub(super) cluster: TestCluster,
     /// The hosts of clients and agents.
@@ -42,19 +65,11 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) async fn start(keys: Vec<KeyRange>) -> World {
-        let cluster = TestCluster::start(pick(&[1, 3, 3, 3, 3, 5])).await;
-        let login = if rand::random_bool(0.3) { Some(cluster.add_user("app", keys).await) } else { None };
-        let hosts = &HOSTS[..pick(&[1, 2, 3, 3])];
-        let ttl = Duration::from_secs(pick(&[4, 10]));
-        tracing::info!(
-            members = cluster.members().len(),
-            ?hosts,
-            ?ttl,
-            has_login = login.is_some(),
-            "the cluster runs"
-        );
-        World { cluster, hosts, ttl, login }
+    pub(super) async fn start(shape: Shape, keys: Vec<KeyRange>) -> World {
+        let cluster = TestCluster::start(shape.member_count).await;
+        let login = if shape.has_login { Some(cluster.add_user("app", keys).await) } else { None };
+        tracing::info!(?shape, "the cluster runs");
+        World { cluster, hosts: &HOSTS[..shape.host_count], ttl: shape.ttl, login }
     }
 
     /// Runs a program on a host. Each start has a new client.

@@ -8,11 +8,11 @@ use serde_json::json;
 use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
 use tenure_agent::cron::{Job, Missed, Schedule};
 use tenure_client::Options;
-use tenure_testkit::{PATIENCE, TestCluster, eventually, simulate};
+use tenure_testkit::{LONG_TIMEOUT, TestCluster, eventually, simulate};
 use tokio::time::timeout;
 
 async fn wait(reader: &mut Reader, is_it: impl Fn(&Latest) -> bool) -> Latest {
-    timeout(PATIENCE, async {
+    timeout(LONG_TIMEOUT, async {
         while !is_it(&reader.latest()) {
             reader.changed().await;
         }

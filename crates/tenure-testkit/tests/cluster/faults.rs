@@ -47,6 +47,19 @@ fn a_test_that_waits_for_good_fails() {
     simulate(async || std::future::pending().await);
 }
 
+/// The example of docs/internals/test-cluster.md.
+#[test]
+fn a_holder_that_is_cut_off_loses_its_lock() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let session = cluster.client("a").session("tester").open().await.unwrap();
+        let lock = session.lock("db").acquire().await.unwrap();
+        cluster.partition("a");
+        sleep(session.ttl()).await;
+        assert!(lock.remaining().is_zero());
+    });
+}
+
 #[test]
 fn a_holder_with_a_fault_loses_its_lock_after_its_ttl() {
     for fault in [TestCluster::partition, TestCluster::refuse, TestCluster::pause, TestCluster::kill] {

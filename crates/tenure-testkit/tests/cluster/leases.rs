@@ -6,7 +6,7 @@ use tenure_client::leases::State;
 use tenure_client::{
     Client, Compare, Get, KeyRange, LeaseFollower, LeaseId, Options, Put, Session, SessionState, Txn,
 };
-use tenure_testkit::{PATIENCE, TestCluster, eventually, in_time, simulate};
+use tenure_testkit::{LONG_TIMEOUT, TestCluster, eventually, in_time, simulate};
 use tokio::task::JoinSet;
 
 async fn holds(client: &Client, compare: Compare) -> bool {
@@ -54,7 +54,7 @@ fn no_session_is_at_risk_while_a_follower_or_the_leader_hangs() {
             let ann = cluster.add_user("ann", [KeyRange::prefix("locks/")]).await;
             let mut members = cluster.members().to_vec();
             members.sort_by_key(|member| *member != hung);
-            let options = Options { request_timeout: PATIENCE, ..Options::default() };
+            let options = Options { request_timeout: LONG_TIMEOUT, ..Options::default() };
             let client = cluster.client_with("a", &members, options).with_login(ann).expect("a login");
             let mut sessions = Vec::new();
             for _ in 0..20 {

@@ -11,6 +11,7 @@ mod faults;
 mod leases;
 mod locks;
 mod promises;
+mod search;
 mod services;
 mod session_invalidation;
 mod sessions;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tenure_client::{Client, Get, Options, Put, etcdserverpb as pb};
 use tenure_proto::leases::RunRequest;
 use tenure_proto::leases::transactions_client::TransactionsClient;
-use tenure_testkit::{PATIENCE, TestCluster, eventually, simulate};
+use tenure_testkit::{LONG_TIMEOUT, TestCluster, eventually, simulate};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,7 +15,7 @@ pub const QUICK: [&str; 2] = ["--heartbeat-interval=100", "--election-timeout=50
 const SECOND: Duration = Duration::from_secs(1);
 
 fn client_of(cluster: &TestCluster, member: &str) -> Client {
-    cluster.client_with("a", &[member], Options { request_timeout: PATIENCE, ..Options::default() })
+    cluster.client_with("a", &[member], Options { request_timeout: LONG_TIMEOUT, ..Options::default() })
 }
 
 /// A new connection for plain gRPC clients.
@@ -85,7 +85,7 @@ async fn put_on_a_stream(channel: Channel) -> tonic::Result<Option<pb::TxnRespon
     let put = pb::request_op::Request::RequestPut(pb::PutRequest { key: "s".into(), ..Default::default() });
     let txn = pb::TxnRequest { success: vec![pb::RequestOp { request: Some(put) }], ..Default::default() };
     let mut request = tonic::Request::new(tokio_stream::once(RunRequest { txn: Some(txn), wait_for: None }));
-    request.set_timeout(PATIENCE);
+    request.set_timeout(LONG_TIMEOUT);
     TransactionsClient::new(channel).run(request).await?.into_inner().message().await
 }
 
@@ -118,7 +118,7 @@ async fn alone(cluster: &TestCluster, leads: bool) {
         let client = client.clone();
         async move { client.put(Put::new("alone", "v")).await }
     });
-    let told = timeout(PATIENCE, answers.message()).await.expect("it is told");
+    let told = timeout(LONG_TIMEOUT, answers.message()).await.expect("it is told");
     assert_eq!(told.expect_err("nobody else has it").code(), tonic::Code::Unavailable);
     let written = write.await.expect("no panic");
     assert!(written.is_err(), "a write was acknowledged");

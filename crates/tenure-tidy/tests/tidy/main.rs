@@ -5,6 +5,7 @@
 //! a rule that never fails is useless.
 
 mod banned_calls;
+mod features;
 mod manifests;
 mod messages;
 mod modules;

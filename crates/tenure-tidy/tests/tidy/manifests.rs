@@ -32,6 +32,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tenure-agent", &["tenure-client", "tenure-text", "tenure-x509"]),
     ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),
+    (
+        "tenure-testkit",
+        &[
+            "tenure-agent",
+            "tenure-client",
+            "tenure-proto",
+            "tenure-replica",
+            "tenure-server",
+            "tenure-sim",
+            "tenure-state",
+        ],
+    ),
+    ("workspace-hack", &["tenure-agent", "tenure-proto", "tenure-replica", "tenure-server"]),
     // The program sends a few requests as plain gRPC messages, because the client has no methods for them.
     (
         "tenure",
@@ -96,9 +109,9 @@ const PURE: &[(&str, &[(&str, &str)])] = &[
 const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("raft", &["tenure-replica"], "consensus is one file there"),
     ("heed", &["tenure-storage"], "the checkpoint is one file there"),
-    ("axum", &["tenure-server", "tenure", "tenure-guides"], "they only test with it"),
+    ("axum", &["tenure-server", "tenure", "tenure-guides", "workspace-hack"], "they only test with it"),
     ("anyhow", &["tenure", "tenure-server"], "errors that a caller must tell apart are an enum"),
-    ("clap", &["tenure"], "flags are the program's"),
+    ("clap", &["tenure", "tenure-testkit"], "only programs have flags"),
     ("mimalloc", &["tenure"], "a library does not choose the allocator"),
 ];
 

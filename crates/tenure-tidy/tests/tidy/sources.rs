@@ -12,6 +12,16 @@ const LONGER: &[(&str, usize)] = &[];
 /// Files that may read a clock, and why. The `clock.rs` files of client and server are for leases. All other files only
 /// measure, wait or show times, and make no decisions about leases with them.
 const CLOCKS: &[(&str, &str)] = &[
+    ("crates/tenure-server/src/assembly.rs", "how long the server has run"),
+    ("crates/tenure-testkit/src/search/cli.rs", "how long the search has run"),
+    ("crates/tenure-testkit/src/member/disk.rs", "simulated time"),
+    ("crates/tenure-testkit/src/member/peers.rs", "simulated time"),
+    ("crates/tenure-testkit/src/network/proxy.rs", "simulated time"),
+    ("crates/tenure-testkit/src/os.rs", "simulated time"),
+    ("crates/tenure-testkit/src/search/caches.rs", "simulated time"),
+    ("crates/tenure-testkit/src/search/consul.rs", "simulated time"),
+    ("crates/tenure-testkit/src/search/world.rs", "simulated time"),
+    ("crates/tenure-testkit/src/wait.rs", "simulated time"),
     ("crates/tenure-mailbox/src/turns.rs", "when the next turn is due, and how long a sender has run turns"),
     ("crates/tenure-sim/src/main/clock.rs", "how long the simulator has run"),
     ("crates/tenure/src/bench/clock.rs", "how long a server took to answer"),
@@ -97,6 +107,8 @@ const UNSAFE: &[(&str, &str)] = &[
     ("crates/tenure/src/os/portable.rs", "the group and session of any process"),
     ("crates/tenure-storage/src/os/linux.rs", "returning mapped pages and the memory of the C library"),
     ("crates/tenure-agent/src/os/linux.rs", "the local address of a datagram has no safe functions"),
+    ("crates/tenure-client/src/os.rs", "std does not offer the boot clock"),
+    ("crates/tenure-testkit/src/os.rs", "it replaces functions of libc"),
     ("crates/tenure/src/memory.rs", "the allocator has a function in C to return memory"),
 ];
 
@@ -326,7 +338,10 @@ fn one_system(repository: &Repository) -> Complaints {
     let mut complaints = Vec::new();
     for (name, text) in repository.rust().filter(|(name, _)| !is_test(name) && name.contains("/src/")) {
         let is_os = name.ends_with("/src/os.rs") || name.contains("/src/os/");
-        let words: &[&str] = if is_os { &[] } else { &["target_os", "\"/proc"] };
+        // The test cluster exists only on Linux, so its roots leave out the whole crate.
+        let is_linux_only =
+            ["crates/tenure-testkit/src/lib.rs", "crates/tenure-testkit/src/main.rs"].contains(&name);
+        let words: &[&str] = if is_os || is_linux_only { &[] } else { &["target_os", "\"/proc"] };
         let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         for word in words.iter().chain(&["::fsync", "::fdatasync"]).filter(|word| code.contains(**word)) {
             complaints.push(format!("{name}: {word} is not the same on all systems"));

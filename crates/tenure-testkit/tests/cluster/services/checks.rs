@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_agent::services::{Check, Registration, Service, Services, State};
-use tenure_testkit::{PATIENCE, TestCluster, eventually, simulate};
+use tenure_testkit::{LONG_TIMEOUT, TestCluster, eventually, simulate};
 
 use super::listed;
 
@@ -26,7 +26,7 @@ fn a_service_reports_its_own_health_and_silence_is_a_failure() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let services = Services::new(cluster.patient_client("a"));
-        let web = register(&services, vec![Check::reports(PATIENCE)]);
+        let web = register(&services, vec![Check::reports(LONG_TIMEOUT)]);
         listed(&services, "web", &[State::Critical]).await;
         web.report(Ok("warm"));
         assert_eq!(listed(&services, "web", &[State::Healthy]).await[0].record.output, "warm");
@@ -37,7 +37,7 @@ fn a_service_reports_its_own_health_and_silence_is_a_failure() {
         let web = register(&services, vec![Check::reports(Duration::from_millis(500))]);
         web.report(Ok(""));
         fails_with(&services, "no result within").await;
-        let two = vec![Check::reports(PATIENCE), Check::reports(PATIENCE)];
+        let two = vec![Check::reports(LONG_TIMEOUT), Check::reports(LONG_TIMEOUT)];
         let refused = services.register(Service { checks: two, ..Service::new("web", "127.0.0.1") });
         assert!(refused.is_err_and(|error| error.to_string().contains("only one check")));
     });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_agent::services::{Service, Services, State, Status};
 use tenure_client::{LeaseId, Put};
-use tenure_testkit::{PATIENCE, TestCluster, eventually, in_time, simulate};
+use tenure_testkit::{LONG_TIMEOUT, TestCluster, eventually, in_time, simulate};
 use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ fn web() -> Service {
 /// The next lease with which the instance is registered.
 async fn registered(status: &mut Receiver<Status>, before: Option<LeaseId>) -> LeaseId {
     let is_new = |status: &Status| matches!(status, Status::Registered { lease } if Some(*lease) != before);
-    let reached = timeout(PATIENCE, status.wait_for(is_new)).await;
+    let reached = timeout(LONG_TIMEOUT, status.wait_for(is_new)).await;
     match reached.expect("it is registered in time").as_deref() {
         Ok(Status::Registered { lease }) => *lease,
         other => panic!("{other:?}"),
@@ -60,7 +60,7 @@ fn a_service_can_start_before_the_cluster_and_outlive_its_data() {
         let registration = Services::new(client).register(web()).expect("valid");
         let mut status = registration.status();
         let is_told = |status: &Status| matches!(status, Status::Registering { error: Some(_) });
-        timeout(PATIENCE, status.wait_for(is_told)).await.expect("in time").expect("it runs");
+        timeout(LONG_TIMEOUT, status.wait_for(is_told)).await.expect("in time").expect("it runs");
         cluster.restart("m1");
         cluster.wait_until_serving().await;
         let first = registered(&mut status, None).await;
@@ -82,7 +82,7 @@ fn readers_keep_their_last_copy_and_its_age_while_the_cluster_is_unreachable() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let services = Services::new(cluster.patient_client("far"));
-        let registration = services.register(Service { ttl: PATIENCE, ..web() }).expect("valid");
+        let registration = services.register(Service { ttl: LONG_TIMEOUT, ..web() }).expect("valid");
         registered(&mut registration.status(), None).await;
         let mut follower = services.follow(Some("web")).await.expect("reachable");
         assert_eq!(follower.healthy().await.value.len(), 1);
@@ -129,7 +129,7 @@ fn an_instance_that_is_not_renewed_is_late_for_followers_too() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let services = Services::new(cluster.patient_client("web"));
-        let register = async move { services.register(Service { grace: PATIENCE, ..web() }) };
+        let register = async move { services.register(Service { grace: LONG_TIMEOUT, ..web() }) };
         let registration = cluster.spawn("web", register).await.expect("no panic").expect("valid");
         registered(&mut registration.status(), None).await;
         cluster.kill("web");

@@ -1,0 +1,42 @@
+//! Runs that must fail. They show that the checks can find a violation.
+
+use clap::ValueEnum;
+use tokio::time::sleep;
+
+use super::world::{Recipe, Shape, World, sleep_ms};
+use crate::cluster::TestCluster;
+use crate::os;
+
+/// A fault must strike while the host holds something.
+const ATTEMPT_COUNT: usize = 50;
+
+/// A fault that no recipe can tolerate. The checks must find it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Sabotage {
+    /// The clock of the clients is ten times too slow, so they rely on leases that have expired
+    SlowClock,
+    /// A client is cut off, but counts as healthy
+    HiddenPartition,
+}
+
+impl Sabotage {
+    pub(super) async fn run<R: Recipe>(self) {
+        if self == Sabotage::SlowClock {
+            os::slow_down_boot_clock(10);
+        }
+        let world = World::start(Shape::SMALL, R::keys()).await;
+        let recipe = R::start(&world).await;
+        let host = world.hosts[0];
+        if self == Sabotage::HiddenPartition {
+            world.cluster.partition(host);
+            return recipe.check_progress(&world, world.hosts).await;
+        }
+        for fault in [TestCluster::pause, TestCluster::partition].iter().cycle().take(ATTEMPT_COUNT) {
+            sleep_ms(100..2000).await;
+            fault(&world.cluster, host);
+            sleep(2 * world.ttl).await;
+            world.cluster.resume(host);
+            world.cluster.heal(host);
+        }
+    }
+}

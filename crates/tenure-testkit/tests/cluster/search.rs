@@ -1,0 +1,38 @@
+//! The random search repeats its runs, and its checks find violations. A seed's remainder by 5 is its recipe.
+
+use std::process::Command;
+
+/// Returns whether the run has passed, and its log.
+fn run(arguments: &[&str], log_filter: &str) -> (bool, String) {
+    let mut search = Command::new(env!("CARGO_BIN_EXE_tenure-testkit"));
+    let output = search.args(arguments).env("TENURE_LOG", log_filter).output().expect("it starts");
+    (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[test]
+fn a_seed_of_each_recipe_passes_and_repeats_whatever_is_logged() {
+    for seed in ["0", "1", "2", "3", "4"] {
+        let [first, second] = ["info,tenure_client=debug", "off"].map(|filter| {
+            let (has_passed, log) = run(&["--seed", seed], filter);
+            assert!(has_passed, "{log}");
+            log.rsplit_once("with the trace").expect("a trace").1.to_owned()
+        });
+        assert_eq!(first, second, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_checks_find_a_client_that_relies_on_an_expired_lease() {
+    for (seed, finding) in [("0", "the lock"), ("1", "the lock"), ("2", "is stale")] {
+        let (has_passed, log) = run(&["--seed", seed, "--sabotage=slow-clock"], "off");
+        assert!(!has_passed && log.contains(finding), "{log}");
+    }
+}
+
+#[test]
+fn the_checks_of_each_recipe_find_a_host_that_makes_no_progress() {
+    let (has_passed, log) = run(&["--from=0", "--seeds=5", "--jobs=1", "--sabotage=hidden-partition"], "off");
+    assert!(!has_passed && log.contains("0 passed, 5 failed"), "{log}");
+    assert_eq!(log.matches("timed out after 19s").count(), 5, "{log}");
+    assert!(log.contains("repeat it: cargo run -p tenure-testkit -- --seed=4 --sabotage=hidden-partition"));
+}
