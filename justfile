@@ -69,4 +69,4 @@ long *stages:
 
 # Start a development server
 dev *args:
-    cargo run --release -- dev {{ args }}
+    cargo run --features test-build -- dev {{ args }}
