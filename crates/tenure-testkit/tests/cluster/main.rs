@@ -7,7 +7,6 @@ mod auth;
 mod config;
 mod failover;
 mod faults;
-mod faults;
 mod leases;
 mod locks;
 mod promises;
