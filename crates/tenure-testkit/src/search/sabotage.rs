@@ -34,7 +34,8 @@ impl Sabotage {
         for fault in [TestCluster::pause, TestCluster::partition].iter().cycle().take(ATTEMPT_COUNT) {
             sleep_ms(100..2000).await;
             fault(&world.cluster, host);
-            sleep(2 * world.ttl).await;
+            // With its slow clock, the other host first loses its own session, and notices that late.
+            sleep(6 * world.ttl).await;
             world.cluster.resume(host);
             world.cluster.heal(host);
         }

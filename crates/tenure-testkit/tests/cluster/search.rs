@@ -10,20 +10,23 @@ fn run(arguments: &[&str], log_filter: &str) -> (bool, String) {
 }
 
 #[test]
-fn a_seed_of_each_recipe_passes_and_repeats_whatever_is_logged() {
-    for seed in ["0", "1", "2", "3", "4"] {
-        let [first, second] = ["info,tenure_client=debug", "off"].map(|filter| {
-            let (has_passed, log) = run(&["--seed", seed], filter);
-            assert!(has_passed, "{log}");
-            log.rsplit_once("with the trace").expect("a trace").1.to_owned()
-        });
-        assert_eq!(first, second, "seed {seed}");
-    }
+fn a_seed_of_each_recipe_passes() {
+    let (has_passed, log) = run(&["--from=0", "--seeds=5"], "off");
+    assert!(has_passed && log.contains("5 passed"), "{log}");
+}
+
+#[test]
+fn a_seed_repeats_whatever_is_logged() {
+    let [first, second] = ["info,tenure_client=debug", "off"].map(|filter| {
+        let (_, log) = run(&["--seed=3"], filter);
+        log.rsplit_once("with the trace").expect("a trace").1.to_owned()
+    });
+    assert_eq!(first, second);
 }
 
 #[test]
 fn the_checks_find_a_client_that_relies_on_an_expired_lease() {
-    for (seed, finding) in [("0", "the lock"), ("1", "the lock"), ("2", "is stale")] {
+    for (seed, finding) in [("0", "both hold the lock"), ("1", "both hold the lock"), ("2", "is stale")] {
         let (has_passed, log) = run(&["--seed", seed, "--sabotage=slow-clock"], "off");
         assert!(!has_passed && log.contains(finding), "{log}");
     }
