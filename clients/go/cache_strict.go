@@ -136,7 +136,8 @@ func (c *Cache) hold(lease *cacheLease, options StrictOptions) {
 			c.dropLease()
 			c.client.log.Warn("a strict cache has lost its lease, and asks the cluster until it has a new one", "prefix", c.prefix)
 		}
-		if lease, _ = c.grant(c.ctx, options); lease != nil {
+		// Closing does not cancel the grant, because nobody would release its lease then.
+		if lease, _ = c.grant(c.client.ctx, options); lease != nil {
 			signal(c.outdated)
 		} else if !sleep(c.ctx, strictGrantPause) {
 			return

@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	tenure "github.com/tenure/tenure/clients/go"
 	"github.com/tenure/tenure/clients/go/tenurepb"
@@ -21,6 +22,13 @@ import (
 func (c *cluster) cached(cache *tenure.Cache, key string) string {
 	c.Helper()
 	return string(must(cache.Get(c.ctx, key))(c).GetValue())
+}
+
+func (c *cluster) untilReleased(client *tenure.Client, id int64) {
+	c.until("the lease is released", func() bool {
+		ended := must(client.List(c.ctx, &tenurepb.ListRequest{Ids: []int64{id}, Ended: true}))(c)
+		return len(ended) == 1 && ended[0].End.Released
+	})
 }
 
 func (c *cluster) leasesOf(client *tenure.Client, holder string) []*tenurepb.Lease {
@@ -68,10 +76,30 @@ func TestAStrictCacheIsNeverBehind(t *testing.T) {
 	id := c.leasesOf(writer, "reader")[0].Id
 	cache.Close()
 	fails(t, errOf(cache.Get(ctx, "f/k")), tenure.ErrClosed)
-	c.until("the lease is released", func() bool {
-		ended := must(writer.List(ctx, &tenurepb.ListRequest{Ids: []int64{id}, Ended: true}))(t)
-		return len(ended) == 1 && ended[0].End.Released
-	})
+	c.untilReleased(writer, id)
+}
+
+func TestAStrictCacheThatClosesDuringAGrantReleasesThatLease(t *testing.T) {
+	c, writer, ctx := start(t, 1)
+	ok(t, writer.AllowCaches(ctx, "f/"))
+	var opened atomic.Pointer[tenure.Cache]
+	late := make(chan int64, 1)
+	closeBeforeAnswer := grpc.WithChainUnaryInterceptor(
+		func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+			err := call(ctx, method, request, reply, conn, o...)
+			if grant, isGrant := request.(*tenurepb.GrantRequest); isGrant && err == nil {
+				if cache := opened.Swap(nil); cache != nil {
+					cache.Close()
+					late <- grant.Leases[0].Id
+					return ctx.Err()
+				}
+			}
+			return err
+		})
+	client := c.connect(clientv3.Config{DialOptions: []grpc.DialOption{closeBeforeAnswer}})
+	opened.Store(must(client.NewStrictCache(ctx, "f/", tenure.StrictOptions{Holder: "reader", TTL: 4 * time.Second}))(t))
+	must(writer.Etcd().Revoke(ctx, clientv3.LeaseID(c.leasesOf(writer, "reader")[0].Id)))(t)
+	c.untilReleased(writer, receive(t, late))
 }
 
 func TestCachesSurviveASilentConnectionAndACompaction(t *testing.T) {

@@ -22,7 +22,7 @@ use tenure_proto::{
 };
 use tokio::{
     runtime,
-    sync::{Notify, watch},
+    sync::{Mutex, Notify, watch},
     task::JoinSet,
     time,
 };
@@ -136,7 +136,7 @@ impl CacheOptions {
     async fn start(self, is_partial: bool) -> Result<Cache, ClientError> {
         let CacheOptions { client, prefix, max_stale, strict } = self;
         let copy = watch::Sender::new(Copy::empty(is_partial));
-        let (is_asked, is_outdated, has_news, is_closed) = Default::default();
+        let (is_asked, is_outdated, has_news, is_closed, granting) = Default::default();
         let is_strict = strict.is_some();
         let mirror = Arc::new(Mirror {
             client,
@@ -148,6 +148,7 @@ impl CacheOptions {
             is_outdated,
             has_news,
             is_closed,
+            granting,
         });
         // If an error ends this function, dropping this releases the lease.
         let mut inner =
@@ -158,7 +159,8 @@ impl CacheOptions {
                 Err(error) if error.reason() == Some(Reason::StoreFull) => None,
                 granted => Some(granted?),
             };
-            inner.tasks.spawn(Arc::clone(&mirror).hold(strict, granted));
+            // It is not aborted, because it must release a lease that arrives after the cache is closed.
+            tokio::spawn(Arc::clone(&mirror).hold(strict, granted));
         }
         let watcher = mirror.load().await?;
         inner.tasks.spawn(mirror.run(watcher));
@@ -297,6 +299,8 @@ struct Mirror {
     has_news: Notify,
     /// A strict cache must no longer hold a lease.
     is_closed: Notify,
+    /// Locked while a grant is in flight.
+    granting: Mutex<()>,
 }
 
 impl Mirror {

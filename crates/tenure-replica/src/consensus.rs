@@ -438,9 +438,7 @@ impl Consensus {
         if self.node.has_ready() {
             self.ready(&mut round);
         }
-        let me = self.node.raft.id;
         for message in std::mem::take(&mut self.messages) {
-            debug_assert_ne!(message.to, me, "Raft does not talk to itself");
             let to = MemberId(message.to);
             match to_peer(message) {
                 Some(raft) => round.messages.push((to, raft)),

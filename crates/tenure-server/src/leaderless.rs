@@ -3,15 +3,15 @@
 use tenure_state::ids::Nanos;
 use tokio::sync::watch;
 
-/// The number of election timeouts without a leader. It stops at the number that ends streams.
+/// What happens to calls that require a leader. Each state includes the effects of those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Leaderless(u64);
-
-impl Leaderless {
-    pub(crate) const REFUSES_CALLS: Leaderless = Leaderless(1);
-    pub(crate) const ENDS_STREAMS: Leaderless = Leaderless(3);
+pub(crate) enum Leaderless {
+    #[default]
+    No,
+    RefusesCalls,
+    EndsStreams,
     /// There may be a leader, but this member's disk cannot follow it.
-    pub(crate) const LEFT_BEHIND: Leaderless = Leaderless(u64::MAX);
+    LeftBehind,
 }
 
 pub(crate) struct TellLeaderless {
@@ -27,20 +27,23 @@ pub(crate) fn channel(election_timeout: Nanos) -> (TellLeaderless, watch::Receiv
 }
 
 impl TellLeaderless {
-    /// Without a leader, each tick of Raft has a turn. So the number is late by at most a tick.
+    /// Without a leader, each tick of Raft has a turn. So the state is late by at most a tick.
     pub(crate) fn after_turn(&mut self, now: Nanos, has_leader: bool) {
         if has_leader && self.since.take().is_none() {
             return;
         }
         let time = if has_leader { Nanos::ZERO } else { now - *self.since.get_or_insert(now) };
-        let new = Leaderless(time.0 / self.election_timeout.0).min(Leaderless::ENDS_STREAMS);
-        self.send(new);
+        self.send(match time.0 / self.election_timeout.0 {
+            0 => Leaderless::No,
+            1 | 2 => Leaderless::RefusesCalls,
+            _ => Leaderless::EndsStreams,
+        });
     }
 
     /// Replaces [`TellLeaderless::after_turn`] while this member is left behind.
     pub(crate) fn left_behind(&mut self, now: Nanos) {
         self.since = Some(now);
-        self.send(Leaderless::LEFT_BEHIND);
+        self.send(Leaderless::LeftBehind);
     }
 
     fn send(&self, new: Leaderless) {
@@ -64,18 +67,18 @@ mod tests {
     fn calls_are_refused_after_one_election_timeout_and_streams_end_after_three() {
         let mut turn = start();
         let mut after = |millis| turn(millis, false);
-        assert!(after(0).max(after(999)) < Leaderless::REFUSES_CALLS);
-        assert_eq!(after(1_000), Leaderless::REFUSES_CALLS);
-        assert!(after(2_999) < Leaderless::ENDS_STREAMS);
-        assert_eq!([after(3_000), after(60_000)], [Leaderless::ENDS_STREAMS; 2]);
+        assert!(after(0).max(after(999)) < Leaderless::RefusesCalls);
+        assert_eq!(after(1_000), Leaderless::RefusesCalls);
+        assert!(after(2_999) < Leaderless::EndsStreams);
+        assert_eq!([after(3_000), after(60_000)], [Leaderless::EndsStreams; 2]);
     }
 
     #[test]
     fn a_leader_ends_the_refusals_and_the_time_starts_again_when_it_is_lost() {
         let mut turn = start();
         turn(0, false);
-        assert_eq!(turn(5_000, false), Leaderless::ENDS_STREAMS);
+        assert_eq!(turn(5_000, false), Leaderless::EndsStreams);
         assert_eq!([turn(5_001, true), turn(9_000, false), turn(9_999, false)], [Leaderless::default(); 3]);
-        assert_eq!(turn(10_000, false), Leaderless::REFUSES_CALLS);
+        assert_eq!(turn(10_000, false), Leaderless::RefusesCalls);
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Tests may rely on Linux, `sh` and the basic POSIX utilities. They must check for everything else.
 
+mod checked;
+
 use std::{
     env,
     io::{self, Write},
@@ -9,6 +11,8 @@ use std::{
     process::{Command, Stdio},
     thread,
 };
+
+pub use checked::Checked;
 
 /// If this variable is 1, a test fails instead of skipping anything.
 pub const NO_SKIP: &str = "TENURE_TEST_NO_SKIP";

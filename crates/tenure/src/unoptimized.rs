@@ -2,7 +2,7 @@
 
 /// `None` in an optimized build. The optimization level of this crate would say nothing about that of the server.
 pub fn warning() -> Option<&'static str> {
-    cfg!(debug_assertions).then_some(
+    cfg!(unoptimized).then_some(
         "this build of Tenure is unoptimized and slow; for production and benchmarks, build it with --release",
     )
 }

@@ -203,7 +203,11 @@ impl Nodes {
 
     /// Only agents in the list end sessions. Otherwise, those of a node that has left would live on, and end whenever an agent joins.
     async fn has_sessions(&self) -> Result<bool> {
-        Ok(self.client.get(Get::prefix(SESSIONS).count_only()).await?.count > 0)
+        match self.client.get(Get::prefix(SESSIONS).count_only()).await.map_err(Problem::from) {
+            // This agent could not end them.
+            Err(problem) if problem.is_forbidden() => Ok(false),
+            response => Ok(response?.count > 0),
+        }
     }
 
     /// After a restart or an outage, the node keeps its lease, and so its sessions.

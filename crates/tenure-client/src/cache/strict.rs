@@ -72,10 +72,12 @@ impl Cache {
     ///
     /// Dropping the last clone does the same in the background. Call this if the process is about to exit.
     pub async fn close(self) -> Result<(), ClientError> {
-        match self.0.mirror.give_up_lease() {
-            Some(release) => release.await,
-            None => Ok(()),
+        if let Some(release) = self.0.mirror.give_up_lease() {
+            return release.await;
         }
+        // A grant in flight releases its own lease. Waiting for longer would gain nothing over letting it expire.
+        drop(time::timeout(TTL, self.0.mirror.granting.lock()).await);
+        Ok(())
     }
 }
 
@@ -142,49 +144,47 @@ impl Mirror {
             let message = "tenure: a strict cache needs a prefix that is not empty".to_owned();
             return Err(ClientError::Server { code: tonic::Code::InvalidArgument, message });
         }
+        let _granting = self.granting.lock().await;
         let granted =
             self.client.grant_lease(NewLease { ttl_ms, holder, cache_prefix, ..NewLease::default() });
         let granted = Arc::new(granted.await?);
         let offer = (granted.deadline, granted.lease.cache_revision);
         let leased =
             Leased { granted: Arc::clone(&granted), since: Moment::now(), offer, until: Deadline::PASSED };
-        self.replace_right(Right::Leased(leased));
+        if let Some(release) = self.release(self.replace_right(Right::Leased(leased))) {
+            release.await?;
+        }
         Ok(granted)
     }
 
-    /// Renews the lease and confirms changes. While there is no lease, it tries to get one.
-    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut first: Option<Arc<Granted>>) {
-        let replace_leases = async {
-            loop {
-                let granted = match first.take() {
-                    Some(granted) => granted,
-                    None => self.grant_again(&strict).await,
-                };
-                tokio::select! {
-                    () = self.renew(&granted) => {}
-                    () = self.confirm(&granted) => {}
-                }
-                self.replace_right(Right::NoLease);
+    /// Renews the lease and confirms changes, until the cache is closed. While there is no lease, it tries to get one.
+    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut lease: Option<Arc<Granted>>) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.is_closed.notified() => return,
+                () = self.until_next_grant(lease) => {}
             }
-        };
-        tokio::select! {
-            biased;
-            () = self.is_closed.notified() => {}
-            () = replace_leases => {}
+            self.replace_right(Right::NoLease);
+            lease = self.grant_again(&strict).await;
         }
     }
 
-    async fn grant_again(&self, strict: &Strict) -> Arc<Granted> {
-        loop {
-            match self.grant(strict).await {
-                Ok(granted) => {
-                    self.is_outdated.notify_one();
-                    return granted;
-                }
-                Err(error) => tracing::debug!(prefix = ?self.prefix, %error, "the cache has no lease"),
-            }
-            time::sleep(GRANT_PAUSE).await;
+    async fn until_next_grant(&self, lease: Option<Arc<Granted>>) {
+        let Some(granted) = lease else { return time::sleep(GRANT_PAUSE).await };
+        tokio::select! {
+            () = self.renew(&granted) => {}
+            () = self.confirm(&granted) => {}
         }
+    }
+
+    async fn grant_again(&self, strict: &Strict) -> Option<Arc<Granted>> {
+        let granted = self.grant(strict).await;
+        match &granted {
+            Ok(_) => self.is_outdated.notify_one(),
+            Err(error) => tracing::debug!(prefix = ?self.prefix, %error, "the cache has no lease"),
+        }
+        granted.ok()
     }
 
     /// Returns when the lease has ended.
@@ -245,12 +245,16 @@ impl Mirror {
     /// Stops answering from the copy for good. Returns the request that releases the lease, if there is one.
     pub(super) fn give_up_lease(&self) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
         self.is_closed.notify_one();
-        let Right::Leased(Leased { granted, .. }) = self.replace_right(Right::Closed) else { return None };
+        self.release(self.replace_right(Right::Closed))
+    }
+
+    fn release(&self, right: Right) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
+        let Right::Leased(Leased { granted, .. }) = right else { return None };
         let holder = granted.holder(&self.client);
         Some(async move { holder.release_all(&[granted.id()], "").await.map(drop) })
     }
 
-    /// Returns the old right.
+    /// Returns the old right, or the new one if the cache is closed.
     fn replace_right(&self, mut right: Right) -> Right {
         self.copy.send_if_modified(|copy| {
             if !matches!(copy.right, Right::Closed) {

@@ -80,10 +80,12 @@ impl DiskLag {
             self.pending.pop_front();
             self.overtaken.push_back((batch, now));
         }
-        if let Some(&(batch, overtaken_at)) = self.overtaken.front() {
-            let lag = now.saturating_sub(overtaken_at);
-            // If all disks are slow, another member would be no better.
-            let others_took = overtaken_at.saturating_sub(batch.given_at);
+        if let (Some(&(_, since)), Some(&(newest, overtaken_at))) =
+            (self.overtaken.front(), self.overtaken.back())
+        {
+            let lag = now.saturating_sub(since);
+            // If all disks are slow, another member would be no better. An older batch may have waited for a quorum instead.
+            let others_took = overtaken_at.saturating_sub(newest.given_at);
             self.current = if lag > others_took.saturating_mul(2) { lag } else { Nanos::ZERO };
         }
         self.log_change();

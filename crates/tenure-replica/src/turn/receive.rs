@@ -32,9 +32,10 @@ impl Replica {
         match input {
             Input::Of { .. } | Input::Within { .. } => unreachable!("a request has one user and one timeout"),
             // Clients know that this error has changed nothing, and repeat the request at another member.
-            Input::Write { ticket, .. }
-            | Input::Renew { ticket, .. }
-            | Input::Read { ticket, consistency: Consistency::Linearizable, .. }
+            Input::Write { ticket, .. } | Input::Renew { ticket, .. } if self.disk_lag.refuses_requests() => {
+                self.fail([ticket], Failure::NoLeader);
+            }
+            Input::Read { ticket, consistency: Consistency::Linearizable, .. }
                 if self.disk_lag.refuses_requests() =>
             {
                 self.answer(ticket, Err(Failure::NoLeader));

@@ -74,7 +74,7 @@ impl Header {
         for number in numbers {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
-        debug_assert_eq!(bytes.len(), CRC_AT);
+        assert_eq!(bytes.len(), CRC_AT);
         bytes.extend_from_slice(&crc32c(&[&bytes]).to_le_bytes());
         bytes.resize(HEADER_BYTES as usize, 0);
         bytes

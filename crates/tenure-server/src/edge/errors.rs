@@ -228,7 +228,7 @@ pub(crate) fn no_leader() -> Status {
 /// For calls that require a leader. etcd's Go client gives a watch up after `no leader`, but opens it elsewhere after other errors with
 /// this code.
 pub(crate) fn leaderless(state: Leaderless) -> Status {
-    if state == Leaderless::LEFT_BEHIND {
+    if state == Leaderless::LeftBehind {
         Status::new(Code::Unavailable, "tenure: the disk of this member does not keep up with the cluster")
     } else {
         no_leader()

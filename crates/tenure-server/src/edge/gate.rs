@@ -107,7 +107,7 @@ where
             // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would
             // give up if they were refused.
             let leaderless = *self.ctx.leaderless.borrow();
-            if leaderless >= Leaderless::REFUSES_CALLS {
+            if leaderless >= Leaderless::RefusesCalls {
                 State::refused(errors::leaderless(leaderless))
             } else {
                 serve(request)

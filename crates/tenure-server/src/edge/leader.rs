@@ -24,7 +24,7 @@ pub(super) struct WhileLed {
 impl WhileLed {
     pub(super) fn new(body: Body, mut leaderless: watch::Receiver<Leaderless>) -> WhileLed {
         let lost = Box::pin(async move {
-            let state = leaderless.wait_for(|now| *now >= Leaderless::ENDS_STREAMS).await.map(|now| *now);
+            let state = leaderless.wait_for(|now| *now >= Leaderless::EndsStreams).await.map(|now| *now);
             match state {
                 Ok(state) => state,
                 // The server is stopping, and the stream ends with the error for that.

@@ -212,7 +212,9 @@ impl Worker {
                 tracing::debug!(%error, "a connection ended early");
             }
         };
-        debug_assert!(size_of_val(&task) < connection_bytes, "the task has no copy of the connection");
+        if cfg!(test) {
+            assert!(size_of_val(&task) < connection_bytes, "the task has no copy of the connection");
+        }
         tokio::spawn(task);
     }
 }

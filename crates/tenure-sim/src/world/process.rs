@@ -210,7 +210,10 @@ impl World {
                     }
                     self.answer(ticket, header, answer);
                 }
-                Effect::Send { to, message } => self.send_message(id, to.0, message),
+                Effect::Send { to, message } => {
+                    assert_ne!(to.0, id, "a member does not talk to itself");
+                    self.send_message(id, to.0, message);
+                }
                 Effect::SendSnapshot { to } => self.want_snapshot(id, to.0),
                 Effect::InstallSnapshot { applied, hard_state } => {
                     self.trace.event(h, "install", applied);

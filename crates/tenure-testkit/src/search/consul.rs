@@ -58,7 +58,7 @@ impl Recipe for Consul {
                 })
                 .await;
         }
-        if rand::random_bool(0.1) {
+        if rand::random_bool(0.25) {
             sleep_until(settled_at).await;
             self.check_that_sessions_stay(healthy).await;
         }

@@ -68,6 +68,25 @@ fn a_watch_leaves_a_member_whose_disk_hangs_during_an_election() {
 }
 
 #[test]
+fn a_watch_leaves_a_member_whose_disk_began_to_hang_while_there_was_no_quorum() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let followers = cluster.followers().await;
+        let healthy = client_at(&cluster, cluster.leader().await);
+        let mut watcher = watch(client_at(&cluster, followers[0])).await;
+        let next = tokio::spawn(async move { watcher.next().await });
+        for follower in &followers {
+            cluster.hang_disk(follower);
+        }
+        healthy.put(Put::new("other", "v")).await.unwrap_err();
+        sleep(30 * SECOND).await;
+        cluster.repair_disk(followers[1]);
+        healthy.put(Put::new("k", "v")).await.unwrap();
+        assert!(matches!(timeout(FAILOVER_TIME_MAX, next).await, Ok(Ok(Ok(Notice::Events { .. })))));
+    });
+}
+
+#[test]
 fn a_member_that_is_left_behind_refuses_what_needs_current_data_until_it_has_caught_up() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;
@@ -80,6 +99,7 @@ fn a_member_that_is_left_behind_refuses_what_needs_current_data_until_it_has_cau
         client_at(&cluster, follower).put(Put::new("k", "elsewhere")).await.unwrap();
         let only = cluster.client_with("a", &[follower], Options::default());
         assert_eq!(only.put(Put::new("k", "refused")).await.unwrap_err().reason(), Some(Reason::NoLeader));
+        assert!(cluster.metric(follower, "etcd_server_proposals_failed_total").await > 0.0);
         assert_eq!(only.get(Get::key("k")).await.unwrap_err().reason(), Some(Reason::NoLeader));
         let error = only.watch(Watch::key("k")).await.unwrap_err();
         assert!(error.to_string().contains("does not keep up"), "{error}");

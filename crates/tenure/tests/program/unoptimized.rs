@@ -6,7 +6,7 @@ pub const WARNING: &str = "this build of Tenure is unoptimized";
 
 #[track_caller]
 fn assert_warns_once_in_a_debug_build(stderr: &str) {
-    assert_eq!(stderr.matches(WARNING).count(), usize::from(cfg!(debug_assertions)), "{stderr}");
+    assert_eq!(stderr.matches(WARNING).count(), usize::from(cfg!(unoptimized)), "{stderr}");
 }
 
 #[test]

@@ -319,7 +319,7 @@ async fn only_calls_that_require_a_leader_are_refused_without_one() {
     });
     let mut kv = KvClient::new(fake.serve().await);
     kv.put(required()).await.expect("the next leader does it");
-    fake.lose_leader(Leaderless::REFUSES_CALLS);
+    fake.lose_leader(Leaderless::RefusesCalls);
     kv.put(put_of(1)).await.expect("nobody asked for a leader");
     check(kv.put(required()).await, Code::Unavailable, "etcdserver: no leader");
 }
@@ -552,7 +552,7 @@ async fn a_stream_that_wants_a_leader_ends_without_one() {
     request.metadata_mut().insert("hasleader", "true".parse().expect("ASCII"));
     let mut wanting = lease.lease_keep_alive(request).await.expect("there is a leader").into_inner();
     let mut other = lease.lease_keep_alive(tokio_stream::pending()).await.expect("a stream").into_inner();
-    fake.lose_leader(Leaderless::REFUSES_CALLS);
+    fake.lose_leader(Leaderless::RefusesCalls);
     let mut late = Request::new(tokio_stream::pending());
     late.metadata_mut().insert("hasleader", "true".parse().expect("ASCII"));
     check(lease.lease_keep_alive(late).await, Code::Unavailable, "etcdserver: no leader");
@@ -561,7 +561,7 @@ async fn a_stream_that_wants_a_leader_ends_without_one() {
         ended = wanting.message() => panic!("an open stream waits for the next leader, not {ended:?}"),
         () = std::future::ready(()) => {}
     }
-    fake.lose_leader(Leaderless::ENDS_STREAMS);
+    fake.lose_leader(Leaderless::EndsStreams);
     check(within(wanting.message()).await, Code::Unavailable, "etcdserver: no leader");
     fake.stop();
     check(within(other.message()).await, Code::Unavailable, "etcdserver: server stopped");

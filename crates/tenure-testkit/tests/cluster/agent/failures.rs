@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use serde_json::{Value, json};
+use tenure_agent::serve::Settings;
 use tenure_testkit::{TestAgent, TestCluster, eventually, simulate};
 
 use super::{HOUR, SECOND, all_are, ids, register, wait_for_ids, with_ttl};
@@ -22,16 +23,16 @@ async fn never_healthy_until_renewed(other: &TestAgent) {
     }
 }
 
+fn late_soon(settings: &mut Settings) {
+    settings.ttl = 2 * SECOND;
+    settings.grace = HOUR;
+}
+
 #[test]
 fn a_failure_during_a_partition_is_served_at_once_and_reaches_the_cluster_before_a_renewal() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = cluster
-            .agent_with("a", |settings| {
-                settings.ttl = 2 * SECOND;
-                settings.grace = HOUR;
-            })
-            .await;
+        let agent = cluster.agent_with("a", late_soon).await;
         let other = cluster.agent("b").await;
         register(&agent, with_ttl("1")).await;
         wait_for_ids(&agent, "web?passing", &["1"]).await;
@@ -55,12 +56,7 @@ fn a_failure_during_a_partition_is_served_at_once_and_reaches_the_cluster_before
 fn a_ttl_that_ends_while_the_agent_is_suspended_reaches_the_cluster_before_a_renewal() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = cluster
-            .agent_with("a", |settings| {
-                settings.ttl = 2 * SECOND;
-                settings.grace = HOUR;
-            })
-            .await;
+        let agent = cluster.agent_with("a", late_soon).await;
         let other = cluster.agent("b").await;
         for id in 0..20 {
             register(&agent, with_ttl(&id.to_string())).await;

@@ -1,7 +1,9 @@
 //! Agents join the list of nodes, fail and return.
 
 use serde_json::{Value, json};
+use tenure_agent::services;
 use tenure_client::leases::ListRequest;
+use tenure_client::{Get, KeyRange};
 use tenure_testkit::{TestAgent, TestCluster, eventually, simulate};
 
 use super::{HOUR, SECOND, register, with_ttl};
@@ -56,5 +58,19 @@ fn agents_join_once_somebody_asks_for_nodes() {
         cluster.restart("B");
         other.wait_until_listening().await;
         eventually("it is back", async || members().await == json!([["a", 1], ["B", 1]])).await;
+    });
+}
+
+#[test]
+fn an_agent_that_may_not_read_sessions_joins() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let keys = [services::key_ranges(None).unwrap(), vec![KeyRange::prefix("/consul/nodes/")]].concat();
+        let agent = cluster.agent_as("a", cluster.add_user("agent", keys).await, |_| {}).await;
+        assert_eq!(
+            fields(&agent, "/v1/catalog/nodes", ["Node", "Address"]).await,
+            json!([["a", "127.0.0.1"]])
+        );
+        assert_eq!(cluster.admin().get(Get::prefix("/consul/nodes/")).await.unwrap().count, 1);
     });
 }

@@ -141,8 +141,6 @@ fn with_strict_sessions_every_agent_refuses_a_session_once_its_logout_returns() 
             leases.first().filter(|lease| lease.remaining_ms > 1500).map(|lease| LeaseId(lease.id))
         })
         .await;
-        // The answer to the grant may still be on its way. The agent releases only a lease that it knows.
-        sleep(2 * delay).await;
         b.stop().await;
         cluster.kill("b");
         assert!(explain(&admin, id).await.unwrap().released);

@@ -124,3 +124,17 @@ fn without_a_lease_a_cache_does_not_answer_from_data_that_was_replaced() {
         .await;
     });
 }
+
+#[test]
+fn a_cache_that_is_closed_during_a_grant_releases_that_lease() {
+    simulate(async || {
+        let cluster = start().await;
+        let client = cluster.admin();
+        let cache = open(&cluster.patient_client("far")).await;
+        cluster.delay("far", Duration::from_millis(400));
+        client.revoke(LeaseId(leases(&client, false).await[0].id)).await.expect("a revocation");
+        eventually("it has asked for a new lease", async || leases(&client, false).await.pop()).await;
+        cache.close().await.expect("it closes");
+        assert_eq!(leases(&client, false).await, []);
+    });
+}

@@ -1,13 +1,13 @@
 //! Waits with deadlines, so that a test fails instead of hanging.
 
 use std::{
-    fmt::Display,
     ops::ControlFlow,
     panic::resume_unwind,
     thread,
     time::{Duration, Instant},
 };
 
+use tenure_testenv::Checked;
 use tokio::{runtime::Runtime, time::timeout};
 
 /// The deadline of one wait. Only failing tests reach it, so it is long enough for a very busy machine.
@@ -18,37 +18,6 @@ const TEST_TIME_MAX: Duration = Duration::from_secs(600);
 
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// The result of checking a condition. `true`, `Some` and `Ok` end the wait. A timeout prints the last `Err`.
-pub trait Checked {
-    type Value;
-
-    fn into_result(self) -> Result<Self::Value, String>;
-}
-
-impl Checked for bool {
-    type Value = ();
-
-    fn into_result(self) -> Result<(), String> {
-        self.then_some(()).into_result()
-    }
-}
-
-impl<T> Checked for Option<T> {
-    type Value = T;
-
-    fn into_result(self) -> Result<T, String> {
-        self.ok_or_else(String::new)
-    }
-}
-
-impl<T, E: Display> Checked for Result<T, E> {
-    type Value = T;
-
-    fn into_result(self) -> Result<T, String> {
-        self.map_err(|error| error.to_string())
-    }
-}
 
 /// Checks a condition until it holds. `what` completes the sentence "timed out waiting until …".
 #[track_caller]
