@@ -1,4 +1,4 @@
-//! Each host writes a key, and follows it with a strict cache, an ordinary cache and a watch. Each has its own
+//! Each host writes and deletes a key, and follows it with a strict cache, an ordinary cache and a watch. Each has its own
 //! client, so that none finds a failed member for the others.
 
 use std::cell::{Cell, RefCell};
@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use futures_util::FutureExt;
 use tenure_client::mvccpb::KeyValue;
-use tenure_client::{Answer, Client, ClientError, KeyRange, Notice, Put, Watch};
+use tenure_client::{Answer, Client, ClientError, Delete, KeyRange, Notice, Put, Watch};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -62,13 +62,24 @@ impl Caches {
     async fn write(self, host: Host, client: Client) {
         loop {
             sleep_ms(0..4000).await;
+            if rand::random_bool(0.2)
+                && let Ok(response) = client.delete(Delete::key(KEY)).await
+                && response.deleted > 0
+            {
+                self.acknowledge(response.header.unwrap_or_default().revision);
+                sleep_ms(0..500).await;
+            }
             let written = retry(async || client.put(Put::new(KEY, host)).await).await;
-            let now = Instant::now();
-            let revision = written.header.unwrap_or_default().revision.max(self.acknowledged_at(now));
-            self.acknowledged.borrow_mut().push((now, revision));
+            self.acknowledge(written.header.unwrap_or_default().revision);
             self.written.reach(host);
-            self.was_written.notify_waiters();
         }
+    }
+
+    fn acknowledge(&self, revision: i64) {
+        let now = Instant::now();
+        let revision = revision.max(self.acknowledged_at(now));
+        self.acknowledged.borrow_mut().push((now, revision));
+        self.was_written.notify_waiters();
     }
 
     async fn read_strictly(self, host: Host, client: Client) {
@@ -109,13 +120,13 @@ impl Caches {
                 None => answer.await,
             };
             let Ok(answer) = answer else { continue };
-            let revision = answer.value.map_or(0, |key| key.mod_revision);
+            let revision = answer.value.as_ref().map_or(answer.revision, |key| key.mod_revision);
             let needed = self.acknowledged_at(asked_at - answer.age);
             assert!(
                 revision >= needed,
                 "a cache of {host} is stale: it has revision {revision}, not {needed}"
             );
-            if is_from_memory && revision > self.old_revision.get() {
+            if is_from_memory && answer.value.is_some() && revision > self.old_revision.get() {
                 goal.reach(host);
             }
         }
@@ -134,8 +145,9 @@ impl Caches {
                 };
                 for key in events.into_iter().filter_map(|event| event.kv) {
                     let last = last_version.replace(key.version);
+                    // A deletion has the version 0.
                     assert!(
-                        last.is_none_or(|last| key.version == last + 1),
+                        last.is_none_or(|last| key.version == last + 1 || (key.version == 0 && last > 0)),
                         "{host} got {key:?} after {last:?}"
                     );
                     if key.mod_revision > self.old_revision.get() {

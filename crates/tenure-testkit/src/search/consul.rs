@@ -25,10 +25,11 @@ const READS: [&str; 4] =
 pub(super) struct Consul {
     agents: BTreeMap<Host, TestAgent>,
     sessions: Rc<RefCell<BTreeMap<Host, String>>>,
-    /// The sessions that got the key, and when. They leave before they release it.
-    holders: Rc<RefCell<BTreeSet<(String, Instant)>>>,
-    /// The sessions whose key another one got. They must have ended.
-    displaced: Rc<RefCell<BTreeSet<String>>>,
+    /// The sessions that got the key. They leave before they release it.
+    holders: Rc<RefCell<BTreeSet<String>>>,
+    /// Pairs of sessions that were holders at once. One of the two must have ended, but a late response hides which one. A session
+    /// leaves its pair when a later renewal succeeds.
+    overlaps: Rc<RefCell<Vec<BTreeSet<String>>>>,
     acquired: Rc<Goal>,
 }
 
@@ -86,7 +87,12 @@ impl Consul {
     async fn run(self, host: Host) {
         let agent = &self.agents[host];
         loop {
-            let terms = json!({"TTL": pick(&["", "10s", "60s"]), "LockDelay": "1s", "Behavior": pick(&["release", "delete"])});
+            let terms = json!({
+                "TTL": pick(&["", "10s", "60s"]),
+                // The record of a delay also protects the key, which can hide a bug.
+                "LockDelay": pick(&["0s", "1s"]),
+                "Behavior": pick(&["release", "delete"]),
+            });
             let created =
                 retry(async || call(agent.request("PUT", "/v1/session/create").json(&terms)).await).await;
             let session = created.json()["ID"].as_str().expect("a session has an ID").to_owned();
@@ -103,10 +109,15 @@ impl Consul {
     async fn renew(&self, agent: &TestAgent, session: &str) {
         loop {
             sleep_ms(1000..3000).await;
-            let is_displaced = self.displaced.borrow().contains(session);
+            let overlap_count = self.overlaps.borrow().len();
             match call(agent.request("PUT", &format!("/v1/session/renew/{session}"))).await {
                 Ok(reply) if reply.status == 404 => return,
-                Ok(_) => assert!(!is_displaced, "the session {session} lives, but another one got its key"),
+                Ok(_) => {
+                    for pair in &mut self.overlaps.borrow_mut()[..overlap_count] {
+                        pair.remove(session);
+                        assert!(!pair.is_empty(), "{session} and another live session both held the key");
+                    }
+                }
                 Err(_) => {}
             }
         }
@@ -116,20 +127,22 @@ impl Consul {
         let write = async |verb| call(agent.request("PUT", &format!("{KEY}?{verb}={session}"))).await;
         loop {
             wait_until_free(agent, session).await;
-            let earlier_holders = self.holders.borrow().clone();
             if !write("acquire").await.is_ok_and(|reply| reply.json() == true) {
+                // Some callers clean up after any attempt. That must not free the key of another session.
+                if rand::random_bool(0.3) {
+                    retry(async || write("release").await).await;
+                }
                 sleep_ms(200..500).await;
                 continue;
             }
             tracing::info!("{host} holds the key");
-            // Only those that held it during the whole request count. The response may be old.
-            let displaced: Vec<_> = self.holders.borrow().intersection(&earlier_holders).cloned().collect();
-            self.displaced.borrow_mut().extend(displaced.into_iter().map(|(session, _)| session));
-            let holder = (session.to_owned(), Instant::now());
-            self.holders.borrow_mut().insert(holder.clone());
+            for other in self.holders.borrow().iter() {
+                self.overlaps.borrow_mut().push([other.clone(), session.to_owned()].into());
+            }
+            self.holders.borrow_mut().insert(session.to_owned());
             self.acquired.reach(host);
             sleep_ms(0..1000).await;
-            self.holders.borrow_mut().remove(&holder);
+            self.holders.borrow_mut().remove(session);
             retry(async || write("release").await).await;
             sleep_ms(1500..3000).await;
         }

@@ -66,6 +66,9 @@ impl Elections {
             let Some(leader) = observer.next().await.expect("it waits through outages") else { continue };
             let token = leader.create_revision;
             assert!(token > last_token, "{host} sees the term {token} after {last_token}");
+            if let Some(leader) = self.leaders.older_than(token) {
+                panic!("{host} sees the term {token} while {leader} still leads");
+            }
             last_token = token;
             if token > self.old_token.get() {
                 self.observed.reach(host);

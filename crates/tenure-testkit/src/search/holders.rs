@@ -17,6 +17,7 @@ pub(super) struct Holders {
 pub(super) struct Holder {
     host: Host,
     session: Session,
+    token: i64,
     is_shared: bool,
 }
 
@@ -39,9 +40,15 @@ impl Holders {
         if !is_shared {
             self.last_exclusive_token.set(token);
         }
-        let holder = Rc::new(Holder { host, session: lock.session().clone(), is_shared });
+        let holder = Rc::new(Holder { host, session: lock.session().clone(), token, is_shared });
         all.push(Rc::downgrade(&holder));
         Some(holder)
+    }
+
+    /// A host that holds the lock now, with a lower token than this one.
+    pub(super) fn older_than(&self, token: i64) -> Option<Host> {
+        let is_older = |holder: &Rc<Holder>| holder.token < token && !holder.session.remaining().is_zero();
+        self.all.borrow().iter().filter_map(Weak::upgrade).find(is_older).map(|holder| holder.host)
     }
 
     pub(super) fn last_exclusive_token(&self) -> i64 {
