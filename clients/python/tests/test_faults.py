@@ -35,6 +35,14 @@ def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
             assert next(watch).kv.value == b"v"
 
 
+def test_a_member_that_answers_without_current_data_gets_no_write(tmp_path):
+    with Cluster(tmp_path, 3) as cluster, cluster.client(timeout=2) as client:
+        cluster.pause(1)
+        cluster.pause(2)
+        with pytest.raises(tenure.Unavailable, match="no member answered"):
+            client.put("k", "v")
+
+
 def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
     with Cluster(tmp_path) as cluster, cluster.client() as client:
         cache = client.cache("k", max_age=0.5)

@@ -445,6 +445,8 @@ impl Client {
         };
         let mut pause = RETRY_PAUSE_MIN;
         let mut last = None;
+        // Afterwards, a member that is left behind is better than none.
+        let mut failovers_left = self.shared.endpoints.len() - 1;
         loop {
             let Ok(link) = time::timeout_at(until, self.link()).await else {
                 return Err(last.unwrap_or_else(|| self.nobody_within(after)));
@@ -453,7 +455,9 @@ impl Client {
             let asked_at = time::Instant::now();
             // Reads are retried instead.
             let waits = if repeat == Repeat::Harmless { Duration::ZERO } else { until - asked_at };
-            let mut answer = call(link.channel.clone().waiting_for(waits));
+            let mut channel = link.channel.clone().waiting_for(waits);
+            channel.fails_over = failovers_left > 0;
+            let mut answer = call(channel);
             let answered = match time::timeout_at(until, self.patiently(&link, answer.as_mut())).await {
                 Ok(Some(answered)) => Some(answered),
                 // Others need not find out, too; but whether a write was done only this one can say, should it come back.
@@ -477,11 +481,15 @@ impl Client {
                     if unavailable || learns {
                         self.give_up(&link);
                     }
-                    let has_no_leader = unavailable && reason == Some(Reason::NoLeader);
+                    if reason == Some(Reason::LeftBehind) {
+                        failovers_left = failovers_left.saturating_sub(1);
+                    }
+                    let is_refused =
+                        unavailable && matches!(reason, Some(Reason::NoLeader | Reason::LeftBehind));
                     // The client has exceeded a limit, such as its request rate. The pauses slow it down.
                     let is_limited =
                         status.code() == Code::ResourceExhausted && reason == Some(Reason::TooManyRequests);
-                    let untouched = failure == Failure::NotSent || has_no_leader || learns || is_limited;
+                    let untouched = failure == Failure::NotSent || is_refused || learns || is_limited;
                     (link.error(&status, of), untouched || (unavailable && repeat != Repeat::Never))
                 }
                 None => {

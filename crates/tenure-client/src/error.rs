@@ -207,13 +207,14 @@ impl ClientError {
     }
 }
 
-/// Whether an answer leaves the outcome of a write open. There are two exceptions among the `UNAVAILABLE` answers. A member without a
-/// leader has not forwarded the write, and a refused membership change was not proposed.
+/// Whether an answer leaves the outcome of a write open. There are exceptions among the `UNAVAILABLE` answers. A member that has no
+/// leader or is left behind has not forwarded the write, and a refused membership change was not proposed.
 fn is_unsure(status: &Status) -> bool {
     match status.code() {
-        Code::Unavailable => {
-            !matches!(Reason::of_message(status.message()), Some(Reason::NoLeader | Reason::UnhealthyCluster))
-        }
+        Code::Unavailable => !matches!(
+            Reason::of_message(status.message()),
+            Some(Reason::NoLeader | Reason::LeftBehind | Reason::UnhealthyCluster)
+        ),
         Code::DeadlineExceeded | Code::Cancelled | Code::Aborted => true,
         // etcd sends some of these errors with the code `UNKNOWN`.
         Code::Unknown => is_timeout(status.message()),

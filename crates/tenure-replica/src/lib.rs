@@ -279,7 +279,7 @@ impl Replica {
         self.role.leader != 0
     }
 
-    /// Whether the others commit, but this member's disk does not follow. Its streams should move to another member.
+    /// Whether the others commit, but this member's disk does not follow. Its clients should move to another member.
     pub fn is_left_behind(&self) -> bool {
         self.disk_lag.is_left_behind()
     }

@@ -77,6 +77,7 @@ impl<I: Io> Parts<'_, I> {
             Arc::new(Clients::new(config.max_client_request_rate, metrics.requests_limited.clone()));
         let (halt, halted) = watch::channel(None);
         let (tell_members, members) = members::channel(identity.member);
+        let (tell_left_behind, left_behind) = watch::channel(false);
         let (tell_leaderless, leaderless) = leaderless::channel(nanos(config.election_timeout));
         let auth_settings = auth::Settings::default();
         let refusal_log = Arc::new(LogLimiter::per_minute());
@@ -92,6 +93,7 @@ impl<I: Io> Parts<'_, I> {
             io: self.io,
             members: tell_members,
             leaderless: tell_leaderless,
+            left_behind: tell_left_behind,
             halted: halt,
             clock,
             metrics: Arc::clone(&metrics),
@@ -111,11 +113,13 @@ impl<I: Io> Parts<'_, I> {
             members: members.clone(),
             is_joinable: !peer_urls.is_empty(),
             leaderless,
+            left_behind,
             limits: Limits {
                 max_request_bytes: config.max_request_bytes,
                 max_txn_ops: config.max_txn_ops,
                 reply_bytes_max: REPLY_BYTES_MAX,
                 warning_unary: config.warning_unary,
+                request_timeout: config.request_timeout(),
                 quota_bytes: config.quota_bytes,
                 max_learners: config.max_learners,
                 size_in_use_min: config.is_etcd.into(),

@@ -52,6 +52,7 @@ pub(crate) struct Driver<I> {
     pub(crate) io: I,
     pub(crate) members: TellMembers,
     pub(crate) leaderless: TellLeaderless,
+    pub(crate) left_behind: watch::Sender<bool>,
     pub(crate) auth: auth::Settings,
     pub(crate) clients: Arc<Clients>,
     pub(crate) refusal_log: Arc<LogLimiter>,
@@ -151,13 +152,13 @@ impl<I: Io> Running<I> {
         }
         self.driver.metrics.loop_inputs.observe(self.inputs.len() as f64);
         let applied = self.driver.replica.state().applied();
+        let was_left_behind = self.driver.replica.is_left_behind();
         let effects = self.driver.replica.step(now, self.inputs.drain(..));
         let applied = self.driver.replica.state().applied() - applied;
         self.driver.glimpse.take(&self.driver.replica);
-        if self.driver.replica.is_left_behind() {
-            self.driver.leaderless.left_behind(now);
-        } else {
-            self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
+        self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
+        if self.driver.replica.is_left_behind() != was_left_behind {
+            self.driver.left_behind.send_replace(!was_left_behind);
         }
         self.lease_log.summarize(now);
         for effect in effects {

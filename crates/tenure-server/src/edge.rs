@@ -101,6 +101,8 @@ pub(crate) struct Context {
     /// Becomes true when the server stops. Then all open streams end.
     pub(crate) stopping: tokio::sync::watch::Receiver<bool>,
     pub(crate) leaderless: tokio::sync::watch::Receiver<Leaderless>,
+    /// Whether the others commit, but this member's disk does not follow.
+    pub(crate) left_behind: tokio::sync::watch::Receiver<bool>,
     /// `None` in tests without a data directory.
     pub(crate) storage: Option<Arc<Storage>>,
     pub(crate) forecast: Arc<Forecast>,
@@ -127,6 +129,8 @@ pub(crate) struct Limits {
     pub(crate) reply_bytes_max: usize,
     /// Unary requests that take longer are logged.
     pub(crate) warning_unary: Duration,
+    /// The replica enforces it.
+    pub(crate) request_timeout: Duration,
     /// The quota, for the response to `Status`. The replica enforces it.
     pub(crate) quota_bytes: u64,
     pub(crate) max_learners: u32,
@@ -141,6 +145,7 @@ impl Default for Limits {
             max_txn_ops: 128,
             reply_bytes_max: REPLY_BYTES_MAX,
             warning_unary: Duration::from_millis(300),
+            request_timeout: Duration::from_secs(7),
             quota_bytes: 2 << 30,
             max_learners: 1,
             size_in_use_min: 0,

@@ -10,8 +10,6 @@ pub(crate) enum Leaderless {
     No,
     RefusesCalls,
     EndsStreams,
-    /// There may be a leader, but this member's disk cannot follow it.
-    LeftBehind,
 }
 
 pub(crate) struct TellLeaderless {
@@ -33,20 +31,11 @@ impl TellLeaderless {
             return;
         }
         let time = if has_leader { Nanos::ZERO } else { now - *self.since.get_or_insert(now) };
-        self.send(match time.0 / self.election_timeout.0 {
+        let new = match time.0 / self.election_timeout.0 {
             0 => Leaderless::No,
             1 | 2 => Leaderless::RefusesCalls,
             _ => Leaderless::EndsStreams,
-        });
-    }
-
-    /// Replaces [`TellLeaderless::after_turn`] while this member is left behind.
-    pub(crate) fn left_behind(&mut self, now: Nanos) {
-        self.since = Some(now);
-        self.send(Leaderless::LeftBehind);
-    }
-
-    fn send(&self, new: Leaderless) {
+        };
         self.sender.send_if_modified(|old| std::mem::replace(old, new) != new);
     }
 }

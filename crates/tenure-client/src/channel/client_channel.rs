@@ -63,11 +63,13 @@ pub struct ClientChannel {
     pub(super) token: Option<Arc<Token>>,
     /// The value of `grpc-timeout`.
     timeout_seconds: Option<u64>,
+    /// Asks a member whose disk does not keep up to refuse the request, so that another member gets it.
+    pub(super) fails_over: bool,
 }
 
 impl ClientChannel {
     pub(super) fn new(channel: Channel) -> ClientChannel {
-        ClientChannel { channel, token: None, timeout_seconds: None }
+        ClientChannel { channel, token: None, timeout_seconds: None, fails_over: false }
     }
 
     /// Tells the server that the client waits for this long, unless it is 0. It adds over a second, so that the client's own timer ends
@@ -97,6 +99,9 @@ impl Service<Request<Body>> for ClientChannel {
         if let Some(seconds) = self.timeout_seconds {
             let value = format!("{seconds}S").try_into().expect("digits and a letter");
             request.headers_mut().insert("grpc-timeout", value);
+        }
+        if self.fails_over {
+            request.headers_mut().insert("tenure-failover", HeaderValue::from_static("true"));
         }
         self.channel.call(request)
     }

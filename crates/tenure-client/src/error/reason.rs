@@ -88,6 +88,8 @@ pub enum Reason {
 
     /// The server has ended a stream, because users must log in from now on.
     AuthWasEnabled,
+    /// The member's disk does not keep up with the cluster. It has ended a watch, or has not executed the request.
+    LeftBehind,
 }
 
 /// The messages of servers. Those of etcd lack their [prefixes](without_prefixes).
@@ -99,6 +101,7 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("database space exceeded", Reason::StoreFull),
     ("too many requests", Reason::TooManyRequests),
     ("no leader", Reason::NoLeader),
+    ("tenure: the disk of this member does not keep up with the cluster", Reason::LeftBehind),
     ("unhealthy cluster", Reason::UnhealthyCluster),
     ("re-configuration failed due to not enough started members", Reason::NotEnoughStarted),
     ("rpc not supported for learner", Reason::NeedsVoter),

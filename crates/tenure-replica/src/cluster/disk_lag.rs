@@ -15,7 +15,6 @@ const LEFT_BEHIND_ELECTIONS: u64 = 3;
 #[derive(Debug)]
 pub(crate) struct DiskLag {
     election_timeout: Nanos,
-    request_timeout: Nanos,
     /// The oldest batches that are not durable, with the time at which the others went on without them.
     overtaken: VecDeque<(Batch, Nanos)>,
     /// The other batches that are not durable.
@@ -39,7 +38,6 @@ impl DiskLag {
     pub(crate) fn new(config: &Config) -> DiskLag {
         DiskLag {
             election_timeout: config.election_timeout,
-            request_timeout: config.request_timeout,
             overtaken: VecDeque::new(),
             pending: VecDeque::new(),
             current: Nanos::ZERO,
@@ -48,14 +46,9 @@ impl DiskLag {
         }
     }
 
-    /// Whether streams are better off at another member.
+    /// Whether clients are better off at another member.
     pub(crate) fn is_left_behind(&self) -> bool {
         self.current.max(self.previous) >= self.election_timeout.saturating_mul(LEFT_BEHIND_ELECTIONS)
-    }
-
-    /// Whether a new request would time out here. It is then better to refuse it, because its outcome stays known.
-    pub(crate) fn refuses_requests(&self) -> bool {
-        self.current.max(self.previous) >= self.request_timeout
     }
 
     /// The disk was given a batch to write.

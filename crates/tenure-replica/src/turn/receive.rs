@@ -31,15 +31,6 @@ impl Replica {
         };
         match input {
             Input::Of { .. } | Input::Within { .. } => unreachable!("a request has one user and one timeout"),
-            // Clients know that this error has changed nothing, and repeat the request at another member.
-            Input::Write { ticket, .. } | Input::Renew { ticket, .. } if self.disk_lag.refuses_requests() => {
-                self.fail([ticket], Failure::NoLeader);
-            }
-            Input::Read { ticket, consistency: Consistency::Linearizable, .. }
-                if self.disk_lag.refuses_requests() =>
-            {
-                self.answer(ticket, Err(Failure::NoLeader));
-            }
             Input::Write { ticket, write } => {
                 let format = entry::format_of_write(&write, user.as_ref());
                 if let Some(failure) = self.format_refusal(format, now) {

@@ -8,8 +8,6 @@ use tenure_state::refusal::Refusal;
 use tenure_state::txn::KEYS_READ_MAX;
 use tonic::{Code, Status};
 
-use crate::leaderless::Leaderless;
-
 /// An invalid request. These errors do not depend on the state, and are found before the request costs anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Invalid {
@@ -225,14 +223,9 @@ pub(crate) fn no_leader() -> Status {
     Status::new(Code::Unavailable, "etcdserver: no leader")
 }
 
-/// For calls that require a leader. etcd's Go client gives a watch up after `no leader`, but opens it elsewhere after other errors with
-/// this code.
-pub(crate) fn leaderless(state: Leaderless) -> Status {
-    if state == Leaderless::LeftBehind {
-        Status::new(Code::Unavailable, "tenure: the disk of this member does not keep up with the cluster")
-    } else {
-        no_leader()
-    }
+/// etcd's Go client gives a watch up after `no leader`, but opens it elsewhere after other errors with this code.
+pub(crate) fn left_behind() -> Status {
+    Status::new(Code::Unavailable, "tenure: the disk of this member does not keep up with the cluster")
 }
 
 /// etcd returns this error without its code.

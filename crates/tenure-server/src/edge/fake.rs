@@ -117,6 +117,7 @@ impl Fake {
             is_joinable: true,
             forecast: Arc::default(),
             leaderless,
+            left_behind: watch::channel(false).1,
             limits,
             stopping,
             storage: Some(storage()),

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use tenure_replica::input::ClientTimeout;
 use tenure_state::ids::Nanos;
-use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
@@ -19,7 +18,7 @@ use tonic::{Code, Status};
 use super::admission::admit;
 use super::deadline::Deadline;
 use super::errors::{self, Invalid};
-use super::leader::WhileLed;
+use super::leader::{self, Loss, WhileLed};
 use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission, rust_client};
 use crate::calls::CLIENT_VERSION;
 use crate::handle;
@@ -29,6 +28,9 @@ use crate::leaderless::Leaderless;
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// With the value `true`, the call is refused if there has been no leader for an election timeout, and a stream ends after three.
 static REQUIRE_LEADER: http::HeaderName = http::HeaderName::from_static("hasleader");
+/// With the value `true`, the call is refused if this member is left behind. Other calls wait, because their client may know no other
+/// member, or may not repeat a write.
+static FAILOVER: http::HeaderName = http::HeaderName::from_static("tenure-failover");
 
 /// The only methods that a learner serves. `Range` must also be serializable, which the KV service checks.
 const LEARNERS_SERVE: [&str; 5] = [
@@ -87,6 +89,7 @@ where
         };
         let headers = request.headers();
         let is_text = |value: &http::HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
+        let is_true = |name: &http::HeaderName| headers.get(name).is_some_and(|value| value == "true");
         let wording = Wording {
             is_txn: request.uri().path().ends_with("/Txn"),
             request_bytes_max: self.ctx.limits.max_request_bytes,
@@ -103,15 +106,16 @@ where
             State::refused(errors::learner())
         } else if headers.get(&CLIENT_VERSION).is_some_and(|version| !is_text(version)) {
             State::refused(Status::from(Invalid::ApiVersion))
-        } else if headers.get(&REQUIRE_LEADER).is_some_and(|value| value.as_bytes() == b"true") {
+        } else if is_true(&FAILOVER) && *self.ctx.left_behind.borrow() {
+            State::refused(errors::left_behind())
+        } else if is_true(&REQUIRE_LEADER) {
             // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would
             // give up if they were refused.
-            let leaderless = *self.ctx.leaderless.borrow();
-            if leaderless >= Leaderless::RefusesCalls {
-                State::refused(errors::leaderless(leaderless))
+            if *self.ctx.leaderless.borrow() >= Leaderless::RefusesCalls {
+                State::refused(errors::no_leader())
             } else {
-                serve(request)
-                    .map_or_else(State::refused, |call| State::Led(call, self.ctx.leaderless.clone()))
+                let loss = leader::loss(ctx, request.uri().path());
+                serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
             }
         } else {
             serve(request).map_or_else(State::refused, State::Passed)
@@ -144,7 +148,7 @@ enum State<F> {
     Refused(Option<Status>),
     Passed(Serving<F>),
     /// The response ends when there has been no leader for too long.
-    Led(Serving<F>, watch::Receiver<Leaderless>),
+    Led(Serving<F>, Option<Loss>),
 }
 
 impl<F> State<F> {
@@ -206,8 +210,9 @@ where
                 Poll::Ready(Ok(status.into_http()))
             }
             State::Passed(service) => Pin::new(service).poll(cx).map_ok(encoded_body::unpack),
-            State::Led(service, leaderless) => Pin::new(service).poll(cx).map_ok(|response| {
-                encoded_body::unpack(response).map(|body| Body::new(WhileLed::new(body, leaderless.clone())))
+            State::Led(service, loss) => Pin::new(service).poll(cx).map_ok(|response| {
+                let loss = loss.take().expect("a future is not polled after its end");
+                encoded_body::unpack(response).map(|body| Body::new(WhileLed::new(body, loss)))
             }),
         });
         let Poll::Ready(Ok(response)) = answered else {

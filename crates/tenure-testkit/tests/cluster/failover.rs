@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tenure_client::{Client, Get, Notice, Options, Put, Reason, Watch, Watcher};
+use tenure_client::{Client, Get, Notice, Options, Put, Watch, Watcher};
 use tenure_testkit::{TestCluster, simulate};
 use tokio::time::{sleep, timeout};
 
@@ -81,34 +81,92 @@ fn a_watch_leaves_a_member_whose_disk_began_to_hang_while_there_was_no_quorum() 
         healthy.put(Put::new("other", "v")).await.unwrap_err();
         sleep(30 * SECOND).await;
         cluster.repair_disk(followers[1]);
-        healthy.put(Put::new("k", "v")).await.unwrap();
+        client_at(&cluster, followers[1]).put(Put::new("k", "v")).await.unwrap();
         assert!(matches!(timeout(FAILOVER_TIME_MAX, next).await, Ok(Ok(Ok(Notice::Events { .. })))));
     });
 }
 
+/// A cluster and its follower, whose disk has hung since before the write of `k`.
+async fn with_hung_follower() -> (TestCluster, &'static str) {
+    let cluster = TestCluster::start(3).await;
+    let follower = cluster.followers().await[0];
+    let healthy = client_at(&cluster, cluster.leader().await);
+    cluster.hang_disk(follower);
+    healthy.put(Put::new("k", "v")).await.expect("a put");
+    sleep(FAILOVER_TIME_MAX).await;
+    (cluster, follower)
+}
+
+fn patient() -> Options {
+    Options { request_timeout: 60 * SECOND, ..Options::default() }
+}
+
 #[test]
-fn a_member_that_is_left_behind_refuses_what_needs_current_data_until_it_has_caught_up() {
+fn new_clients_leave_a_member_that_is_left_behind() {
     simulate(async || {
+        let (cluster, follower) = with_hung_follower().await;
+        assert_eq!(client_at(&cluster, follower).get(Get::key("k")).await.unwrap().count, 1);
+        client_at(&cluster, follower).put(Put::new("k", "elsewhere")).await.unwrap();
+        let mut watcher = watch(client_at(&cluster, follower)).await;
+        assert!(matches!(
+            timeout(REQUEST_TIMEOUT + SECOND, watcher.next()).await,
+            Ok(Ok(Notice::Events { .. }))
+        ));
+    });
+}
+
+#[test]
+fn requests_wait_at_a_member_that_is_left_behind_if_their_client_reaches_no_other() {
+    simulate(async || {
+        let (cluster, follower) = with_hung_follower().await;
+        for other in cluster.members().iter().filter(|member| **member != follower) {
+            cluster.partition_from("a", other);
+        }
+        sleep(REQUEST_TIMEOUT).await;
+        let one = cluster.client_with("a", &[follower], patient());
+        let all = cluster.client_with("a", cluster.members(), patient());
+        assert_eq!(one.get(Get::key("k").serializable()).await.unwrap().count, 0);
+        assert_ne!(one.status().await.unwrap().leader, 0);
+        let repair = async {
+            sleep(20 * SECOND).await;
+            // The others already have both writes.
+            assert_eq!(cluster.admin().get(Get::key("new")).await?.kvs[0].version, 2);
+            cluster.repair_disk(follower);
+            Ok(())
+        };
+        let put = || Put::new("new", "v");
+        tokio::try_join!(one.put(put()), all.put(put()), one.get(Get::key("k")), repair).unwrap();
+    });
+}
+
+#[test]
+fn a_client_of_only_a_slow_follower_keeps_its_lock_and_gets_its_events() {
+    simulate(async || {
+        const WRITES: usize = 120;
         let cluster = TestCluster::start(3).await;
         let follower = cluster.followers().await[0];
         let healthy = client_at(&cluster, cluster.leader().await);
-        cluster.hang_disk(follower);
-        healthy.put(Put::new("k", "v")).await.unwrap();
-        sleep(REQUEST_TIMEOUT + SECOND).await;
-
-        client_at(&cluster, follower).put(Put::new("k", "elsewhere")).await.unwrap();
-        let only = cluster.client_with("a", &[follower], Options::default());
-        assert_eq!(only.put(Put::new("k", "refused")).await.unwrap_err().reason(), Some(Reason::NoLeader));
-        assert!(cluster.metric(follower, "etcd_server_proposals_failed_total").await > 0.0);
-        assert_eq!(only.get(Get::key("k")).await.unwrap_err().reason(), Some(Reason::NoLeader));
-        let error = only.watch(Watch::key("k")).await.unwrap_err();
-        assert!(error.to_string().contains("does not keep up"), "{error}");
-        assert_eq!(only.get(Get::key("k").serializable()).await.unwrap().count, 0);
-        assert_ne!(only.status().await.unwrap().leader, 0);
-
-        cluster.repair_disk(follower);
-        assert_eq!(only.get(Get::key("k")).await.unwrap().kvs[0].value, "elsewhere");
-        drop(watch(only).await);
+        let only = cluster.client_with("b", &[follower], Options::default());
+        let session = only.session("holder").ttl(15 * SECOND).open().await.unwrap();
+        let lock = session.lock("db").acquire().await.unwrap();
+        let mut watcher = watch(only).await;
+        cluster.slow_disk(follower, 2 * SECOND);
+        tokio::spawn(async move {
+            loop {
+                healthy.put(Put::new("k", "v")).await.unwrap();
+                sleep(SECOND / 3).await;
+            }
+        });
+        let mut count = 0;
+        while count < WRITES {
+            if let Notice::Events { events, .. } =
+                timeout(REQUEST_TIMEOUT, watcher.next()).await.unwrap().unwrap()
+            {
+                count += events.len();
+            }
+        }
+        assert!(cluster.log(follower).contains("does not keep up"));
+        assert!(!lock.remaining().is_zero());
     });
 }
 
@@ -120,8 +178,7 @@ fn no_member_sends_its_clients_away_if_all_disks_are_slow() {
         for member in cluster.members() {
             cluster.slow_disk(member, if *member == slowest { 12 * SECOND } else { 8 * SECOND });
         }
-        let options = Options { request_timeout: 60 * SECOND, ..Options::default() };
-        let client = cluster.client_with("a", &[slowest], options);
+        let client = cluster.client_with("a", &[slowest], patient());
         for _ in 0..3 {
             client.put(Put::new("k", "v")).await.unwrap();
         }

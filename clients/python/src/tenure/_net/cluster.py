@@ -11,14 +11,15 @@ from .._runtime.clock import now
 from .._runtime.gate import Gate
 from .._runtime.log import log
 from .._runtime.runner import Runner, Shared, Work, ignore
-from .._wire import etcd
-from ..errors import OutcomeUnknown, Unavailable
+from .._wire import etcd, leases
+from ..errors import OutcomeUnknown, Refused, Unavailable
 from .member import M, Member
 from .reasons import NotSent
 
 T = TypeVar("T")
 
 TXN = "/etcdserverpb.KV/Txn"
+LEASE_ID_MAX = 2**63 - 1
 # The pause before a request is repeated.
 PAUSE = 0.1
 # How long a member has for an answer before the others are asked too.
@@ -124,12 +125,11 @@ class Cluster:
         return await self.call("/etcdserverpb.KV/Range", request, etcd.RangeResponse, gate)
 
     async def probe(self) -> None:
-        """Moves to a member that has a quorum."""
+        """Moves to a member that has current data. A single member only has to answer."""
         await self._probing.result()
 
     async def _probe(self) -> None:
-        # An empty transaction needs no permissions.
-        await self.race(lambda member: member.call(TXN, etcd.TxnRequest(), etcd.TxnResponse), HEAD_START, self.timeout)
+        await self.race(_read_current if len(self.members) > 1 else _read_local, HEAD_START, self.timeout)
 
     async def write(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
         return await self.call_once(TXN, request, etcd.TxnResponse)
@@ -168,6 +168,19 @@ class Cluster:
         for member in self.members:
             member.calls.close()
             member.renewals.close()
+
+
+async def _read_local(member: Member) -> None:
+    """An empty transaction needs no permissions. A member answers it without its disk or a quorum."""
+    await member.call(TXN, etcd.TxnRequest(), etcd.TxnResponse)
+
+
+async def _read_current(member: Member) -> None:
+    """A linearizable read that needs no permissions."""
+    try:
+        await member.call("/tenure.v1.Leases/List", leases.ListRequest(ids=[LEASE_ID_MAX]), leases.ListResponse)
+    except Refused:  # etcd lacks this call.
+        await _read_local(member)
 
 
 def _unanswered(limit: float, details: str) -> Unavailable:
