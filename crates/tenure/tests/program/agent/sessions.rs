@@ -88,3 +88,9 @@ fn strict_sessions_work_once_the_cluster_allows_their_cache() {
     assert_eq!(agent.delete("/api/v1/sessions?user=alice").json(), json!({"ended": 1}));
     assert_ne!(check(&agent, &token).status, 200);
 }
+
+#[test]
+fn a_limit_on_staleness_that_cannot_be_kept_is_refused() {
+    let (_, said) = Server::start().fails(&["agent", "--listen=0", "--dns=off", "--session-max-stale=99ms"]);
+    assert!(said.contains("--session-max-stale must be at least 100ms"), "{said}");
+}
