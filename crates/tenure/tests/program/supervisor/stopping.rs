@@ -127,7 +127,8 @@ fn a_command_is_killed_on_a_system_without_pidfd() {
 #[test]
 fn a_process_that_cannot_be_killed_is_reported_and_awaited() {
     let may_not_kill = ["setpriv", "--bounding-set=-kill"];
-    if !succeeds(&[&may_not_kill[..], &["setpriv", "--reuid=65534", "true"]].concat()) {
+    let can_switch = succeeds(&[&may_not_kill[..], &["setpriv", "--reuid=65534", "true"]].concat());
+    if !rustix::process::geteuid().is_root() || !can_switch {
         return skip("it needs root and setpriv");
     }
     let server = Server::start();
