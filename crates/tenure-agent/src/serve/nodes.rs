@@ -133,6 +133,11 @@ impl Nodes {
         }
     }
 
+    /// [`Nodes::is_first`] also depends on this. It changes after the list.
+    pub(super) fn subscribe_to_own(&self) -> watch::Receiver<Option<Result<LeaseId>>> {
+        self.own.subscribe()
+    }
+
     pub(super) async fn run(self: Arc<Self>) {
         let mut is_needed = self.is_needed.subscribe();
         loop {

@@ -72,6 +72,7 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
 async fn sweep(agent: &Context) -> Result<Infallible> {
     let (mut list, mut timer) = (agent.nodes.list.subscribe(), interval(SWEEP_EVERY));
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut own = agent.nodes.subscribe_to_own();
     // The leases of the nodes at the last sweep, if this node has done it.
     let mut swept: Option<HashSet<i64>> = None;
     loop {
@@ -84,6 +85,7 @@ async fn sweep(agent: &Context) -> Result<Infallible> {
         swept = is_first.then_some(live);
         tokio::select! {
             _ = list.changed() => {}
+            _ = own.changed() => {}
             _ = timer.tick() => if is_first {
                 agent.kv.sweep_delays().await?;
                 // A node may have joined and left between two copies of the list.

@@ -32,6 +32,22 @@ fn the_only_agent_ends_the_sessions_of_its_earlier_node_at_its_start() {
 }
 
 #[test]
+fn the_only_agent_ends_the_sessions_of_its_earlier_node_after_a_pause() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        // The agent notices either the loss of its lease or the change of the list first.
+        for _ in 0..10 {
+            agent.put("/v1/session/create", json!({"TTL": "1h"})).await.ok();
+            cluster.pause("a");
+            sleep(NODE_TTL + SECOND).await;
+            cluster.resume("a");
+            expect_no_session(&agent, 2 * SECOND).await;
+        }
+    });
+}
+
+#[test]
 fn sessions_end_even_if_the_first_node_never_saw_their_node() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
