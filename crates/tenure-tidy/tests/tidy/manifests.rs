@@ -42,6 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "tenure-server",
             "tenure-sim",
             "tenure-state",
+            "tenure-testenv",
         ],
     ),
     ("workspace-hack", &["tenure-agent", "tenure-proto", "tenure-replica", "tenure-server"]),
