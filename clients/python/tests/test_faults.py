@@ -43,6 +43,14 @@ def test_a_member_that_answers_without_current_data_gets_no_write(tmp_path):
             client.put("k", "v")
 
 
+def test_a_watch_opens_while_no_member_answers_probes_in_time(tmp_path, monkeypatch):
+    with Cluster(tmp_path, 3) as cluster, cluster.client() as client:
+        client.put("k", "v")
+        monkeypatch.setattr("tenure._net.cluster._read_current", lambda _: asyncio.Event().wait())
+        with client.watch("k", start_revision=1) as watch:
+            assert next(watch).kv.value == b"v"
+
+
 def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
     with Cluster(tmp_path) as cluster, cluster.client() as client:
         cache = client.cache("k", max_age=0.5)

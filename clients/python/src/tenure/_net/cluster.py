@@ -42,7 +42,8 @@ class Cluster:
         # Locks and leases do not wait behind a burst of reads and writes.
         self.for_keys, self.for_leases = Gate(REQUESTS_MAX), Gate(REQUESTS_MAX)
         self._trusted_until = 0.0
-        self._probing = Shared(runner, self._probe)
+        self._reaching = Shared(runner, lambda: self.race(_read_local, HEAD_START, self.timeout))
+        self._probing = Shared(runner, lambda: self.race(_read_current, HEAD_START, self.timeout))
 
     async def race(self, attempt: Callable[[Member], Work[T]], head_start: float, limit: float) -> T:
         """Asks the current member, and all others if it fails or is slow. Stays with the one that answers first.
@@ -124,12 +125,13 @@ class Cluster:
     async def read(self, request: etcd.RangeRequest, gate: Gate | None = None) -> etcd.RangeResponse:
         return await self.call("/etcdserverpb.KV/Range", request, etcd.RangeResponse, gate)
 
+    async def reach(self) -> None:
+        """Moves to a member that answers."""
+        await self._reaching.result()
+
     async def probe(self) -> None:
         """Moves to a member that has current data. A single member only has to answer."""
-        await self._probing.result()
-
-    async def _probe(self) -> None:
-        await self.race(_read_current if len(self.members) > 1 else _read_local, HEAD_START, self.timeout)
+        await (self._probing if len(self.members) > 1 else self._reaching).result()
 
     async def write(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
         return await self.call_once(TXN, request, etcd.TxnResponse)

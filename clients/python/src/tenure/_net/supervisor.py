@@ -27,7 +27,7 @@ class Supervisor:
         self, method: str, kind: type[M], receive: Callable[[M | TenureError], None], tick: Callable[[], None]
     ) -> Stream[M]:
         """`tick` is called after each interval. The stream is closed if its member is no longer the current one."""
-        await self.cluster.probe()
+        await self.cluster.reach()
         member = self.cluster.current
         stream = Stream(member, member.calls, await member.prepare(member.calls), method, kind, receive)
         self._ticks[stream] = tick
