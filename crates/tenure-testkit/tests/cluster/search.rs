@@ -27,8 +27,8 @@ fn a_seed_repeats_whatever_is_logged() {
 #[test]
 fn the_checks_find_a_client_that_relies_on_an_expired_lease() {
     // In an election, the new leader or an observer may notice it first.
-    let findings = ["both hold the lock", "still leads", "is stale"];
-    for seed in ["0", "1", "2"] {
+    let election: &[&str] = &["both hold the lock", "still leads"];
+    for (seed, findings) in [("0", &["both hold the lock"][..]), ("1", election), ("2", &["is stale"])] {
         let (has_passed, log) = run(&["--seed", seed, "--sabotage=slow-clock"], "off");
         assert!(!has_passed && findings.iter().any(|finding| log.contains(finding)), "{log}");
     }
