@@ -15,6 +15,7 @@ mod lanes;
 mod link;
 mod login;
 mod patience;
+mod recent;
 pub(crate) mod renewal_stream;
 pub(crate) mod subscription;
 
@@ -47,6 +48,7 @@ use client_channel::Token;
 use lanes::Lane;
 use link::Connection;
 use login::Account;
+use recent::Recent;
 
 /// The pause before a read is retried. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -92,6 +94,7 @@ struct Shared {
     connecting: Arc<AsyncMutex<()>>,
     /// For each endpoint, the connection on which it is asked while the current member is silent.
     spares: Vec<AsyncMutex<Weak<Connection>>>,
+    recent: Vec<Recent>,
 }
 
 struct Slot {
@@ -226,7 +229,8 @@ impl Client {
         }
         let slot = Mutex::new(Slot { next: 0, current: None });
         let spares = endpoints.iter().map(|_| AsyncMutex::default()).collect();
-        let shared = Shared { endpoints, options, tls, slot, connecting: Arc::default(), spares };
+        let recent = endpoints.iter().map(|_| Recent::default()).collect();
+        let shared = Shared { endpoints, options, tls, slot, connecting: Arc::default(), spares, recent };
         Ok(Client {
             shared: Arc::new(shared),
             account: None,
@@ -322,7 +326,7 @@ impl Client {
         loop {
             if let Some(step) = to_try.next() {
                 let client = self.clone();
-                attempts.spawn(async move { (step, client.dial((next + step) % count).await) });
+                attempts.spawn(async move { (step, client.reach((next + step) % count).await) });
             }
             let first = attempts.join_next();
             let ended = if to_try.is_empty() {
@@ -349,11 +353,17 @@ impl Client {
     }
 
     async fn dial(&self, index: usize) -> Result<Link, String> {
-        let Shared { endpoints, options, .. } = &*self.shared;
-        let within = options.dial_timeout;
+        let endpoints = &self.shared.endpoints;
         // tonic's own connect timeout does not cover unix sockets.
-        let ended = time::timeout(within, Link::connect(&endpoints[index], index, endpoints.len() > 1)).await;
-        ended.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
+        self.within_dial_timeout(Link::connect(&endpoints[index], index, endpoints.len() > 1)).await
+    }
+
+    async fn within_dial_timeout(
+        &self,
+        link: impl Future<Output = Result<Link, String>>,
+    ) -> Result<Link, String> {
+        let within = self.shared.options.dial_timeout;
+        time::timeout(within, link).await.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
     }
 
     /// A connection with room for a stream, with the endpoint and the login of the link.

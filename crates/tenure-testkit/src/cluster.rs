@@ -123,6 +123,11 @@ impl TestCluster {
         crate::metrics::sum(&server.metrics().await, text)
     }
 
+    /// How many connections of clients the members have accepted so far.
+    pub fn connection_count(&self) -> usize {
+        self.members.values().map(|member| member.connection_count.get()).sum()
+    }
+
     fn member(&self, name: &str) -> &Member {
         self.members
             .get(name)

@@ -3,7 +3,7 @@
 pub(crate) mod disk;
 mod peers;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::rc::{Rc, Weak};
 
@@ -25,13 +25,15 @@ use crate::network::links::{FromPeer, Ports};
 pub(crate) struct Member {
     pub(crate) config: Config,
     pub(crate) disk: Rc<Disk>,
+    pub(crate) connection_count: Cell<usize>,
     network: Rc<Network>,
     server: RefCell<Weak<SimulatedServer>>,
 }
 
 impl Member {
     pub(crate) fn new(config: Config, network: Rc<Network>) -> Member {
-        Member { disk: Rc::new(Disk::new(&config)), config, network, server: RefCell::default() }
+        let disk = Rc::new(Disk::new(&config));
+        Member { config, disk, connection_count: Cell::new(0), network, server: RefCell::default() }
     }
 
     /// `None` while the member does not run.
@@ -68,6 +70,7 @@ impl Member {
         // A real server exits if its disk hangs at the start, and its supervisor starts it again.
         while server.wait_to_serve(self.config.initial_cluster.len() == 1).await.is_err() {}
         while let Some((host, connection)) = connections.recv().await {
+            self.connection_count.set(self.connection_count.get() + 1);
             let answer = server.service(self.network.address(&host));
             let streams = self.network.streams.clone();
             let service = service_fn(move |request| {

@@ -99,7 +99,7 @@ impl Client {
         {
             return Some(silent.without_login());
         }
-        let link = self.dial(index).await.ok()?;
+        let link = self.reach(index).await.ok()?;
         *spare = Arc::downgrade(&link.connection);
         Some(link)
     }

@@ -1,9 +1,9 @@
-//! Clients leave a member whose disk does not keep up (N2).
+//! Clients leave a member that has no leader, or whose disk does not keep up (N2).
 
 use std::time::Duration;
 
 use tenure_client::{Client, Get, Notice, Options, Put, Watch, Watcher};
-use tenure_testkit::{TestCluster, simulate};
+use tenure_testkit::{TestCluster, eventually, simulate};
 use tokio::time::{sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -81,6 +81,7 @@ fn a_watch_leaves_a_member_whose_disk_began_to_hang_while_there_was_no_quorum() 
         healthy.put(Put::new("other", "v")).await.unwrap_err();
         sleep(30 * SECOND).await;
         cluster.repair_disk(followers[1]);
+        // After its timeout, `healthy` has moved on to the first follower.
         client_at(&cluster, followers[1]).put(Put::new("k", "v")).await.unwrap();
         assert!(matches!(timeout(FAILOVER_TIME_MAX, next).await, Ok(Ok(Ok(Notice::Events { .. })))));
     });
@@ -183,5 +184,34 @@ fn no_member_sends_its_clients_away_if_all_disks_are_slow() {
             client.put(Put::new("k", "v")).await.unwrap();
         }
         assert!(!cluster.log(slowest).contains("does not keep up"));
+    });
+}
+
+#[test]
+fn a_failover_uses_each_new_connection_but_none_that_has_failed() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let &[first, second, third] = cluster.members() else { unreachable!() };
+        for (member, other) in [(first, second), (second, third), (third, first)] {
+            cluster.partition_from(member, other);
+        }
+        sleep(10 * SECOND).await;
+        let before = cluster.connection_count();
+        let client = cluster.client("a");
+        // The client dials all members before the first one answers.
+        let round_trip = Duration::from_millis(600);
+        cluster.delay("a", round_trip);
+        tokio::spawn(async move { client.get(Get::key("k")).await });
+        let reads = r#"grpc_server_started_total{grpc_method="Range""#;
+        let read_count = cluster.metric(third, reads).await;
+        eventually("the last member is asked", async || cluster.metric(third, reads).await > read_count)
+            .await;
+        assert_eq!(cluster.connection_count() - before, 3);
+
+        cluster.delay("a", Duration::ZERO);
+        sleep(3 * SECOND).await;
+        let further_count = cluster.metric(third, reads).await - read_count - 1.0;
+        assert!(further_count >= 2.0, "{further_count}");
+        assert!((cluster.connection_count() - before - 3) as f64 >= 3.0 * further_count);
     });
 }

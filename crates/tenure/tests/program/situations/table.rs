@@ -7,7 +7,9 @@ use super::{
     commands::COMMANDS,
     store::Store,
 };
-use crate::harness::{Cluster, Endpoints, SMALL_QUOTA, Signal, Weight, require_programs, reserve, wait_for};
+use crate::harness::{
+    Cluster, Endpoints, SMALL_QUOTA, Signal, Weight, is_secured, require_programs, reserve, wait_for,
+};
 
 /// How many commands start at once. They exit if an overloaded server misses the time limit of their start.
 const STARTING_MAX: usize = 5;
@@ -23,7 +25,8 @@ pub struct Table {
 impl Table {
     pub fn run(setup: Setup, situation: impl FnOnce(&mut Table)) {
         require_programs!("setsid");
-        reserve(Weight::Heavy);
+        // In a failover, the TLS handshakes of all commands take about 2 s of CPU time, and must end within a third of the TTL.
+        reserve(if is_secured() && setup.member_count > 1 { Weight::WholeCore } else { Weight::Heavy });
         let flags = [SMALL_QUOTA, "--checkpoint-interval=10s"];
         let cluster = Cluster::start(setup.member_count, &flags);
         prepare_users(&cluster, setup);
