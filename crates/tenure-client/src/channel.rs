@@ -354,8 +354,10 @@ impl Client {
 
     async fn dial(&self, index: usize) -> Result<Link, String> {
         let endpoints = &self.shared.endpoints;
+        // Boxed, because it is large, and would be part of the future of every watch and lock.
+        let link = Box::pin(Link::connect(&endpoints[index], index, endpoints.len() > 1));
         // tonic's own connect timeout does not cover unix sockets.
-        self.within_dial_timeout(Link::connect(&endpoints[index], index, endpoints.len() > 1)).await
+        self.within_dial_timeout(link).await
     }
 
     async fn within_dial_timeout(

@@ -2,6 +2,7 @@
 
 mod failover;
 mod fake;
+mod future_sizes;
 mod late_frames;
 mod leases;
 mod login;
