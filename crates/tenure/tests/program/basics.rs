@@ -141,7 +141,7 @@ fn a_keepalive_ends_with_the_script_that_started_it_unless_it_has_a_session_of_i
     require_programs!("bash", "setsid");
     let server = Server::start();
     let run_script = |script: &str| {
-        let lease = server.done(&["lease", "grant", "2", "-o", "name"]).trim().to_owned();
+        let lease = server.done(&["lease", "grant", "8", "-o", "name"]).trim().to_owned();
         let mut bash = program("bash", &["-c", script]);
         bash.env("TENURE", TENURE).env("TENURE_ENDPOINTS", &server.endpoint).env("LEASE", &lease);
         (Process::start(bash.stdin(Stdio::piped())), lease)

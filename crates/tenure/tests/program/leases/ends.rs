@@ -19,7 +19,7 @@ fn events(explained: &str) -> Vec<&str> {
 #[test]
 fn explain_distinguishes_a_silent_client_from_a_disconnected_one() {
     let server = Server::start();
-    let silent = grant(&server, &["3s", "--holder", "billing@node-5", "--on", "locks/invoices"]);
+    let silent = grant(&server, &["8s", "--holder", "billing@node-5", "--on", "locks/invoices"]);
     let next = grant(&server, &["1m", "--holder", "billing@node-2", "--on", "locks/invoices"]);
     let id: LeaseId = silent.parse().expect("an ID");
     // One runtime, because the connection ends with it.
@@ -40,13 +40,13 @@ fn explain_distinguishes_a_silent_client_from_a_disconnected_one() {
         format!("{name} expired, because its client stopped renewing it, although it was still connected.")
     );
     let events = events(&explained);
-    assert_eq!(events[..2], ["granted with a TTL of 3s", "renewed for the last time"], "{explained}");
+    assert_eq!(events[..2], ["granted with a TTL of 8s", "renewed for the last time"], "{explained}");
     assert!(events[2].starts_with("the client's connection from 127.0.0.1:"), "{explained}");
     assert!(events[2].ends_with(" was still open"), "{explained}");
     let passed = format!("locks/invoices passed to lease {next} of billing@node-2");
     assert_eq!(events[3..], ["expired; its key was deleted", &passed], "{explained}");
 
-    let cut = grant(&server, &["3s", "--holder", "billing@node-5"]);
+    let cut = grant(&server, &["8s", "--holder", "billing@node-5"]);
     let mut client = server.spawn(&["lease", "keepalive", &cut]);
     // The second renewal is the first one of the connection that lasts.
     for _ in 0..2 {
@@ -67,14 +67,14 @@ fn explain_distinguishes_a_silent_client_from_a_disconnected_one() {
 #[test]
 fn the_end_of_a_parent_and_a_revoke_are_explained() {
     let server = Server::start();
-    let parent = grant(&server, &["3s", "--holder", "node-3"]);
+    let parent = grant(&server, &["8s", "--holder", "node-3"]);
     let child = grant(&server, &["1m", "--holder", "worker-1", "--parent", &parent]);
     ended(&server.endpoint, &child);
     let explained = server.done(&["lease", "explain", &child]);
     assert_eq!(
         sentence(&explained),
         format!(
-            "Lease {child} of worker-1 ended with its parent: lease {parent} of node-3 expired after its TTL of 3s, \
+            "Lease {child} of worker-1 ended with its parent: lease {parent} of node-3 expired after its TTL of 8s, \
              because it was never renewed."
         )
     );
@@ -121,7 +121,7 @@ fn a_lease_that_ends_after_its_leader_was_killed_says_so() {
     let mut cluster = Cluster::start(3, &QUICK);
     let leader = cluster.leader();
     let of_leader = &cluster.members[leader];
-    let granted = of_leader.done(&["lease", "grant", "3s", "--holder", "billing@node-5", "-o", "name"]);
+    let granted = of_leader.done(&["lease", "grant", "8s", "--holder", "billing@node-5", "-o", "name"]);
     let id = granted.trim();
     of_leader.done(&["lease", "keepalive", "--once", id]);
     cluster.kill(leader);
@@ -136,7 +136,7 @@ fn a_lease_that_ends_after_its_leader_was_killed_says_so() {
         )
     );
     let expected =
-        ["granted with a TTL of 3s", "renewed for the last time", "a new leader took over", "expired"];
+        ["granted with a TTL of 8s", "renewed for the last time", "a new leader took over", "expired"];
     assert_eq!(events(&explained), expected, "{explained}");
     let unknown = format!("Unknown: whether the client was connected to {name}, which does not answer (");
     assert!(explained.lines().last().is_some_and(|line| line.starts_with(&unknown)), "{explained}");

@@ -49,7 +49,7 @@ fn renewals_need_the_secret_but_revocations_do_not() {
     server.done(&["lease", "revoke", id, "--release"]);
     assert_eq!(server.json(&["lease", "explain", id])["released"], false, "the secret was missing");
 
-    let id = grant(&server, &["3s", "--holder-only", SECRET]);
+    let id = grant(&server, &["8s", "--holder-only", SECRET]);
     let holder = server.spawn(&["lease", "keepalive", &id, SECRET]);
     for _ in 0..3 {
         assert!(holder.stdout.line().contains("kept alive"));

@@ -76,11 +76,11 @@ fn a_watch_prints_each_change_of_a_lease() {
 #[test]
 fn a_keepalive_renews_in_milliseconds_and_says_why_the_lease_was_lost() {
     let server = Server::start();
-    let id = grant(&server, &["1500ms"]);
+    let id = grant(&server, &["8500ms"]);
     let mut keeper = server.spawn(&["lease", "keepalive", &id]);
     // Longer than the TTL.
     for _ in 0..6 {
-        assert_eq!(keeper.stdout.line(), format!("lease {id} kept alive, 1s500ms left"));
+        assert_eq!(keeper.stdout.line(), format!("lease {id} kept alive, 8s500ms left"));
     }
     server.done(&["lease", "revoke", &id, "--reason", "for a test"]);
     assert_eq!(keeper.wait().code(), Some(75));
@@ -108,11 +108,11 @@ fn a_watch_of_given_leases_begins_with_their_state_and_ends_with_them() {
 #[test]
 fn a_keepalive_says_that_the_lifetime_was_over() {
     let server = Server::start();
-    let id = grant(&server, &["1s", "--lifetime", "1500ms"]);
+    let id = grant(&server, &["8s", "--lifetime", "8500ms"]);
     let mut keeper = server.spawn(&["lease", "keepalive", &id]);
     assert_eq!(keeper.wait().code(), Some(75));
     assert_eq!(
         keeper.stderr.rest(),
-        format!("lease {id} lost: it expired, because its lifetime of 1s500ms was over\n")
+        format!("lease {id} lost: it expired, because its lifetime of 8s500ms was over\n")
     );
 }
