@@ -136,6 +136,7 @@ stage_scenarios() { with_program clients/scenarios/run.sh; }
 
 # Only a build downloads Maven's plugins. Otherwise, this stage and `java` would write them to the cache at the same time.
 fetch_scenarios() {
+	scripts/install.sh debian nginx
 	rm -rf "$tools/java-driver"
 	clients/java/build-program.sh driver "$tools/java-driver" >/dev/null
 }

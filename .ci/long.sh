@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets `target` and `tools`.
 # The stages that take too long for the gate. versions.sh has those that need earlier versions. TENURE_SEED replaces the fixed seeds of
-# `random`, `requests`, `cluster`, `clocks` and `holders`, to repeat a failure of a search.
+# `random`, `requests`, `cluster`, `clocks`, `holders` and `failover`, to repeat a failure of a search.
 
 # Runs all workloads of the simulator. For a failed seed, it prints the command to repeat it.
 stage_seeds() { scripts/sim.sh ci; }
@@ -99,6 +99,9 @@ stage_consul() {
 
 # The scenarios of the client libraries, with more faults.
 stage_holders() { with_program clients/scenarios/run.sh --long --seed="${TENURE_SEED:-1}" "$@"; }
+
+# All recipes of the libraries, and applications with their adapters, under all faults.
+stage_failover() { with_program clients/scenarios/run.sh --failover --seed="${TENURE_SEED:-1}"; }
 
 # The Python library under uWSGI, which has no wheel. Needs micromamba.
 stage_uwsgi() {

@@ -6,17 +6,20 @@ import re
 import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Protocol
 
 import pytest
 
+from applications import Application
 from cluster import members
 from drivers import Driver
 from processes import Processes
 from proxy import Proxy
 from servers import Servers
+
+pytest.register_assert_rewrite("recipes")
 
 SEED = pytest.StashKey[int]()
 
@@ -30,6 +33,8 @@ class Start(Protocol):
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tenure", help="the tenure program")
     parser.addoption("--driver", action="append", default=[], metavar="LANGUAGE=COMMAND", help="a driver to test")
+    parser.addoption("--application", action="append", default=[], metavar="NAME=COMMAND", help="a web application")
+    parser.addoption("--failover", action="store_true", help="all recipes and applications under all faults")
     parser.addoption("--long", action="store_true", help="more faults, with a fresh seed")
     parser.addoption("--seed", type=int, help="chooses the order of the faults")
 
@@ -61,8 +66,24 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("language", list(_commands(metafunc.config)))
 
 
-def _commands(config: pytest.Config) -> dict[str, str]:
-    return dict(option.split("=", 1) for option in config.getoption("driver"))
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    def is_wanted(item: pytest.Item) -> bool:
+        if config.getoption("failover"):
+            return item.path.stem in ("test_failover", "test_replaced_data", "test_slow_link")
+        return not item.get_closest_marker("failover")
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
+    items[:] = filter(is_wanted, items)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    for report in terminalreporter.getreports("passed"):
+        if figures := [f"{what} {seconds:.1f} s ({who})" for what, (seconds, who) in report.user_properties]:
+            terminalreporter.write_line(f"{report.head_line}: slowest {', '.join(figures)}")
+
+
+def _commands(config: pytest.Config, kind: str = "driver") -> dict[str, str]:
+    return dict(option.split("=", 1) for option in config.getoption(kind))
 
 
 @pytest.fixture
@@ -87,6 +108,13 @@ def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
     processes = Processes(tmp_path_factory.mktemp("servers"))
     yield processes
     processes.close()
+
+
+@pytest.fixture
+def own_processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Processes]:
+    """Like `processes`, but they end with the test."""
+    with closing(Processes(tmp_path_factory.mktemp("processes"))) as processes:
+        yield processes
 
 
 @pytest.fixture(scope="session")
@@ -123,6 +151,18 @@ def start(pytestconfig: pytest.Config, servers: Servers) -> Iterator[Start]:
             stack.callback(driver.kill)
         for driver in drivers:
             driver.finish()
+
+
+@pytest.fixture
+def start_applications(pytestconfig: pytest.Config, own_processes: Processes) -> Callable[..., list[Application]]:
+    def start(endpoints: Callable[[], Sequence[str]]) -> list[Application]:
+        commands = _commands(pytestconfig, "application").items()
+        started = [Application(own_processes, name, shlex.split(command), endpoints()) for name, command in commands]
+        for application in started:
+            application.wait_until_ready()
+        return started
+
+    return start
 
 
 @pytest.fixture

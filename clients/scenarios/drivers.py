@@ -4,6 +4,7 @@ import json
 import signal
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -22,6 +23,7 @@ class Driver:
         self._child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self._events: list[Event] = []
         self._changed = threading.Condition()
+        self._calling = threading.Lock()
         self._has_ended = False
         self._reply_count = 0
         self._reader = threading.Thread(target=self._read, daemon=True)
@@ -31,9 +33,10 @@ class Driver:
         return self.name
 
     def call(self, op: str, **fields: object) -> Event:
-        """Runs a command that must succeed."""
-        self.send(op, **fields)
-        return self.ok()
+        """Runs a command that must succeed. Several threads may call this."""
+        with self._calling:
+            self.send(op, **fields)
+            return self.ok()
 
     def fails(self, op: str, **fields: object) -> str:
         """Runs a command that must fail, and returns the kind of the error."""
@@ -110,7 +113,7 @@ class Driver:
         try:
             for line in self._child.stdout:
                 with self._changed:
-                    self._events.append(json.loads(line))
+                    self._events.append(json.loads(line) | {"received": time.monotonic()})
                     self._changed.notify_all()
         finally:
             with self._changed:

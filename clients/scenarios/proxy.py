@@ -1,7 +1,9 @@
 """A TCP proxy that fails like a network or a load balancer."""
 
 import socket
+import struct
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 
@@ -12,6 +14,12 @@ class Proxy:
     """Has one address for each target."""
 
     def __init__(self, targets: Iterable[str]) -> None:
+        # If it is set, all connections share this rate.
+        self.bytes_per_second: int | None = None
+        self.byte_count = 0
+        self._link = threading.Lock()
+        self._busy_until = 0.0
+        self._resets = False
         self._is_open = threading.Event()
         self._is_open.set()
         self._is_down = False
@@ -20,7 +28,7 @@ class Proxy:
         self._sockets: set[socket.socket] = set()
         self._targets = {free_port(): target for target in targets}
         self.addresses = [f"127.0.0.1:{port}" for port in self._targets]
-        self._listen("127.0.0.1")
+        self.listen()
 
     @contextmanager
     def silent(self) -> Iterator[None]:
@@ -46,8 +54,9 @@ class Proxy:
         for each in self._sockets.copy():
             _shut_down(each)
 
-    def forget(self) -> None:
-        """All connections stay open, but their data is dropped. New ones work."""
+    def forget(self, resets: bool = False) -> None:
+        """All connections stay open, but their data is dropped, or causes a reset. New ones work."""
+        self._resets = resets
         self._sockets.clear()
 
     def lose(self, text: str) -> None:
@@ -57,15 +66,19 @@ class Proxy:
     def move(self, host: str) -> None:
         """Closes all connections, and listens on the same ports of another loopback address."""
         self.close()
-        self._listen(host)
+        self.listen(host)
 
     def close(self) -> None:
+        self.refuse()
+        self.cut()
+
+    def refuse(self) -> None:
+        """New connections are refused until `listen`. Old ones work."""
         for listener in self._listeners:
             _shut_down(listener)
             listener.close()
-        self.cut()
 
-    def _listen(self, host: str) -> None:
+    def listen(self, host: str = "127.0.0.1") -> None:
         self._listeners = {socket.create_server((host, port)): target for port, target in self._targets.items()}
         for listener, target in self._listeners.items():
             _spawn(self._accept, listener, target)
@@ -88,16 +101,29 @@ class Proxy:
     def _copy(self, source: socket.socket, sink: socket.socket) -> None:
         with suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(65536):
+            while data := source.recv(4096 if self.bytes_per_second else 65536):
                 if self._to_lose and self._to_lose in data:
                     self._to_lose = None
                     break
                 self._is_open.wait()
                 if source in self._sockets:
+                    self._transmit(len(data))
                     sink.sendall(data)
+                elif self._resets:
+                    source.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    source.close()
         self._is_open.wait()
         if source in self._sockets:
             _shut_down(sink)
+
+    def _transmit(self, byte_count: int) -> None:
+        with self._link:
+            self.byte_count += byte_count
+            if not self.bytes_per_second:
+                return
+            now = time.monotonic()
+            self._busy_until = arrival = max(self._busy_until, now) + byte_count / self.bytes_per_second
+        time.sleep(arrival - now)
 
 
 def _shut_down(each: socket.socket) -> None:

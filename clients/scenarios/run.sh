@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Lints the scenarios, builds the drivers, and runs the scenarios with them. README.md describes the options.
+# Lints the scenarios, builds the drivers and applications, and runs the scenarios with them. README.md describes the options.
 set -euo pipefail
 
 root="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
 target="$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")"
 [ -z "${TENURE_BIN:-}" ] || TENURE_BIN="$(realpath "$TENURE_BIN")"
+[ -z "${TENURE_RUST_DRIVER:-}" ] || TENURE_RUST_DRIVER="$(realpath "$TENURE_RUST_DRIVER")"
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
 
@@ -20,21 +21,38 @@ if [ -z "${TENURE_BIN:-}" ]; then
 	TENURE_BIN="$target/debug/tenure"
 fi
 
-drivers=()
+failover=false
+[[ " $* " != *" --failover "* ]] || failover=true
+PATH="$PATH:$("$root/scripts/install.sh" debian nginx)"
+if $failover; then PATH="$PATH:$("$root/scripts/install.sh" debian haproxy)"; fi
+
+programs=()
+# application NAME COMMAND…
+application() {
+	local words=("${@:2}")
+	programs+=("--application=$1=${words[*]@Q}")
+}
+
 for language in ${TENURE_LANGUAGES:-rust go python java}; do
 	case "$language" in
 	rust)
 		# `cargo test --workspace --no-run` builds the same file, and then this compiles nothing.
-		nice cargo build --quiet --manifest-path "$root/Cargo.toml" --target-dir "$target" --workspace --example driver
-		command=("$target/debug/examples/driver")
+		[ -n "${TENURE_RUST_DRIVER:-}" ] ||
+			nice cargo build --quiet --manifest-path "$root/Cargo.toml" --target-dir "$target" --workspace --example driver
+		command=("${TENURE_RUST_DRIVER:-$target/debug/examples/driver}")
 		;;
 	go)
 		# With the flags of clients/go/test.sh, Go reuses what it has compiled.
-		nice go build -C "$root/clients/go" -trimpath -race -o "$scratch/go-driver" ./internal/driver
+		nice go build -C "$root/clients/go" -trimpath -race -o "$scratch/go/" ./internal/driver ./internal/webapp
 		# By default, the race detector delays each exit by a second.
-		command=(env "GORACE=halt_on_error=1 atexit_sleep_ms=0" "$scratch/go-driver")
+		command=(env "GORACE=halt_on_error=1 atexit_sleep_ms=0" "$scratch/go/driver")
+		application nethttp env GORACE=halt_on_error=1 "$scratch/go/webapp"
 		;;
-	python) command=(env "PYTHONPATH=$root/clients/python/src" "$bin/python" -B "$root/clients/python/tests/driver.py") ;;
+	python)
+		python=(env "PYTHONPATH=$root/clients/python/src" "$bin/python" -B)
+		command=("${python[@]}" "$root/clients/python/tests/driver.py")
+		for name in django asgi; do application "$name" "${python[@]}" "$root/clients/python/tests/${name}_app.py"; done
+		;;
 	java)
 		classpath="$("$root/clients/java/build-program.sh" driver "$scratch/java")"
 		# The scenarios start over 100 JVMs, which run too briefly to gain from the optimizing compiler. Stdout is only for events.
@@ -42,10 +60,15 @@ for language in ${TENURE_LANGUAGES:-rust go python java}; do
 		TENURE_BIN="$TENURE_BIN" "$root/scripts/isolated.sh" "${command[@]}" -XX:ArchiveClassesAtExit="$scratch/java/classes.jsa" \
 			io.tenure.driver.Rehearsal &>"$scratch/java/log" || { cat "$scratch/java/log" >&2 && exit 1; }
 		command+=(-XX:SharedArchiveFile="$scratch/java/classes.jsa" io.tenure.driver.Main)
+		# Spring takes too long to build and start for the gate.
+		if $failover; then
+			classpath="$("$root/clients/java/build-program.sh" webapp "$scratch/spring")"
+			application spring java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp "$classpath" io.tenure.webapp.Main
+		fi
 		;;
 	*) echo "error: TENURE_LANGUAGES may contain rust, go, python and java, but not $language" >&2 && exit 2 ;;
 	esac
-	drivers+=("--driver=$language=${command[*]@Q}")
+	programs+=("--driver=$language=${command[*]@Q}")
 done
 
-TMPDIR="$scratch" "$root/scripts/isolated.sh" "$bin/python" -B -m pytest --tenure="$TENURE_BIN" "${drivers[@]}" "$@"
+TMPDIR="$scratch" "$root/scripts/isolated.sh" "$bin/python" -B -m pytest --tenure="$TENURE_BIN" "${programs[@]}" "$@"

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import random
 import signal
 import urllib.request
 from collections.abc import Iterator
@@ -15,16 +16,20 @@ from waiting import wait_for
 
 class Servers(Cluster):
     _failed: Member | None = None
+    _token = ""
 
     def pick(self, role: str) -> Member:
         """Returns the `leader`, or a `follower`."""
 
         def leader() -> Member | None:
-            statuses = {member: _post(member, "/v3/maintenance/status", {}) for member in self.members}
+            statuses = {member: _post(member, "/v3/maintenance/status", {}, self._token) for member in self.members}
             return next((m for m, s in statuses.items() if s.get("leader") == s["header"]["member_id"]), None)
 
         found = wait_for("a leader", leader)
-        return found if role == "leader" else next(member for member in self.members if member != found)
+        return found if role == "leader" else self.others(found)[0]
+
+    def others(self, member: Member) -> list[Member]:
+        return [other for other in self.members if other != member]
 
     @contextmanager
     def failure(self, how: str, member: Member) -> Iterator[None]:
@@ -42,6 +47,33 @@ class Servers(Cluster):
             child.send_signal(signal.SIGCONT)
             self.start()
 
+    @contextmanager
+    def slow_disk(self, member: Member, fsync_ms: int) -> Iterator[None]:
+        delay = ["--trace=fsync,fdatasync", f"--inject=fsync,fdatasync:delay_enter={fsync_ms}ms"]
+        attach = f"--attach={self._running[member].child.pid}"
+        strace = self.processes.start("strace", "strace", "--follow-forks", "--output=/dev/null", attach, *delay)
+        try:
+            strace.wait_for("strace to attach", lambda: "attached" in strace.stderr.read_text())
+            yield
+        finally:
+            strace.kill()
+
+    @contextmanager
+    def hung_disk(self, member: Member) -> Iterator[None]:
+        with self.slow_disk(member, 1_800_000):
+            self._failed = member
+            try:
+                yield
+            finally:
+                self._failed = None
+
+    def enable_auth(self) -> None:
+        """The other methods then act as root."""
+        self.tenure("user", "add", "root:root")
+        self.tenure("auth", "enable")
+        self.client_flags = [*self.client_flags, "--user=root:root"]
+        self._token = self.post("/v3/auth/authenticate", name="root", password="root")["token"]
+
     def tenure(self, *words: str) -> str:
         patience = ["--dial-timeout=60s", "--command-timeout=60s"]
         return run("tenure", f"--endpoints={self.endpoints}", *patience, *self.client_flags, *words)
@@ -49,7 +81,7 @@ class Servers(Cluster):
     def post(self, path: str, **body: object) -> Any:
         """Repeats a request until it succeeds."""
         member = next(member for member in self.members if member != self._failed)
-        return wait_for(path, lambda: _post(member, path, body))
+        return wait_for(path, lambda: _post(member, path, body, self._token))
 
     def put(self, key: str, value: str, lease: int = 0) -> None:
         self.post("/v3/kv/put", key=_encode(key), value=_encode(value), lease=lease)
@@ -81,6 +113,17 @@ class Servers(Cluster):
     def revision(self) -> int:
         return int(self.post("/v3/kv/range", key=_encode("any"))["header"]["revision"])
 
+    def revisions(self) -> dict[bytes, str]:
+        """The modification revision of each key."""
+        records = self.post("/v3/kv/range", key=_encode("\0"), range_end=_encode("\0"))["kvs"]
+        return {base64.b64decode(record["key"]): record["mod_revision"] for record in records}
+
+    def hold(self, resource: str) -> int:
+        """Grants a lease of an hour on a resource. Its ID makes a repeated request harmless."""
+        lease = random.randrange(1, 2**63)
+        self.post("/tenure/v1/leases/grant", leases=[{"id": lease, "ttl_ms": 3_600_000, "resource": _encode(resource)}])
+        return lease
+
     def live(self, ids: list[int]) -> list[Any]:
         return list(self.post("/tenure/v1/leases/list", ids=ids).get("leases", []))
 
@@ -101,8 +144,10 @@ def _encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def _post(member: Member, path: str, body: object) -> Any:
+def _post(member: Member, path: str, body: object, token: str) -> Any:
     request = urllib.request.Request(member.client_url + path, json.dumps(body).encode())
     request.add_header("Content-Type", "application/json")
+    if token:
+        request.add_header("Authorization", token)
     with urllib.request.urlopen(request, timeout=3) as response:
         return json.load(response)
