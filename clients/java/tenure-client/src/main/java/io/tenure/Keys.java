@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * The calls of {@link Tenure} for keys. Reads are linearizable. Each write is sent once: without an answer, it fails with an
- * {@link UnknownOutcomeException}.
+ * {@link UnknownOutcomeException}. Only a put with a TTL is first repeated at other members, and still applied once.
  */
 public interface Keys {
     /** Returns a key, or null if it does not exist. */

@@ -38,7 +38,7 @@ public interface Leases {
     /**
      * Grants a lease that this client neither renews nor revokes, so it outlives the program.
      *
-     * @throws UnknownOutcomeException if the lease has keys or a resource, and the grant got no answer
+     * @throws UnknownOutcomeException if the lease has keys or a resource, and no member has answered in time
      */
     default LeaseInfo grantDetached(LeaseSpec spec) {
         return Blocking.join(grantDetachedAsync(spec));

@@ -12,8 +12,8 @@ import org.jspecify.annotations.Nullable;
  * in these calls. Keys and values are never null.
  *
  * <p>A TTL is at least 100 ms, or {@link #NO_EXPIRY}. An entry with a TTL has a lease of its own, and outlives the program. The map revokes
- * this lease when it overwrites or removes the entry. Each write is atomic, and is sent once; see
- * {@link io.tenure.UnknownOutcomeException}.
+ * this lease when it overwrites or removes the entry. Each write is atomic, survives a failover, and is applied once. If no member
+ * answers in time, it can fail with an {@link io.tenure.UnknownOutcomeException}.
  *
  * @param <V> the type of the values
  */

@@ -33,6 +33,7 @@ public final class Proxy implements AutoCloseable {
     private volatile int frozenCount;
     private volatile long delayMillis;
     private volatile BiFunction<Integer, String, String> filter = (connection, data) -> data;
+    private volatile BiFunction<Integer, String, String> responseFilter = (connection, data) -> data;
 
     private Proxy(URI target) throws IOException {
         this.target = target;
@@ -103,6 +104,11 @@ public final class Proxy implements AutoCloseable {
         this.filter = filter;
     }
 
+    /** Like {@link #filterRequests}, for the data from the server. */
+    public void filterResponses(BiFunction<Integer, String, String> filter) {
+        responseFilter = filter;
+    }
+
     /** Ends all faults, and delivers the data that was held back. */
     public void restore() {
         delayMillis = 0;
@@ -142,7 +148,7 @@ public final class Proxy implements AutoCloseable {
             }
             server.connect(new InetSocketAddress(target.getHost(), target.getPort()));
             spawn(() -> copy(client, server, () -> holdsRequests || number <= frozenCount, data -> filter.apply(number, data)));
-            spawn(() -> copy(server, client, () -> holdsResponses || number <= frozenCount, data -> data));
+            spawn(() -> copy(server, client, () -> holdsResponses || number <= frozenCount, data -> responseFilter.apply(number, data)));
         } catch (IOException e) {
             discard(client);
             discard(server);

@@ -10,6 +10,7 @@ import io.tenure.cache.ExpiringMap;
 import io.tenure.etcd.Compare;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.PutRequest;
+import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.keys.Ops;
@@ -78,9 +79,11 @@ final class Entries {
     }
 
     private CompletableFuture<Boolean> write(ByteString key, RequestOp op, Compare... conditions) {
-        TxnRequest txn = Ops.all(Ops.read(key), op).toBuilder().addAllCompare(Arrays.asList(conditions)).build();
+        // With this order, the response has the lease without the value. The cluster keeps it for repeats, so it should be small.
+        RequestOp readLease = Ops.read(Span.of(key).range().setKeysOnly(true).setSortTarget(RangeRequest.SortTarget.VALUE));
+        TxnRequest txn = Ops.all(readLease, op).toBuilder().addAllCompare(Arrays.asList(conditions)).build();
         // A failed condition also invalidates the key, because the caller may have taken it from a cache.
-        return core.store.commit(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
+        return core.store.write(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
             if (done.getSucceeded() && !op.getRequestPut().getIgnoreLease()) {
                 for (KeyValue old : Ops.found(done, 0)) {
                     if (old.getLease() != op.getRequestPut().getLease() && EntryLeases.belongsTo(key, old.getLease())) {

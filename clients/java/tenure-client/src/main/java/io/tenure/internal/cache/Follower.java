@@ -36,6 +36,8 @@ final class Follower implements Watches.Listener {
     /** When the last linearizable read was sent whose revision the copy has reached. */
     private volatile long askedAt;
     private long loadedAt;
+    /** When the watch last reported something. */
+    private long heardAt;
     private long clusterId;
     private long revision;
     private boolean isLoading;
@@ -66,7 +68,7 @@ final class Follower implements Watches.Listener {
         return clusterId;
     }
 
-    /** Runs a task whenever the copy has advanced. */
+    /** Runs a task whenever the copy has advanced, and after each regular refresh. */
     Subscription observe(Runnable observer) {
         observers.add(observer);
         return () -> observers.remove(observer);
@@ -114,7 +116,7 @@ final class Follower implements Watches.Listener {
     private void keepFresh(long pause) {
         core.loop.after(pause, () -> {
             if (!isClosed) {
-                Futures.always(refresh(), () -> keepFresh(pause));
+                Futures.always(refresh().thenRun(this::announce), () -> keepFresh(pause));
             }
         });
     }
@@ -127,14 +129,16 @@ final class Follower implements Watches.Listener {
             if (newest.getClusterId() != clusterId || newest.getRevision() < before) {
                 reload();
             }
-            return reach(newest, sent);
+            // Data that has replaced the copy's can have the same revision. Only a response on the stream rules that out.
+            return reach(newest, sent, newest.getRevision() > before ? Futures.done() : watches.confirmStream());
         });
     }
 
-    private CompletableFuture<Void> reach(ResponseHeader newest, long sent) {
+    private CompletableFuture<Void> reach(ResponseHeader newest, long sent, CompletableFuture<?> streamWorks) {
         CompletableFuture<Void> reached = new CompletableFuture<>();
         Runnable check = () -> {
-            if (!isLoading && runningCheckCount == 0 && clusterId == newest.getClusterId() && revision >= newest.getRevision()) {
+            boolean isSameData = streamWorks.isDone() && runningCheckCount == 0 && clusterId == newest.getClusterId();
+            if (!isLoading && isSameData && revision >= newest.getRevision()) {
                 long earlier = askedAt;
                 askedAt = Math.max(earlier, sent);
             }
@@ -143,20 +147,33 @@ final class Follower implements Watches.Listener {
             }
         };
         Futures.always(reached, observe(check)::close);
+        Futures.always(streamWorks, check);
         check.run();
-        requestProgressUntil(reached);
+        requestProgressUntil(reached, newest.getRevision());
+        core.loop.unless(reached, core.cluster.timeout / 2, () -> {
+            // The next stream may be silent too, but a load answers the caller in time.
+            if (heardAt < sent) {
+                reloadUnlessDelayed();
+            }
+        });
         core.loop.unless(reached, core.cluster.timeout, () -> {
-            reload();
+            reloadUnlessDelayed();
             String subject = "the cache of " + Arguments.quote(span.key);
             reached.completeExceptionally(new UnavailableException(subject + " cannot catch up; try again, or raise its maximum age"));
         });
         return reached;
     }
 
-    private void requestProgressUntil(CompletableFuture<Void> reached) {
-        if (!reached.isDone()) {
+    private void reloadUnlessDelayed() {
+        if (!watches.isDelayed()) {
+            reload();
+        }
+    }
+
+    private void requestProgressUntil(CompletableFuture<Void> reached, long needed) {
+        if (!reached.isDone() && (isLoading || revision < needed)) {
             requestProgress();
-            core.loop.unless(reached, PROGRESS_PAUSE, () -> requestProgressUntil(reached));
+            core.loop.unless(reached, PROGRESS_PAUSE, () -> requestProgressUntil(reached, needed));
         }
     }
 
@@ -167,6 +184,7 @@ final class Follower implements Watches.Listener {
     /** A server that has restarted without its data has the same cluster ID, and may soon have a higher revision. */
     @Override
     public void created() {
+        heardAt = Clock.now();
         runningCheckCount++;
         copy.resume(revision).exceptionally(error -> false).thenAccept(canContinue -> {
             runningCheckCount--;
@@ -184,6 +202,7 @@ final class Follower implements Watches.Listener {
         if (!events.isEmpty()) {
             copy.apply(events);
         }
+        heardAt = Clock.now();
         revision = reached;
         announce();
     }

@@ -18,7 +18,7 @@ public final class ObservedCopy {
     private final Copy copy;
     private final Follower follower;
 
-    /** The observer runs whenever the keys may have changed. */
+    /** The observer runs whenever the keys may have changed, and after each regular refresh. */
     public ObservedCopy(Core core, ByteString prefix, Runnable observer) {
         all = Span.prefix(prefix);
         copy = new WholeCopy(core, all);
@@ -39,7 +39,7 @@ public final class ObservedCopy {
         return follower.revision();
     }
 
-    /** Returns a time at which the copy was current. Any thread may call this. */
+    /** Returns a time at which the copy was current. */
     public long confirmedAt() {
         return follower.askedAt();
     }

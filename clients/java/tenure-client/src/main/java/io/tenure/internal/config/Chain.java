@@ -1,6 +1,7 @@
 package io.tenure.internal.config;
 
 import static io.tenure.internal.runtime.Arguments.quote;
+import static io.tenure.internal.runtime.Clock.SECOND;
 import static java.util.Objects.requireNonNull;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
@@ -23,6 +24,7 @@ import io.tenure.internal.leases.Core;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.recipes.Work;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -45,8 +47,11 @@ final class Chain {
 
     /** Is null if the chain has a set that was not read. */
     private final @Nullable Config config;
+    /** When the values were last requested. */
+    private long readAt;
 
-    private Chain(List<String> read, TxnResponse response) {
+    private Chain(List<String> read, TxnResponse response, long readAt) {
+        this.readAt = readAt;
         this.response = response;
         List<JsonObject> layers = new ArrayList<>();
         sets.add(read.get(0));
@@ -75,13 +80,14 @@ final class Chain {
     }
 
     private static CompletableFuture<Chain> read(Core core, List<String> sets) {
+        long sent = Clock.now();
         return Futures.recover(fetch(core, sets, false), PermissionException.class, error -> {
             throw new PermissionException("cannot read the set " + describe(sets) + ": " + error.getMessage());
-        }).thenCompose(response -> Work.aside(core.loop, () -> new Chain(sets, response)))
+        }).thenCompose(response -> Work.aside(core.loop, () -> new Chain(sets, response, sent)))
                 .thenCompose(chain -> chain.config == null ? read(core, chain.sets) : completedFuture(chain));
     }
 
-    /** Reads the values again only if a key has changed. */
+    /** Reads the values again only if a key has changed, or the server's data may have been replaced. */
     CompletableFuture<Chain> refresh(Core core, Consumer<ResponseHeader> unchanged) {
         CompletableFuture<Chain> current = fetch(core, sets, true).thenCompose(keys -> {
             boolean isSameHistory = keys.getHeader().getClusterId() == response.getHeader().getClusterId()
@@ -90,15 +96,36 @@ final class Chain {
                 return read(core, sets);
             }
             unchanged.accept(keys.getHeader());
-            return completedFuture(this);
+            return confirmValues(core);
         });
         // The set may no longer extend the forbidden one.
         return Futures.recover(current, PermissionException.class, error -> read(core, sets.get(0)));
     }
 
+    /** Other data can have the same revisions. Only a stream that has worked since the read rules that out. */
+    private CompletableFuture<Chain> confirmValues(Core core) {
+        CompletableFuture<Long> openedAt = core.watches.confirmStream();
+        return core.loop.atMost(SECOND, openedAt)
+                .thenCompose(over -> openedAt.getNow(Long.MAX_VALUE) <= readAt ? completedFuture(this) : readAgain(core));
+    }
+
+    private CompletableFuture<Chain> readAgain(Core core) {
+        return read(core, sets).thenApply(current -> {
+            if (!keysIn(current.response).equals(keysIn(response))) {
+                return current;
+            }
+            readAt = current.readAt;
+            return this;
+        });
+    }
+
     private List<Long> revisions(TxnResponse keys) {
-        return keys.getResponsesList().stream().limit(2L * sets.size()).flatMap(read -> read.getResponseRange().getKvsList().stream())
-                .map(KeyValue::getModRevision).collect(Collectors.toList());
+        return keysIn(keys).stream().map(KeyValue::getModRevision).collect(Collectors.toList());
+    }
+
+    private List<KeyValue> keysIn(TxnResponse found) {
+        return found.getResponsesList().stream().limit(2L * sets.size()).flatMap(read -> read.getResponseRange().getKvsList().stream())
+                .collect(Collectors.toList());
     }
 
     private static CompletableFuture<TxnResponse> fetch(Core core, List<String> sets, boolean keysOnly) {

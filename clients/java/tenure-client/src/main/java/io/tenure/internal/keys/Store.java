@@ -78,6 +78,12 @@ public final class Store {
         });
     }
 
+    /** Sends the write of a recipe, which survives a failover if the cluster keeps receipts. */
+    public CompletableFuture<TxnResponse> write(TxnRequest txn) {
+        return cluster.onceWithId(
+                txn.getSerializedSize(), id -> connection -> connection.send(Rpc.TXN.withWriteId(id), txn, cluster.timeout));
+    }
+
     /** Sends a transaction once, unless it only reads. */
     public CompletableFuture<TxnResponse> commit(TxnRequest txn) {
         return Ops.writes(txn) ? cluster.once(Rpc.TXN, txn) : cluster.call(Rpc.TXN, txn);

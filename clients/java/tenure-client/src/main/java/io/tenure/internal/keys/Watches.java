@@ -3,6 +3,7 @@ package io.tenure.internal.keys;
 import static io.tenure.internal.runtime.Clock.SECOND;
 import static java.util.Objects.requireNonNull;
 
+import com.google.protobuf.ByteString;
 import io.tenure.CompactedException;
 import io.tenure.Subscription;
 import io.tenure.TenureException;
@@ -17,6 +18,7 @@ import io.tenure.internal.net.Cluster;
 import io.tenure.internal.net.LastingStream;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.net.Stream;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -54,6 +56,10 @@ public final class Watches implements Subscription {
     private static final long PROGRESS_INTERVAL = 4 * SECOND;
     /** Further watches wait, so that the loop does not write thousands of requests at once. */
     private static final int CREATING_MAX = 256;
+    private static final ByteString PING_KEY = ByteString.copyFromUtf8("ping");
+    /** Every server refuses this empty range. A request for progress gets no response from etcd's proxy, or before the first revision. */
+    private static final WatchRequest PING =
+            WatchRequest.newBuilder().setCreateRequest(WatchCreateRequest.newBuilder().setKey(PING_KEY).setRangeEnd(PING_KEY)).build();
 
     private final Cluster cluster;
     private final Map<Long, Entry> entries = new LinkedHashMap<>();
@@ -65,6 +71,10 @@ public final class Watches implements Subscription {
     private @Nullable LastingStream<WatchRequest, WatchResponse> lasting;
     private @Nullable Stream<WatchRequest, WatchResponse> stream;
     private Subscription timer = () -> {};
+    private CompletableFuture<Long> nextResponse = new CompletableFuture<>();
+    private long openedAt;
+    /** A ping is never sent together with another create request, because their refusals look the same. */
+    private boolean isPinging;
     private long lastId;
     /** etcd's gRPC proxy chooses its own IDs, and responds in any order. So it gets one request at a time. */
     private boolean acceptsIds;
@@ -121,8 +131,33 @@ public final class Watches implements Subscription {
 
     /** Asks for the revision that the watches have reached. There is no answer while one of them lags behind. */
     public void requestProgress() {
+        if (!entries.isEmpty()) {
+            ask(WatchRequest.newBuilder().setProgressRequest(WatchProgressRequest.getDefaultInstance()).build());
+        }
+    }
+
+    /** Completes when a stream has responded, with the time at which it was opened. Its server has not restarted since then. */
+    public CompletableFuture<Long> confirmStream() {
+        sendPing();
+        return nextResponse;
+    }
+
+    /** Says whether a slow link can explain why the stream is silent. */
+    public boolean isDelayed() {
+        return lasting != null && lasting.isDelayed();
+    }
+
+    private void sendPing() {
+        if (!isPinging && creating.isEmpty()) {
+            isPinging = true;
+            ask(PING);
+        }
+    }
+
+    private void ask(WatchRequest request) {
         if (stream != null) {
-            stream.send(WatchRequest.newBuilder().setProgressRequest(WatchProgressRequest.getDefaultInstance()).build());
+            stream.send(request);
+            requireNonNull(lasting).expectResponse();
         }
     }
 
@@ -155,11 +190,11 @@ public final class Watches implements Subscription {
 
     private void sendUnsent() {
         Iterator<Entry> waiting = unsent.iterator();
-        while (stream != null && waiting.hasNext() && creating.size() < (acceptsIds ? CREATING_MAX : 1)) {
+        while (stream != null && !isPinging && waiting.hasNext() && creating.size() < (acceptsIds ? CREATING_MAX : 1)) {
             Entry entry = waiting.next();
             waiting.remove();
             creating.add(entry);
-            stream.send(WatchRequest.newBuilder().setCreateRequest(WatchCreateRequest.newBuilder()
+            ask(WatchRequest.newBuilder().setCreateRequest(WatchCreateRequest.newBuilder()
                     .setWatchId(entry.id).setKey(entry.span.key).setRangeEnd(entry.span.end).setStartRevision(entry.reached + 1)).build());
         }
     }
@@ -168,6 +203,8 @@ public final class Watches implements Subscription {
         @Override
         public void opened(Stream<WatchRequest, WatchResponse> opened) {
             stream = opened;
+            openedAt = Clock.now();
+            isPinging = false;
             creating.clear();
             created.clear();
             acceptsIds = false;
@@ -176,8 +213,25 @@ public final class Watches implements Subscription {
         }
 
         @Override
+        public void ping() {
+            sendPing();
+        }
+
+        @Override
         public void received(WatchResponse response) {
+            // A refused watch has not checked the data of its new server.
+            boolean confirms = !response.getCanceled() || (isPinging && response.getCreated());
+            dispatch(response);
+            if (confirms) {
+                CompletableFuture<Long> awaited = nextResponse;
+                nextResponse = new CompletableFuture<>();
+                awaited.complete(openedAt);
+            }
+        }
+
+        private void dispatch(WatchResponse response) {
             if (response.getCreated()) {
+                isPinging = false;
                 Entry entry = creating.poll();
                 if (entry != null && !response.getCanceled()) {
                     register(entry, response.getWatchId());

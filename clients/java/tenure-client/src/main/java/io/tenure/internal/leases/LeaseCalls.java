@@ -1,6 +1,7 @@
 package io.tenure.internal.leases;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.Objects.requireNonNull;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import io.tenure.LeaseLostException;
@@ -32,7 +33,10 @@ import java.security.SecureRandom;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.Collections;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
@@ -102,18 +106,60 @@ public final class LeaseCalls {
     /** Repeats the grant if a member does not answer. The leases need IDs. */
     public CompletableFuture<Answer<GrantResponse>> grant(List<NewLease> leases, Doubt doubt) {
         long ttl = Clock.fromMillis(leases.get(0).getTtlMs());
-        return cluster.call(ttl == 0 ? Clock.FOREVER : ttl, doubt.track(grantAttempt(leases)));
+        long usefulFor = ttl == 0 ? Clock.FOREVER : ttl;
+        if (leases.stream().noneMatch(LeaseCalls::writesKeys)) {
+            return cluster.call(usefulFor, doubt.track(grantAttempt(leases, "")));
+        }
+        return cluster.callWithId(usefulFor, id -> doubt.track(grantAttempt(leases, id)))
+                .thenCompose(answer -> doubt.sentCount() > 1 ? renewIfOld(leases, answer) : completedFuture(answer));
+    }
+
+    private static boolean writesKeys(NewLease lease) {
+        return lease.getKeysCount() > 0 || !lease.getResource().isEmpty();
+    }
+
+    /** The deadline of a repeated grant counts from its first attempt. After a failover, a short lease would be lost on arrival. */
+    private CompletableFuture<Answer<GrantResponse>> renewIfOld(List<NewLease> leases, Answer<GrantResponse> answer) {
+        long now = Clock.now();
+        boolean isOld = leases.stream().anyMatch(each -> each.getTtlMs() > 0 && now - answer.sent > Clock.fromMillis(each.getTtlMs()) / 2);
+        if (!isOld || answer.response.getResultsList().stream().anyMatch(Result::hasRefusal)) {
+            return completedFuture(answer);
+        }
+        Map<Long, Lease.Builder> renewed = new LinkedHashMap<>();
+        Map<KeepAliveRequest, KeepAliveRequest.Builder> batches = new HashMap<>();
+        for (int i = 0; i < leases.size(); i++) {
+            Lease lease = answer.response.getResults(i).getLease();
+            renewed.put(leases.get(i).getId(), lease.toBuilder().setRemainingMs(lease.getTtlMs()));
+            KeepAliveRequest terms =
+                    KeepAliveRequest.newBuilder().setSecret(leases.get(i).getSecret()).setExpectedTtlMs(lease.getTtlMs()).build();
+            batches.computeIfAbsent(terms, KeepAliveRequest::toBuilder).addIds(leases.get(i).getId());
+        }
+        Pace pace = Pace.ofRenewal(300 * MILLISECOND, cluster.timeout);
+        List<CompletableFuture<?>> renewals = new ArrayList<>();
+        for (KeepAliveRequest.Builder batch : batches.values()) {
+            renewals.add(renew(batch.build(), answer.response.getHeader().getClusterId(), pace).thenAccept(renewal -> {
+                for (Lease exception : renewal.response.getExceptionsList()) {
+                    requireNonNull(renewed.get(exception.getId()))
+                            .setStateValue(exception.getStateValue()).setRemainingMs(exception.getRemainingMs());
+                }
+            }));
+        }
+        return Futures.all(renewals).thenApply(done -> {
+            GrantResponse.Builder response = answer.response.toBuilder().clearResults();
+            renewed.values().forEach(lease -> response.addResults(Result.newBuilder().setLease(lease)));
+            return new Answer<>(response.build(), now);
+        });
     }
 
     /**
-     * Grants a lease that nothing renews, and fails if it is refused. It repeats only the grant of an empty lease that expires, because a
-     * late attempt could bring back keys that were deleted since.
+     * Grants a lease that nothing renews, and fails if it is refused. Without a write ID, it repeats only the grant of an empty lease that
+     * expires, because a late attempt could bring back keys that were deleted since.
      */
     public CompletableFuture<Answer<GrantResponse>> grantDetached(NewLease.Builder lease) {
         List<NewLease> one = Collections.singletonList((lease.getId() == 0 ? lease.setId(newId()) : lease).build());
-        boolean isEmpty = lease.getTtlMs() > 0 && lease.getKeysCount() == 0 && lease.getResource().isEmpty();
+        boolean isEmpty = lease.getTtlMs() > 0 && !writesKeys(one.get(0));
         int bytes = one.get(0).getSerializedSize();
-        return (isEmpty ? grant(one, new Doubt()) : cluster.once(bytes, grantAttempt(one))).thenApply(answer -> {
+        return (isEmpty ? grant(one, new Doubt()) : cluster.onceWithId(bytes, id -> grantAttempt(one, id))).thenApply(answer -> {
             granted(one.get(0), answer.response.getResults(0));
             return answer;
         });
@@ -132,16 +178,21 @@ public final class LeaseCalls {
         return new LeaseLostException(new Loss("lease " + Long.toHexString(child.getParent()), Loss.Kind.LEASE_ENDED, ""));
     }
 
-    private Attempt<Answer<GrantResponse>> grantAttempt(List<NewLease> leases) {
+    private Attempt<Answer<GrantResponse>> grantAttempt(List<NewLease> leases, String writeId) {
+        Attempt<GrantResponse> attempt = untimedGrant(leases, writeId);
+        return writeId.isEmpty() ? Answer.timed(attempt) : Answer.timedFromNow(attempt);
+    }
+
+    private Attempt<GrantResponse> untimedGrant(List<NewLease> leases, String writeId) {
         GrantRequest request = GrantRequest.newBuilder().addAllLeases(leases).build();
         // Older servers ignore fields that they do not know, but refuse these methods.
         if (leases.stream().anyMatch(NewLease::getHolderOnly)) {
-            return Answer.timed(connection -> connection.send(GRANT_HOLDER_ONLY, request, cluster.timeout));
+            return connection -> connection.send(GRANT_HOLDER_ONLY.withWriteId(writeId), request, cluster.timeout);
         } else if (leases.stream().anyMatch(NewLease::getReserved)) {
-            return Answer.timed(connection -> connection.send(GRANT_RESERVED, request, cluster.timeout));
+            return connection -> connection.send(GRANT_RESERVED.withWriteId(writeId), request, cluster.timeout);
         }
-        return Answer.timed(connection -> orOnEtcd(connection.send(GRANT, request, cluster.timeout),
-                () -> EtcdLeases.grant(connection, request, cluster.timeout)));
+        return connection -> orOnEtcd(connection.send(GRANT.withWriteId(writeId), request, cluster.timeout),
+                () -> EtcdLeases.grant(connection, request, cluster.timeout));
     }
 
     /** Renews leases with about this TTL once, in whichever cluster answers. The TTL is 0 if it is unknown. */

@@ -28,7 +28,7 @@ public final class LeaseFeed implements LastingStream.Listener<WatchRequest, Wat
     private LeaseFeed(Cluster cluster, ByteString keyPrefix, LeaseListener listener) {
         this.listener = listener;
         request = WatchRequest.newBuilder().setKeyPrefix(keyPrefix);
-        feed = new Feed(cluster.loop, "the watch of leases", self -> new LastingStream<>(cluster, WATCH, this));
+        feed = new Feed(cluster.loop, "the watch of leases", self -> new LeaseStream(cluster, keyPrefix, this));
         cluster.loop.unless(started, cluster.timeout, () -> ended(new UnavailableException("the watch did not start in time; try again")));
     }
 

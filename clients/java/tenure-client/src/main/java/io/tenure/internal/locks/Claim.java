@@ -26,6 +26,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import java.util.function.IntToLongFunction;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
@@ -206,8 +207,10 @@ final class Claim {
 
     /** Continues after a watch that was compacted or refused. */
     private void guardAgain() {
+        // Without a read, the transaction would not be linearizable.
+        List<RequestOp> read = Collections.singletonList(Ops.read(Span.of(keys.get(0)).range().setCountOnly(true)));
         core.loop.unless(hold.ended, GUARD_PAUSE, () -> Futures.when(
-                ifThere(Collections.emptyList()), response -> guardAfter(response.getHeader().getRevision()), error -> guardAgain()));
+                ifThere(read), response -> guardAfter(response.getHeader().getRevision()), error -> guardAgain()));
     }
 
     /** Deletes the keys. The result is false if someone else has certainly deleted one of them. */
@@ -252,8 +255,12 @@ final class Claim {
 
     /** Sends a transaction of the program, which has an effect only while the keys exist. */
     CompletableFuture<TxnResponse> commit(TxnRequest txn) {
+        return commit(txn, core.store::commit);
+    }
+
+    CompletableFuture<TxnResponse> commit(TxnRequest txn, Function<TxnRequest, CompletableFuture<TxnResponse>> send) {
         hold.check();
-        return core.store.commit(ifThere().addSuccess(Ops.nested(txn)).build()).thenApply(response -> {
+        return send.apply(ifThere().addSuccess(Ops.nested(txn)).build()).thenApply(response -> {
             Errors.checkCluster(owner.clusterId, response.getHeader().getClusterId());
             return Ops.unnest(unlessGone(response));
         });

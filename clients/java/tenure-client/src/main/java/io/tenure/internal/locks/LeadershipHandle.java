@@ -65,6 +65,6 @@ final class LeadershipHandle extends LockHandle implements Leadership {
 
     private CompletableFuture<Void> write(RequestOp... ops) {
         check();
-        return Futures.withoutValue(commit(Ops.all(ops)));
+        return Futures.withoutValue(claim.commit(Ops.all(ops), claim.core.store::write));
     }
 }

@@ -84,7 +84,7 @@ public final class NamedLock implements DistributedLock {
     public CompletableFuture<Void> resizeAsync(int permits) {
         ByteString number = Queues.number(spec.permits(permits).permits);
         RequestOp[] puts = spec.names.stream().map(name -> Ops.put(name, number, 0)).toArray(RequestOp[]::new);
-        return loop.submit(() -> Futures.withoutValue(sessions.core.store.commit(Ops.all(puts))));
+        return loop.submit(() -> Futures.withoutValue(sessions.core.store.write(Ops.all(puts))));
     }
 
     @Override

@@ -1,17 +1,22 @@
 package io.tenure.internal.locks;
 
+import static io.tenure.internal.runtime.Clock.SECOND;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
+import io.tenure.etcd.RequestOp;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Futures;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.stream.Collectors;
 
 /** Waits until a claim holds its lock. It stops when the hold of the claim ends. */
@@ -20,6 +25,8 @@ final class Wait {
     static final class PassedOver extends RuntimeException {
         private static final long serialVersionUID = 1L;
     }
+
+    private static final long POLL_INTERVAL_MIN = 4 * SECOND;
 
     private final Claim claim;
     private final Core core;
@@ -95,13 +102,35 @@ final class Wait {
     private CompletableFuture<Void> change(Standing standing) {
         CompletableFuture<Void> changed = new CompletableFuture<>();
         long clusterId = claim.owner.clusterId;
-        Set<ByteString> keys = standing.obstacles.stream().map(KeyValue::getKey).collect(Collectors.toSet());
+        Set<ByteString> keys = keysOf(standing.obstacles);
         Span span = keys.size() == 1 ? Span.of(keys.iterator().next()) : Queues.span(standing.name);
         core.watches.signal(span, clusterId, standing.revision, event -> keys.contains(event.getKv().getKey()), changed);
         if (claim.spec.permits > 0) {
             core.watches.signal(Span.of(standing.name), clusterId, standing.revision, event -> true, changed);
         }
         claim.hold.untilEnd(changed, () -> changed.complete(null));
+        poll(standing, span, changed);
         return changed;
+    }
+
+    /** Finds a change that a silent watch has not reported. It reads no values, and leaves errors to the next round. */
+    private void poll(Standing standing, Span span, CompletableFuture<Void> changed) {
+        core.loop.unless(changed, POLL_INTERVAL_MIN + ThreadLocalRandom.current().nextLong(SECOND), () -> {
+            List<RequestOp> reads = new ArrayList<>();
+            reads.add(Ops.read(span.range().setKeysOnly(true).setMaxCreateRevision(claim.token).setMaxModRevision(standing.revision)));
+            if (claim.spec.permits > 0) {
+                reads.add(Ops.read(Span.of(standing.name).range().setMinModRevision(standing.revision + 1)));
+            }
+            Futures.always(claim.ifThere(reads).thenAccept(response -> {
+                boolean isResized = claim.spec.permits > 0 && !Ops.found(response, 1).isEmpty();
+                if (isResized || !keysOf(Ops.found(response, 0)).containsAll(keysOf(standing.obstacles))) {
+                    changed.complete(null);
+                }
+            }), () -> poll(standing, span, changed));
+        });
+    }
+
+    private static Set<ByteString> keysOf(List<KeyValue> claims) {
+        return claims.stream().map(KeyValue::getKey).collect(Collectors.toSet());
     }
 }

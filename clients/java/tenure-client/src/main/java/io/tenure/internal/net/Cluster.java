@@ -1,10 +1,11 @@
 package io.tenure.internal.net;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static io.tenure.internal.runtime.Clock.SECOND;
 
+import com.google.protobuf.Empty;
 import com.google.protobuf.MessageLite;
 import io.tenure.UnavailableException;
-import io.tenure.UnknownOutcomeException;
 import io.tenure.etcd.AuthenticateRequest;
 import io.tenure.etcd.AuthenticateResponse;
 import io.tenure.etcd.TxnRequest;
@@ -17,11 +18,15 @@ import io.tenure.v1.RunRequest;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
 
 /** Sends requests to a member that answers. */
 public final class Cluster {
     /** How often a client with streams checks that their member answers. */
     private static final long PROBE_INTERVAL = 500 * MILLISECOND;
+    /** A firewall may have forgotten a connection that was idle for longer. */
+    private static final long IDLE_MAX = 5 * SECOND;
     private static final int CALLS_MAX = 64;
     /** Large writes have their own queue. Many of them at once would delay renewals for seconds. */
     private static final int LARGE_WRITES_MAX = 2;
@@ -35,6 +40,7 @@ public final class Cluster {
     private final Login login;
     private final Gate gate;
     private final Gate largeWrites;
+    private final WriteIds writeIds;
     private CompletableFuture<?> check = Futures.done();
     private boolean isMonitoring;
 
@@ -45,12 +51,21 @@ public final class Cluster {
         members = new Members(loop, login, endpoints);
         gate = new Gate(loop, timeout, CALLS_MAX);
         largeWrites = new Gate(loop, timeout, LARGE_WRITES_MAX);
-        loop.execute(() -> members.all.forEach(member -> member.calls.connect()));
+        writeIds = new WriteIds(loop, this);
+        loop.execute(() -> members.all.forEach(member -> member.calls.connect().thenAccept(this::prefetchCount)));
+    }
+
+    /** Saves the first write a round trip. Without a login, the member would refuse the call. */
+    private void prefetchCount(Connection connection) {
+        if (!login.hasPassword()) {
+            connection.send(Receipts.STATUS, Empty.getDefaultInstance(), timeout);
+        }
     }
 
     /** Sends a request that is safe to repeat. */
     public <Q, R> CompletableFuture<R> call(Rpc<Q, R> rpc, Q request) {
-        return call(connection -> connection.send(rpc, request, timeout));
+        Attempt<R> attempt = connection -> connection.send(rpc, request, timeout);
+        return gate.pass(left -> newRace(Pace.ofCall(left, Clock.FOREVER), attempt).runAndCancelLosers());
     }
 
     public <T> CompletableFuture<T> call(Attempt<T> attempt) {
@@ -69,7 +84,11 @@ public final class Cluster {
 
     /** Like {@link #call}, but never waits behind other calls. */
     public <T> CompletableFuture<T> race(Pace pace, Attempt<T> attempt) {
-        return new Race<>(loop, members, pace, () -> login.ensure(this::authenticate), attempt).run();
+        return newRace(pace, attempt).run();
+    }
+
+    <T> Race<T> newRace(Pace pace, Attempt<T> attempt) {
+        return new Race<>(loop, members, pace, () -> login.ensure(this::authenticate), attempt);
     }
 
     private CompletableFuture<AuthenticateResponse> authenticate(AuthenticateRequest request) {
@@ -92,21 +111,34 @@ public final class Cluster {
 
     /** Sends a write, and repeats it only if it was certainly not applied. */
     public <Q extends MessageLite, R> CompletableFuture<R> once(Rpc<Q, R> rpc, Q request) {
-        return once(request.getSerializedSize(), connection -> connection.send(rpc, request, timeout));
+        Attempt<R> attempt = connection -> connection.send(rpc, request, timeout);
+        return gateFor(request.getSerializedSize()).pass(left -> sendOnce(Clock.now() + left, attempt));
     }
 
-    public <T> CompletableFuture<T> once(int bytes, Attempt<T> attempt) {
-        Gate queue = bytes > LARGE_WRITE_BYTES ? largeWrites : gate;
-        return queue.pass(left -> {
-            long end = Clock.now() + left;
-            return loop.retry(() -> connectionForWrite(end - Clock.now()).thenCompose(connection -> write(connection, attempt)),
-                    error -> error instanceof Errors.Declined && Clock.now() < end);
-        });
+    /** Sends a write that survives a failover. If the member keeps no receipts, the ID is empty, and this works like {@link #once}. */
+    public <T> CompletableFuture<T> onceWithId(int bytes, Function<String, Attempt<T>> withId) {
+        return gateFor(bytes).pass(left -> writeIds.send(Clock.now() + left, Clock.FOREVER, false, withId));
+    }
+
+    /** Like {@link #call}, but late attempts do nothing, unless the ID is empty. */
+    public <T> CompletableFuture<T> callWithId(long usefulFor, Function<String, Attempt<T>> withId) {
+        return gate.pass(left -> writeIds.send(Clock.now() + left, usefulFor, true, withId));
+    }
+
+    private Gate gateFor(int bytes) {
+        return bytes > LARGE_WRITE_BYTES ? largeWrites : gate;
+    }
+
+    <T> CompletableFuture<T> sendOnce(long end, Attempt<T> attempt) {
+        return loop.retry(() -> connectionForWrite(end - Clock.now()).thenCompose(connection -> write(connection, attempt)),
+                error -> error instanceof Errors.Declined && Clock.now() < end);
     }
 
     /** If there is a reason to doubt the current member, it must answer a probe first. */
     private CompletableFuture<Connection> connectionForWrite(long left) {
-        boolean isTrusted = members.current().calls.established() != null && check.isDone() && !check.isCompletedExceptionally();
+        Connection current = members.current().calls.established();
+        boolean isInUse = current != null && Clock.now() - current.heardAt < IDLE_MAX;
+        boolean isTrusted = isInUse && check.isDone() && !check.isCompletedExceptionally();
         Pace pace = Pace.ofCall(left, Clock.FOREVER);
         if (isTrusted) {
             return race(pace, CompletableFuture::completedFuture);
@@ -123,8 +155,7 @@ public final class Cluster {
         loop.unless(answer, Pace.HEAD_START, this::checkMember);
         return Futures.recover(answer, UnavailableException.class, error -> {
             checkMember();
-            throw !Errors.isUnanswered(error) ? error : new UnknownOutcomeException("a write to " + connection.endpoint
-                    + " may or may not have been applied (" + error.getMessage() + "); read before you repeat it");
+            throw Errors.isUnanswered(error) ? Errors.unknownOutcome(connection.endpoint, error) : error;
         });
     }
 
@@ -144,11 +175,17 @@ public final class Cluster {
     }
 
     private CompletableFuture<Connection> find(Pace pace) {
-        return race(pace, connection -> connection.probe(timeout).thenApply(answer -> connection));
+        return newRace(pace, connection -> connection.probe(timeout).thenApply(answer -> connection)).runAndCancelLosers();
     }
 
     private Pace usualPace() {
         return Pace.ofCall(timeout, Clock.FOREVER);
+    }
+
+    /** Opens a stream that is not opened again. Returns null without a connection. */
+    public <Q, R> @Nullable Stream<Q, R> tryOpen(Rpc<Q, R> rpc, Stream.Listener<R> listener) {
+        Connection connection = members.current().calls.established();
+        return connection == null ? null : connection.open(rpc, listener);
     }
 
     /** Says whether a renewal could be sent without waiting for a connection. */

@@ -1,5 +1,7 @@
 package io.tenure.internal.net;
 
+import static java.util.Objects.requireNonNull;
+
 import com.google.protobuf.ByteString;
 import com.google.protobuf.MessageLite;
 import io.grpc.ManagedChannel;
@@ -7,9 +9,9 @@ import io.grpc.netty.NettyChannelBuilder;
 import io.netty.channel.socket.nio.NioSocketChannel;
 import io.netty.handler.codec.http2.Http2ConnectionHandler;
 import io.tenure.TenureException;
-import io.tenure.UnavailableException;
 import io.tenure.UnsupportedException;
 import io.tenure.etcd.RangeRequest;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.internal.runtime.Program;
@@ -18,7 +20,10 @@ import java.net.InetSocketAddress;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
@@ -39,12 +44,19 @@ public final class Connection {
 
     final Endpoint endpoint;
     final ManagedChannel channel;
+    final Receipts receipts;
     /** Tells a busy connection from a silent one. */
     long answerCount;
+    /** When the latest request was sent that has an answer. Earlier ones without an answer were overtaken. */
+    long answeredUpTo;
+    long heardAt;
+    long congestedUntil;
 
     private final Loop loop;
     private final Login login;
     private final Map<Rpc<?, ?>, Deque<Exchange<?, ?>>> idle = new HashMap<>();
+    private final Set<Transfer<?>> unanswered = new HashSet<>();
+    private @Nullable List<Transfer<?>> recorded;
     private volatile @Nullable NioSocketChannel socket;
 
     /** Blocks, to resolve the name and read the certificates. */
@@ -53,6 +65,7 @@ public final class Connection {
         this.login = login;
         this.endpoint = endpoint;
         transactions = new TxnStreams(loop, this);
+        receipts = new Receipts(this);
         NettyChannelBuilder builder = NettyChannelBuilder.forAddress(endpoint.resolve(attempt))
                 .overrideAuthority(endpoint.toString())
                 .eventLoopGroup(loop.netty)
@@ -70,15 +83,35 @@ public final class Connection {
     }
 
     public <Q, R> Stream<Q, R> open(Rpc<Q, R> rpc, Stream.Listener<R> listener) {
-        return new Stream<>(loop, login, rpc, channel.newCall(rpc.method, rpc.options), listener);
+        return new Stream<>(loop, login, rpc, this, listener);
     }
 
     /** Returns the response to a request. For a method that answers each message of a stream, it uses an idle stream or a new one. */
     public <Q, R> CompletableFuture<R> send(Rpc<Q, R> rpc, Q request, long timeout) {
-        Deque<Exchange<?, ?>> pool = poolOf(rpc);
+        Deque<Exchange<?, ?>> pool = idle.get(rpc);
         @SuppressWarnings("unchecked") // Each pool has the streams of one method.
-        Exchange<Q, R> exchange = pool.isEmpty() ? new Exchange<>(rpc, pool) : (Exchange<Q, R>) pool.pop();
+        Exchange<Q, R> exchange = pool == null || pool.isEmpty() ? new Exchange<>(rpc) : (Exchange<Q, R>) pool.pop();
         return exchange.send(request, timeout);
+    }
+
+    /** Starts an attempt, and adds the requests that it sends at once to a list. */
+    <T> CompletableFuture<T> start(Attempt<T> attempt, List<Transfer<?>> transfers) {
+        recorded = transfers;
+        try {
+            return attempt.send(this);
+        } finally {
+            recorded = null;
+        }
+    }
+
+    /** Says whether a message is arriving slowly. Other responses may be queued behind it. */
+    boolean isCongested() {
+        return Clock.now() < congestedUntil;
+    }
+
+    /** Says whether closing it could cut off a message that is on its way. */
+    boolean isTransferring() {
+        return isCongested() || unanswered.stream().anyMatch(each -> each.isInTransit() || Clock.now() - each.sentAt < Pace.HEAD_START);
     }
 
     /** Makes a linearizable read that needs no permission. */
@@ -112,50 +145,64 @@ public final class Connection {
 
     /** A call or stream with at most one unanswered request. */
     private final class Exchange<Q, R> implements Stream.Listener<R> {
+        final Rpc<Q, R> rpc;
         final Stream<Q, R> stream;
-        final Deque<Exchange<?, ?>> pool;
         final boolean isReusable;
-        CompletableFuture<R> response = new CompletableFuture<>();
+        @Nullable Transfer<R> latest;
         long sentBytes;
 
-        Exchange(Rpc<Q, R> rpc, Deque<Exchange<?, ?>> pool) {
-            this.pool = pool;
+        Exchange(Rpc<Q, R> rpc) {
+            this.rpc = rpc;
             isReusable = !rpc.method.getType().clientSendsOneMessage();
             stream = open(rpc, this);
         }
 
         CompletableFuture<R> send(Q request, long timeout) {
-            response = new CompletableFuture<>();
-            sentBytes += PREFIX_BYTES + ((MessageLite) request).getSerializedSize();
+            int bytes = PREFIX_BYTES + ((MessageLite) request).getSerializedSize();
+            // A small request is cheap to repeat, so it does not wait for large ones.
+            long bytesAhead = bytes < Transfer.BYTES_PER_SECOND ? 0 : unanswered.stream().mapToLong(each -> each.bytes).sum();
+            Transfer<R> transfer = new Transfer<>(stream, bytes, bytesAhead);
+            latest = transfer;
+            sentBytes += bytes;
+            unanswered.add(transfer);
+            if (recorded != null) {
+                recorded.add(transfer);
+            }
             stream.send(request);
-            loop.unless(response, timeout, () -> {
-                stream.close();
-                response.completeExceptionally(new UnavailableException("no answer in time"));
-            });
-            return response;
+            loop.unless(transfer.response, timeout, transfer::abandon);
+            return transfer.response.whenComplete((response, error) -> unanswered.remove(transfer));
         }
 
         @Override
         public void received(R answer) {
-            answerCount++;
-            if (isReusable && sentBytes < STREAM_BYTES_MAX && pool.size() < IDLE_STREAMS_MAX && !channel.isShutdown()) {
-                pool.push(this);
+            countAnswer();
+            if (isReusable && sentBytes < STREAM_BYTES_MAX && poolOf(rpc).size() < IDLE_STREAMS_MAX && !channel.isShutdown()) {
+                poolOf(rpc).push(this);
             } else {
                 stream.close();
             }
-            response.complete(answer);
+            requireNonNull(latest).response.complete(answer);
+        }
+
+        private void countAnswer() {
+            heardAt = Clock.now();
+            // A member whose disk hangs still reports its status.
+            if (!rpc.equals(Receipts.STATUS)) {
+                answerCount++;
+                answeredUpTo = Math.max(answeredUpTo, requireNonNull(latest).sentAt);
+            }
         }
 
         @Override
         public void ended(TenureException error) {
-            if (!Errors.isUnanswered(error)) {
-                answerCount++;
+            if (Errors.isFromWorkingMember(error)) {
+                countAnswer();
             }
             if (isReusable) {
                 // They may have the same token. Each would cost an attempt and a pause.
                 closeIdleStreams();
             }
-            response.completeExceptionally(error);
+            requireNonNull(latest).response.completeExceptionally(error);
         }
     }
 }

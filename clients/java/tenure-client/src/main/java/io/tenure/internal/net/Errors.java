@@ -15,6 +15,7 @@ import io.tenure.PermissionException;
 import io.tenure.StoreFullException;
 import io.tenure.TenureException;
 import io.tenure.UnavailableException;
+import io.tenure.UnknownOutcomeException;
 import io.tenure.UnsupportedException;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
@@ -30,6 +31,7 @@ public final class Errors {
     private static final Pattern NEEDS_LOGIN = Pattern.compile(
             "etcdserver: (invalid auth token|user name is empty|revision of auth store is old)|tenure: authentication was enabled");
     private static final Pattern DECLINED = Pattern.compile("etcdserver: (too many requests|rpc not supported for learner)");
+    private static final String STALLED = "there is no connection available";
     private static final String NO_LOGIN = "the cluster needs a login; set a user and a password, or a client certificate";
     private static final String WRONG_LOGIN = "the login has failed; check the user and the password";
 
@@ -56,6 +58,26 @@ public final class Errors {
     /** Says whether a member may still apply a request that has failed in this way. */
     static boolean isUnanswered(RuntimeException error) {
         return error instanceof UnavailableException && !(error instanceof Declined);
+    }
+
+    /** Says whether the error comes from a member that can serve calls. */
+    static boolean isFromWorkingMember(RuntimeException error) {
+        return !isUnanswered(error) && !STALLED.equals(error.getMessage());
+    }
+
+    static boolean isWriteIdOutdated(RuntimeException error) {
+        return "tenure: the write ID is out of date".equals(error.getMessage());
+    }
+
+    /** Says whether the error of one attempt holds for all attempts with the same write ID. */
+    static boolean isOutcomeOfWrite(RuntimeException error) {
+        return error instanceof PermissionException ? isDenied(error)
+                : !(error instanceof UnavailableException || error instanceof UnsupportedException || isWriteIdOutdated(error));
+    }
+
+    static UnknownOutcomeException unknownOutcome(Endpoint endpoint, RuntimeException cause) {
+        return new UnknownOutcomeException(
+                "a write to " + endpoint + " may or may not have been applied (" + cause.getMessage() + "); read before you repeat it");
     }
 
     static boolean needsLogin(Status status) {
@@ -118,7 +140,7 @@ public final class Errors {
 
     static TenureException of(Status status, Metadata trailers) {
         String message = describe(status);
-        if (DECLINED.matcher(message).lookingAt()) {
+        if (DECLINED.matcher(message).lookingAt() || message.equals(STALLED)) {
             return new Declined(message);
         } else if (needsLogin(status)) {
             return new PermissionException(NO_LOGIN);

@@ -138,9 +138,18 @@ final class Link {
                     } else {
                         loop.log.info("replaced a connection to " + endpoint + " that did not answer");
                         adopt(fresh);
-                        close(old);
+                        retire(old);
                     }
                 }));
+    }
+
+    /** A large message on a slow link also keeps probes from being answered. */
+    private void retire(Connection old) {
+        if (old.isTransferring()) {
+            loop.after(Pace.HEAD_START, () -> retire(old));
+        } else {
+            close(old);
+        }
     }
 
     private static CompletableFuture<Boolean> works(Connection connection, long timeout) {

@@ -7,6 +7,9 @@ import static io.tenure.internal.runtime.Clock.SECOND;
 public final class Pace {
     static final long HEAD_START = 300 * MILLISECOND;
 
+    /** A little less than three head starts, because a race checks its attempts at that interval. */
+    private static final long SILENCE_MAX = 850 * MILLISECOND;
+
     /** How long the current member has to answer before the others are asked too. */
     final long headStart;
     /** Extends the head start while the member answers other calls. Otherwise, each member would get all calls of a burst. */
@@ -19,6 +22,11 @@ public final class Pace {
         this.patience = patience;
         this.timeout = timeout;
         this.isRenewal = isRenewal;
+    }
+
+    /** Returns how long an attempt has before the same endpoint is asked again. */
+    long silenceMax() {
+        return isRenewal ? Math.min(Math.max(headStart, HEAD_START), SILENCE_MAX) : SILENCE_MAX;
     }
 
     /** For a call whose answer is useful only within a time, such as the TTL of a grant. */

@@ -4,13 +4,21 @@ import io.tenure.UnavailableException;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** Gets the first answer to a request. It asks the current member, and after the head start or an error also all others. */
+/**
+ * Gets the first answer to a request. It asks the current member, and after the head start or an error also all others. It asks a silent
+ * endpoint again, because a proxy can pass each call of a connection to another member.
+ */
 final class Race<T> {
     private final Loop loop;
     private final Members members;
@@ -21,6 +29,11 @@ final class Race<T> {
     private final CompletableFuture<T> result = new CompletableFuture<>();
     private final long startedAt = Clock.now();
     private final Map<Member, RuntimeException> errors = new HashMap<>();
+    /** When each member got its latest attempt, unless one has failed since. */
+    private final Map<Member, Long> askedAt = new HashMap<>();
+    private final Set<Member> pausing = new HashSet<>();
+    private final List<Transfer<?>> transfers = new ArrayList<>();
+    private Function<Connection, CompletableFuture<?>> preparation = connection -> Futures.done();
     private boolean asksAll;
 
     Race(Loop loop, Members members, Pace pace, Supplier<CompletableFuture<Void>> login, Attempt<T> attempt) {
@@ -30,6 +43,18 @@ final class Race<T> {
         this.login = login;
         this.attempt = attempt;
         first = members.current();
+    }
+
+    /** Adds a step before each attempt. */
+    Race<T> preparedBy(Function<Connection, CompletableFuture<?>> step) {
+        preparation = step;
+        return this;
+    }
+
+    /** For requests whose late answers do not matter. Silent attempts would use up the streams that a proxy allows. */
+    CompletableFuture<T> runAndCancelLosers() {
+        Futures.always(result, () -> transfers.forEach(each -> loop.unless(each.response, Pace.HEAD_START, each::abandon)));
+        return run();
     }
 
     CompletableFuture<T> run() {
@@ -44,7 +69,7 @@ final class Race<T> {
         CompletableFuture<T> answer = link.connect()
                 .thenCompose(connection -> result.isDone() ? Futures.done() : login.get())
                 .thenCompose(loggedIn -> link.connect())
-                .thenCompose(connection -> result.isDone() ? result : attempt.send(connection));
+                .thenCompose(connection -> result.isDone() ? result : send(member, connection));
         answer.whenComplete((value, thrown) -> {
             RuntimeException error = thrown == null ? null : Futures.unwrap(thrown);
             if (result.isDone()) {
@@ -57,13 +82,55 @@ final class Race<T> {
             } else if (error instanceof UnavailableException) {
                 errors.put(member, error);
                 member.suspect();
-                loop.unless(result, Math.min(pause, pace.headStart), () -> ask(member, Math.min(2 * pause, pace.headStart)));
+                askAfter(Math.min(pause, pace.headStart), member);
                 askAll();
             } else {
                 members.replace(first, member);
                 Futures.forward(answer, result);
             }
         });
+    }
+
+    private CompletableFuture<T> send(Member member, Connection connection) {
+        askedAt.put(member, Clock.now());
+        transfers.removeIf(each -> each.response.isDone());
+        return preparation.apply(connection).thenCompose(ready -> result.isDone() ? result : connection.start(attempt, transfers));
+    }
+
+    /** Attempts that fail together are retried once. */
+    private void askAfter(long pause, Member member) {
+        askedAt.remove(member);
+        if (pausing.add(member)) {
+            loop.unless(result, pause, () -> {
+                pausing.remove(member);
+                ask(member, 2 * pause);
+            });
+        }
+    }
+
+    private void askAgainIfSilent(Member member) {
+        Long asked = askedAt.get(member);
+        Connection connection = member.link(pace).established();
+        if (asked == null || connection == null || connection.isCongested()) {
+            return;
+        }
+        // Unless later requests have overtaken this one, the member may only be slow.
+        long silenceMax = Math.max(pace.silenceMax(), (asked - startedAt) / 2) * (connection.answeredUpTo > asked ? 1 : 2);
+        if (Clock.now() - asked >= silenceMax) {
+            boolean isLate = Clock.now() - startedAt >= 2 * pace.silenceMax();
+            askedAt.remove(member);
+            // They may lead to the silent member too.
+            connection.closeIdleStreams();
+            ask(member, Loop.RETRY_PAUSE);
+            if (isLate && members.all.size() == 1 && !isInTransit()) {
+                // With round robin, two attempts in a row reach different members, whatever other calls do.
+                ask(member, Loop.RETRY_PAUSE);
+            }
+        }
+    }
+
+    private boolean isInTransit() {
+        return !pace.isRenewal && transfers.stream().anyMatch(Transfer::isInTransit);
     }
 
     private void askAll() {
@@ -79,9 +146,13 @@ final class Race<T> {
             long elapsed = Clock.now() - startedAt;
             if (elapsed >= pace.timeout) {
                 result.completeExceptionally(members.unavailable(errors));
+            } else if (isInTransit()) {
+                checkAfter(Pace.HEAD_START);
             } else if (elapsed < pace.patience && first.link(pace).answerCount() != answerCount) {
+                members.all.forEach(this::askAgainIfSilent);
                 checkAfter(pace.headStart);
             } else {
+                members.all.forEach(this::askAgainIfSilent);
                 (asksAll ? members.all : Collections.singletonList(first)).forEach(Member::suspect);
                 askAll();
                 checkAfter(Pace.HEAD_START);

@@ -2,6 +2,7 @@ package io.tenure.internal.net;
 
 import com.google.protobuf.MessageLite;
 import io.grpc.CallOptions;
+import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.lite.ProtoLiteUtils;
 import io.tenure.etcd.RangeRequest;
@@ -22,6 +23,7 @@ public final class Rpc<Q, R> {
 
     final MethodDescriptor<Q, R> method;
     final CallOptions options;
+    final Metadata headers = new Metadata();
 
     private Rpc(MethodDescriptor<Q, R> method, CallOptions options) {
         this.method = method;
@@ -31,6 +33,17 @@ public final class Rpc<Q, R> {
     /** Makes calls fail at the start of a larger response. Keep the result in a constant. */
     public Rpc<Q, R> withResponseLimit(int bytes) {
         return new Rpc<>(method, options.withMaxInboundMessageSize(bytes));
+    }
+
+    /** An empty ID is not sent. */
+    public Rpc<Q, R> withWriteId(String id) {
+        return id.isEmpty() ? this : withHeader("tenure-write-id", id);
+    }
+
+    Rpc<Q, R> withHeader(String name, String value) {
+        Rpc<Q, R> copy = new Rpc<>(method, options);
+        copy.headers.put(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER), value);
+        return copy;
     }
 
     public static <Q extends MessageLite, R extends MessageLite> Rpc<Q, R> unary(String name, Q request, R response) {

@@ -20,19 +20,25 @@ public final class Stream<Q, R> implements Subscription {
     private static final Metadata.Key<String> TOKEN = Metadata.Key.of("token", Metadata.ASCII_STRING_MARSHALLER);
     private static final Metadata.Key<String> HAS_LEADER = Metadata.Key.of("hasleader", Metadata.ASCII_STRING_MARSHALLER);
 
+    final Inflow inflow;
+
+    private final Connection connection;
     private final ClientCall<Q, R> call;
     private final boolean hasOneRequest;
     private final Login login;
     private final String token;
     private boolean isClosed;
 
-    Stream(Loop loop, Login login, Rpc<Q, R> rpc, ClientCall<Q, R> call, Listener<R> listener) {
-        this.call = call;
+    Stream(Loop loop, Login login, Rpc<Q, R> rpc, Connection connection, Listener<R> listener) {
+        this.connection = connection;
         this.login = login;
+        inflow = new Inflow(connection);
+        call = connection.channel.newCall(rpc.method, inflow.addTo(rpc.options));
         token = login.token();
         hasOneRequest = rpc.method.getType().clientSendsOneMessage();
         boolean hasOneResponse = rpc.method.getType().serverSendsOneMessage();
         Metadata headers = new Metadata();
+        headers.merge(rpc.headers);
         if (!token.isEmpty()) {
             headers.put(TOKEN, token);
         }
@@ -41,6 +47,11 @@ public final class Stream<Q, R> implements Subscription {
             headers.put(HAS_LEADER, "true");
         }
         call.start(new ClientCall.Listener<R>() {
+            @Override
+            public void onHeaders(Metadata received) {
+                connection.receipts.note(received);
+            }
+
             @Override
             public void onMessage(R response) {
                 loop.execute(() -> {
@@ -74,6 +85,11 @@ public final class Stream<Q, R> implements Subscription {
                 call.halfClose();
             }
         }
+    }
+
+    /** Says whether a large message is arriving on this stream, or ahead of it. */
+    boolean isDelayed() {
+        return inflow.isArriving() || connection.isCongested();
     }
 
     /** Returns why the server has cancelled a watch on this stream. If it is unavailable, a new stream may succeed. */

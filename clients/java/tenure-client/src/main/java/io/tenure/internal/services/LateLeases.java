@@ -31,6 +31,8 @@ import org.jspecify.annotations.Nullable;
 /** Follows which instances have a late lease. If such a lease ends, it stays late until the copy of the keys has lost its key. */
 final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResponse> {
     private static final long NOT_ENDED = Long.MAX_VALUE;
+    /** The watch of leases has no ping, so only a read shows that nothing is missing. */
+    private static final long READ_INTERVAL = 5 * SECOND;
 
     private final Core core;
     private final Scope scope;
@@ -45,8 +47,9 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
     private boolean isNewStream;
     private boolean hasWarned;
     private Subscription source = () -> {};
+    private Subscription timer = () -> {};
     /** Since when changes may be missing. */
-    private volatile long completeUntil = Clock.now();
+    private long completeUntil = Clock.now();
 
     LateLeases(Core core, Scope scope, ObservedCopy keys, Runnable changed) {
         this.core = core;
@@ -78,7 +81,6 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
         return new HashSet<>(ends.keySet());
     }
 
-    /** Any thread may call this. */
     long completeUntil() {
         return completeUntil;
     }
@@ -95,7 +97,7 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
         response.getLeasesList().forEach(this::note);
         if (isNewStream || response.getHistoryLost()) {
             isNewStream = false;
-            readAgain();
+            readAgain(false);
         }
     }
 
@@ -113,20 +115,27 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
         }
     }
 
-    private void readAgain() {
+    private void readAgain(boolean checksWatch) {
         noteGap();
+        long sent = Clock.now();
         long gap = gapCount;
         Set<Long> seen = new HashSet<>();
         newer = seen;
         // The copy must have lost the keys of the late leases that have ended.
         Futures.when(read(core, scope).thenCompose(late -> keys.refresh().thenApply(done -> late)), late -> {
             if (gap == gapCount) {
+                Set<Long> before = ids();
                 ends.keySet().retainAll(seen);
                 late.stream().filter(id -> !seen.contains(id)).forEach(id -> ends.put(id, NOT_ENDED));
                 newer = null;
                 hasWarned = false;
-                completeUntil = Long.MAX_VALUE;
+                completeUntil = sent;
+                timer = core.loop.after(READ_INTERVAL, () -> readAgain(true));
                 changed.run();
+                if (checksWatch && !before.equals(ids())) {
+                    close();
+                    watch();
+                }
             }
         }, error -> {
             if (gap == gapCount) {
@@ -137,8 +146,8 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
 
     private void noteGap() {
         gapCount++;
-        long before = completeUntil;
-        completeUntil = Math.min(before, keys.confirmedAt());
+        timer.close();
+        completeUntil = Math.min(completeUntil, keys.confirmedAt());
     }
 
     @Override

@@ -31,6 +31,8 @@ final class ServiceFollower implements InstanceList {
     private final Observers observers;
     private final Subscription closer;
     private volatile Listing listing = Listing.EMPTY;
+    /** A time at which the listing was current. The copies can be newer. */
+    private volatile long confirmedAt;
     /** Is also set until the copies are loaded. */
     private boolean isBuilding = true;
     private boolean isOutdated;
@@ -70,8 +72,10 @@ final class ServiceFollower implements InstanceList {
         List<KeyValue> instances = keys.keys();
         List<KeyValue> reasons = maintenance.keys();
         Set<Long> lateIds = late.ids();
+        long confirmed = Math.min(Math.min(keys.confirmedAt(), maintenance.confirmedAt()), late.completeUntil());
         return Work.aside(core.loop, () -> listing.next(instances, reasons, lateIds)).thenAccept(next -> {
             listing = next;
+            confirmedAt = confirmed;
             observers.changed();
         }).whenComplete((done, error) -> rest(Clock.now() - began));
     }
@@ -110,7 +114,7 @@ final class ServiceFollower implements InstanceList {
 
     @Override
     public Duration age() {
-        long since = Math.min(Math.min(keys.confirmedAt(), maintenance.confirmedAt()), late.completeUntil());
+        long since = confirmedAt;
         return Duration.ofNanos(Clock.now() - since);
     }
 

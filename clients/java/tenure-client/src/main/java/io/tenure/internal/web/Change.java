@@ -120,7 +120,7 @@ final class Change {
             return Futures.done();
         }
         TxnRequest txn = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(Document.key(id), revision)).addAllSuccess(writes).build();
-        CompletableFuture<Boolean> outcome = core.store.commit(txn).thenApply(TxnResponse::getSucceeded);
+        CompletableFuture<Boolean> outcome = core.store.write(txn).thenApply(TxnResponse::getSucceeded);
         // If the lease has just expired, the next read shows whether the session has ended.
         return Futures.recover(outcome, NotFoundException.class, error -> completedFuture(false)).thenAccept(isWritten -> {
             if (before.leaseId() != after.leaseId()) {

@@ -1,0 +1,98 @@
+package io.tenure.internal.net;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import io.tenure.TenureException;
+import io.tenure.UnavailableException;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/** Sends writes with IDs. The cluster applies such a write once, and gives each repeat the first response. */
+final class WriteIds {
+    /** After this wait for a new count, a write uses an older one. At worst, the cluster refuses it. */
+    private static final long COUNT_WAIT_MAX = 1500 * MILLISECOND;
+
+    private final Cluster cluster;
+    private final Loop loop;
+    /** Concurrent writes share it. */
+    private @Nullable CompletableFuture<Receipts> inquiry;
+
+    WriteIds(Loop loop, Cluster cluster) {
+        this.loop = loop;
+        this.cluster = cluster;
+    }
+
+    /**
+     * Repeats a write until the time {@code end}.
+     *
+     * @param isUndoable says that the caller cleans up after unanswered attempts. The write is then repeated even without an ID, and its
+     *     outcome is never reported as unknown.
+     */
+    <T> CompletableFuture<T> send(long end, long usefulFor, boolean isUndoable, Function<String, Attempt<T>> withId) {
+        Doubt doubt = new Doubt();
+        return loop.retry(() -> newId(end).thenCompose(id -> {
+            Pace pace = Pace.ofCall(end - Clock.now(), usefulFor);
+            Attempt<T> write = doubt.track(withId.apply(id));
+            if (id.isEmpty()) {
+                return isUndoable ? cluster.race(pace, write) : cluster.sendOnce(end, write);
+            }
+            return Futures.recover(repeat(pace, write), TenureException.class,
+                    error -> Futures.failed(explain(error, !isUndoable && doubt.sentCount() > 0)));
+        }), error -> error instanceof UnavailableException && doubt.sentCount() == 0 && Clock.now() + Loop.RETRY_PAUSE < end);
+    }
+
+    private CompletableFuture<String> newId(long end) {
+        Connection current = cluster.members.current().calls.established();
+        if (current != null && current.receipts.areFresh()) {
+            return completedFuture(current.receipts.newWriteId());
+        }
+        long left = end - Clock.now();
+        if (inquiry == null || inquiry.isDone()) {
+            inquiry = cluster.newRace(Pace.ofCall(left, Clock.FOREVER), connection -> connection.receipts.refresh(cluster.timeout))
+                    .runAndCancelLosers();
+        }
+        CompletableFuture<String> id = inquiry.thenApply(Receipts::newWriteId);
+        loop.unless(id, Math.min(COUNT_WAIT_MAX, left / 2), () -> {
+            if (current != null && current.receipts.areKept()) {
+                id.complete(current.receipts.newWriteId());
+            }
+        });
+        return id;
+    }
+
+    private <T> CompletableFuture<T> repeat(Pace pace, Attempt<T> write) {
+        Attempt<T> ifRecognized = connection -> connection.receipts.areKept() ? write.send(connection)
+                : Futures.failed(new Errors.Declined("this endpoint would not recognize a repeated write"));
+        return cluster.newRace(pace, ifRecognized).preparedBy(this::learnSupport).runAndCancelLosers();
+    }
+
+    private TenureException explain(TenureException error, boolean isInDoubt) {
+        boolean isOutdated = Errors.isWriteIdOutdated(error);
+        if (isOutdated) {
+            forgetCounts();
+        }
+        if (isInDoubt && !Errors.isOutcomeOfWrite(error)) {
+            return Errors.unknownOutcome(cluster.members.current().endpoint, error);
+        }
+        return isOutdated ? new UnavailableException(error.getMessage() + "; try again") : error;
+    }
+
+    private CompletableFuture<?> learnSupport(Connection connection) {
+        Receipts receipts = connection.receipts;
+        return receipts.areKept() || receipts.areFresh() ? Futures.done() : receipts.refresh(cluster.timeout);
+    }
+
+    private void forgetCounts() {
+        for (Member member : cluster.members.all) {
+            Connection connection = member.calls.established();
+            if (connection != null) {
+                connection.receipts.forget();
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+package io.tenure;
+
+import static io.tenure.support.Waiting.eventually;
+import static io.tenure.support.Waiting.resultOf;
+import static java.time.Duration.ofSeconds;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.tenure.cache.Codec;
+import io.tenure.cache.ExpiringMap;
+import io.tenure.support.Proxy;
+import io.tenure.testing.TenureServer;
+import io.tenure.web.WebContent;
+import io.tenure.web.WebSessions;
+import io.tenure.web.WebToken;
+import java.util.Arrays;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
+import java.util.regex.Pattern;
+import org.junit.jupiter.api.Test;
+
+/** The writes of recipes survive a lost response, and are applied once. */
+class WriteIdTest extends ServerFixture {
+    private static final String MARK = "a text that only the write has";
+
+    @Test
+    void aMapReturnsTheResultOfTheFirstAttempt() throws Exception {
+        ExpiringMap<String> map = tenure.map(name + "/", Codec.text());
+        assertThat(withLostResponse(() -> map.putIfAbsentAsync("key", MARK, LONG), () -> awaitClaims(1))).isTrue();
+        assertThat(claims()).extracting(KeyValue::version).containsExactly(1L);
+        assertThat(withLostResponse(() -> map.removeAsync("key", MARK), () -> awaitClaims(0))).isTrue();
+        eventually(() -> assertThat(ownLeases()).isEmpty());
+    }
+
+    @Test
+    void aWebSessionIsCreatedAndChangedOnce() throws Exception {
+        WebSessions sessions = tenure.webSessions();
+        WebToken token = WebToken.random();
+        withLostResponse(() -> sessions.createAsync(token, WebContent.of(MARK)), () -> awaitSessionOf(MARK));
+        withLostResponse(() -> sessions.changeAsync(token.id(), old -> old.withUser(old.user() + "+")), () -> awaitSessionOf(MARK + "+"));
+        assertThat(sessions.get(token.id()).content().user()).isEqualTo(MARK + "+");
+    }
+
+    private void awaitSessionOf(String user) {
+        eventually(() -> assertThat(other.webSessions().ofUser(user)).hasSize(1));
+    }
+
+    @Test
+    void aRepeatedGrantDoesNotBringBackARevokedLease() throws Exception {
+        LeaseSpec plain = LeaseSpec.ttl(LONG).resource(name, MARK);
+        for (LeaseSpec spec : Arrays.asList(plain, plain.reserved(), plain.holderOnly("a secret of enough bytes"))) {
+            withLostResponse(() -> tenure.grantDetachedAsync(spec), () -> {
+                awaitClaims(1);
+                other.revoke("", claims().get(0).leaseId());
+            });
+            assertThat(claims()).isEmpty();
+        }
+    }
+
+    @Test
+    void aRepeatedGrantDoesNotReturnALeaseThatHasExpired() {
+        LeaseSpec spec = LeaseSpec.ttl(ofSeconds(1)).resource(name, MARK);
+        assertFails(LeaseLostException.class, "lease", () -> withLostResponse(() -> tenure.grantAsync(spec), () -> {
+            eventually(() -> assertThat(other.leases(LeaseFilter.ended().holder(name))).hasSize(1));
+        }));
+    }
+
+    @Test
+    void aGrantSurvivesAnOutageThatIsLongerThanItsTtl() throws Exception {
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        proxy.filterRequests((connection, data) -> {
+            if (data.contains(MARK) && isFirst.getAndSet(false)) {
+                proxy.down();
+            }
+            return data;
+        });
+        CompletableFuture<Lease> grant = tenure.grantAsync(LeaseSpec.ttl(SHORT).resource(name, MARK));
+        eventually(() -> assertThat(isFirst).isFalse());
+        other.put(name, "a timer", SHORT);
+        eventually(() -> assertThat(other.get(name)).isNull());
+        proxy.restore();
+        assertThat(resultOf(grant).isHeld()).isTrue();
+    }
+
+    @Test
+    void withoutReceiptsAWriteIsNotRepeated() {
+        try (Proxy dropsHeader = Proxy.to(proxy.endpoint())) {
+            dropsHeader.filterRequests((connection, data) -> data.replace("tenure-receipts", "tenure-xxxxxxxx"));
+            Tenure client = client(settings().endpoints(dropsHeader.endpoint()));
+            assertFails(UnknownOutcomeException.class, "read before you repeat", () -> withLostResponse(
+                    () -> client.grantDetachedAsync(LeaseSpec.ttl(LONG).resource(name, MARK)), () -> awaitClaims(1)));
+            awaitClaims(0);
+            client.close();
+        }
+    }
+
+    @Test
+    void aWriteStartsAgainIfItsOnlyAttemptIsOutOfDate() {
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        Pattern id = Pattern.compile("[0-9]-(?=[0-9a-f]{32})");
+        try (TenureServer empty = TenureServer.start()) {
+            proxy.redirect(empty.endpoint());
+            proxy.filterRequests(
+                    (connection, data) -> id.matcher(data).find() && isFirst.getAndSet(false) ? id.matcher(data).replaceFirst("9-") : data);
+            Tenure client = client(settings());
+            client.put(name, "value", LONG);
+            assertThat(isFirst).isFalse();
+            assertThat(client.get(name).version()).isOne();
+        }
+    }
+
+    /** Drops the responses from the request with the mark on, until the step has run. */
+    private <T> T withLostResponse(Supplier<CompletableFuture<T>> write, Runnable step) throws Exception {
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        proxy.filterRequests((connection, data) -> {
+            if (data.contains(MARK) && isFirst.getAndSet(false)) {
+                proxy.silenceResponses();
+            }
+            return data;
+        });
+        CompletableFuture<T> call = write.get();
+        step.run();
+        proxy.cut();
+        proxy.restore();
+        return resultOf(call);
+    }
+}
