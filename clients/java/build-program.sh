@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the driver or the benchmark in a copy of the tree, so that other builds can run at the same time. Prints the class path.
+# Builds a test program or the benchmark in a copy of the tree, so that other builds can run at the same time. Prints the class path.
 #
-#   clients/java/build-program.sh driver|bench NEW_DIRECTORY
+#   clients/java/build-program.sh driver|webapp|bench NEW_DIRECTORY
 set -euo pipefail
-[ $# = 2 ] || { echo "usage: clients/java/build-program.sh driver|bench NEW_DIRECTORY" >&2 && exit 2; }
+[ $# = 2 ] || { echo "usage: clients/java/build-program.sh driver|webapp|bench NEW_DIRECTORY" >&2 && exit 2; }
 module="$1"
 copy="$(realpath -m "$2")"
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

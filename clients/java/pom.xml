@@ -167,11 +167,18 @@
       </modules>
     </profile>
     <profile>
+      <id>webapp</id>
+      <modules>
+        <module>webapp</module>
+      </modules>
+    </profile>
+    <profile>
       <id>check</id>
       <modules>
         <module>driver</module>
         <module>bench</module>
         <module>shop</module>
+        <module>webapp</module>
       </modules>
       <properties>
         <maven.test.skip>false</maven.test.skip>

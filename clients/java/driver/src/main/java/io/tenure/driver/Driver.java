@@ -1,5 +1,6 @@
 package io.tenure.driver;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
 import io.tenure.DistributedLock;
@@ -29,6 +30,7 @@ import org.jspecify.annotations.Nullable;
 /** Turns commands into calls of the library's public API. */
 final class Driver {
     private final Tenure tenure;
+    private final Recipes recipes;
     private final Map<Long, Lease> leases = new HashMap<>();
     private final Map<String, Deque<HeldLock>> stacks = new ConcurrentHashMap<>();
     private volatile @Nullable Lease session;
@@ -36,6 +38,7 @@ final class Driver {
 
     Driver(Tenure tenure) {
         this.tenure = tenure;
+        recipes = new Recipes(tenure);
     }
 
     Event answer(Command command) {
@@ -66,9 +69,13 @@ final class Driver {
             case "burst" -> burst(command.text("key"), command.count("count"));
             case "watch" -> watch(command.text("prefix"));
             case "cache" -> cache = openCache(command);
-            case "cached" -> reply.with("value", cached(command.text("key")));
+            case "cached" -> reply.with("value", textOf(cache().get(command.text("key"))));
+            case "fill" -> reply.with("value", fill(command));
+            case "get" -> reply.with("value", textOf(tenure.get(command.text("key"))));
+            case "set" -> tenure.put(command.text("key"), command.text("value"));
+            case "set_expiring" -> tenure.put(command.text("key"), command.text("value"), command.millis("ttl_ms"));
             case "work" -> new Thread(new Worker(tenure, command)).start();
-            default -> throw new IllegalArgumentException("unknown op " + command.text("op"));
+            default -> recipes.run(command, reply);
         }
         return reply;
     }
@@ -173,8 +180,16 @@ final class Driver {
         return command.isSet("strict") ? tenure.strictCache(prefix) : tenure.cache(prefix, command.millis("max_age_ms"));
     }
 
-    private @Nullable String cached(String key) {
-        KeyValue found = requireNonNull(cache, "no cache is open").get(key);
+    private String fill(Command command) throws InterruptedException {
+        byte[] value = command.text("value").getBytes(UTF_8);
+        return new String(cache().getOrFill(command.text("key"), command.millis("ttl_ms"), () -> value), UTF_8);
+    }
+
+    private Cache cache() {
+        return requireNonNull(cache, "no cache is open");
+    }
+
+    private static @Nullable String textOf(@Nullable KeyValue found) {
         return found == null ? null : found.text();
     }
 

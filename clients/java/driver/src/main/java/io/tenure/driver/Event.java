@@ -3,6 +3,7 @@ package io.tenure.driver;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.google.gson.JsonArray;
+import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import io.tenure.InvalidArgumentException;
 import io.tenure.LeaseLostException;
@@ -57,6 +58,11 @@ final class Event {
         JsonArray array = new JsonArray();
         values.forEach(array::add);
         fields.add(field, array);
+        return this;
+    }
+
+    Event withJson(String field, JsonElement value) {
+        fields.add(field, value);
         return this;
     }
 
