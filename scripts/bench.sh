@@ -48,6 +48,7 @@
 # - scripts/gateway.sh: puts and gets as JSON
 # - scripts/agent.sh: the agent against Consul, and checks of web sessions
 # - scripts/delays.sh: how long the most expensive requests delay the renewals of another client
+# - scripts/probes.sh: what idle clients cost the server, compared with an earlier library
 # - scripts/failover.sh: elections after the leader is killed or paused
 # - scripts/catch-up.sh: a follower that is a gigabyte behind
 # - `cargo bench -p tenure-state`: apply, renewal and expiry without a server
