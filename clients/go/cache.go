@@ -5,7 +5,6 @@ package tenure
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,6 +27,17 @@ func (k keyValues) apply(event *clientv3.Event) {
 	} else {
 		k[string(event.Kv.Key)] = event.Kv
 	}
+}
+
+// isSmall says whether even a slow link carries all keys within a second.
+func (k keyValues) isSmall() bool {
+	size := 0
+	for key, kv := range k {
+		if size += len(key) + len(kv.Value); size > bytesPerSecondMin {
+			return false
+		}
+	}
+	return true
 }
 
 // withPrefix leaves out the keys that are being filled. The result is not sorted.
@@ -70,9 +80,10 @@ type Cache struct {
 	cancel   context.CancelFunc
 	isStrict bool
 	// fills maps the keys that a goroutine is filling to channels that are closed when it is done.
-	fills sync.Map
-	// progress asks the watch for its revision, and outdated asks for a new copy.
-	progress, outdated chan struct{}
+	fills    sync.Map
+	watchdog *watchdog
+	// outdated asks for a new copy.
+	outdated chan struct{}
 
 	mu       sync.RWMutex
 	keys     keyValues
@@ -82,9 +93,11 @@ type Cache struct {
 	askedAt time.Duration
 	// loadedAt is when the read of all keys was sent.
 	loadedAt time.Duration
+	// heardAt is when the last message of the watch arrived.
+	heardAt time.Duration
 	// lease is set while a strict cache has one.
 	lease *cacheLease
-	// These channels are closed and replaced when the revision has advanced, and when keys have changed.
+	// These channels are closed and replaced with each message of the watch, and when keys have changed.
 	advanced, changed chan struct{}
 }
 
@@ -105,7 +118,7 @@ func (c *Client) NewCache(ctx context.Context, prefix string, maxAge time.Durati
 }
 
 func (c *Client) emptyCache(prefix string) *Cache {
-	cache := &Cache{client: c, prefix: prefix, progress: make(chan struct{}, 1), outdated: make(chan struct{}, 1)}
+	cache := &Cache{client: c, prefix: prefix, watchdog: newWatchdog(), outdated: make(chan struct{}, 1)}
 	cache.advanced, cache.changed = make(chan struct{}), make(chan struct{})
 	cache.ctx, cache.cancel = context.WithCancel(c.ctx)
 	return cache
@@ -202,32 +215,41 @@ func (c *Cache) read(ctx context.Context, key string, isPrefix bool, look func(k
 
 var errBehind = fmt.Errorf("%w: the cache cannot catch up with it", ErrUnavailable)
 
-// refresh waits until the copy has reached the current revision of the cluster.
+// refresh waits until the copy has reached the current revision of the cluster. If the watch does not get there, it asks for a new copy.
 func (c *Cache) refresh(ctx context.Context) error {
-	before, sent := c.reached(), now()
+	c.mu.RLock()
+	before, loadedAt, sent := c.revision, c.loadedAt, now()
+	c.mu.RUnlock()
 	newest, err := c.client.revision(ctx, prefixSpan(c.prefix).key)
 	if err != nil {
 		return err
 	}
-	for timeout := time.After(c.client.timeout); ; {
+	for began, wantsCopy := now(), false; ; {
 		c.mu.Lock()
-		isReplaced := newest.ClusterId != c.cluster || newest.Revision < before
-		hasReached, advanced := !isReplaced && c.revision >= newest.Revision, c.advanced
-		if hasReached {
+		isReplaced := newest.ClusterId != c.cluster || newest.Revision < before && c.loadedAt == loadedAt
+		hasReached := !isReplaced && c.revision >= newest.Revision
+		// Replaced data can have the same revision. A watch that still responds shows that the data is the same, and so does a lease.
+		if hasReached && (c.heardAt >= sent || c.isStrict) {
 			c.askedAt = max(c.askedAt, sent)
 		}
+		isCurrent, advanced := c.askedAt >= sent, c.advanced
 		c.mu.Unlock()
-		if hasReached {
+		switch waited := now() - began; {
+		case isCurrent:
 			return nil
-		} else if isReplaced {
+		case !wantsCopy && (isReplaced || waited > c.client.timeout && !c.watchdog.isReceiving()):
+			began, wantsCopy = now(), true
+			signal(c.outdated)
+		case waited > c.client.timeout:
 			return errBehind
+		case hasReached:
+			signal(c.watchdog.ping)
+		case !isReplaced:
+			signal(c.watchdog.progress)
 		}
-		signal(c.progress)
 		select {
 		case <-advanced:
 		case <-time.After(progressPause):
-		case <-timeout:
-			return errBehind
 		case <-c.ctx.Done():
 			return ErrClosed
 		case <-ctx.Done():
@@ -246,6 +268,13 @@ func (c *Cache) load(ctx context.Context) error {
 	defer c.mu.Unlock()
 	c.keys, c.cluster, c.revision, c.askedAt = keys, header.ClusterId, header.Revision, sent
 	c.loadedAt = sent
+	// Readers that waited for this copy may have asked for another one. Only a newer lease needs that.
+	if c.lease == nil || c.isLeased() {
+		select {
+		case <-c.outdated:
+		default:
+		}
+	}
 	if c.lease != nil {
 		c.lease.deadline = 0
 	}
@@ -259,12 +288,21 @@ func (c *Cache) load(ctx context.Context) error {
 func (c *Cache) run() {
 	for c.ctx.Err() == nil {
 		ctx, cancel := context.WithCancel(c.ctx)
+		go c.keepFresh(ctx)
 		go func() {
-			defer cancel()
-			c.keepFresh(ctx)
+			select {
+			case <-c.outdated:
+				cancel()
+			case <-ctx.Done():
+			}
 		}()
+		mirror := mirroring{watchdog: c.watchdog}
+		// A strict cache loses its lease if the data is replaced.
+		if !c.isStrict {
+			mirror.keys = c.keys
+		}
 		// If an error persists, readers get it from refresh.
-		_ = c.client.watch(ctx, prefixSpan(c.prefix), c.cluster, c.reached(), mirroring{c.progress, c.hasSameHistory}, c.apply)
+		_ = c.client.watch(ctx, prefixSpan(c.prefix), c.cluster, c.reached(), mirror, c.apply)
 		cancel()
 		for pause := retryPause; sleep(c.ctx, pause) && c.load(c.ctx) != nil; {
 			pause = time.Second
@@ -272,40 +310,13 @@ func (c *Cache) run() {
 	}
 }
 
-// hasSameHistory notices a server that has started again without its data. It has the same cluster ID, and may soon have a higher
-// revision. A strict cache loses its lease then.
-func (c *Cache) hasSameHistory(ctx context.Context) bool {
-	if c.isStrict {
-		return true
-	}
-	all := prefixSpan(c.prefix)
-	found, err := c.client.read(ctx, &pb.RangeRequest{
-		Key: all.key, RangeEnd: all.end, Revision: c.reached(), Limit: 1,
-		SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND,
-	})
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return err == nil && found.Count == int64(len(c.keys)) && !slices.ContainsFunc(found.Kvs, func(kv *mvccpb.KeyValue) bool {
-		own := c.keys[string(kv.Key)]
-		return own.GetModRevision() != kv.ModRevision || !bytes.Equal(own.GetValue(), kv.Value)
-	})
-}
-
-// keepFresh asks the cluster regularly, so that readers need not wait. It returns if all keys must be read again.
+// keepFresh asks the cluster regularly, so that readers need not wait.
 func (c *Cache) keepFresh(ctx context.Context) {
 	// Two successive attempts may fail before readers must wait.
 	pause := min(max(c.maxAge/3, 50*time.Millisecond), 5*time.Second)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-c.outdated:
-			return
-		case <-time.After(pause):
-			if errors.Is(c.refresh(ctx), errBehind) {
-				return
-			}
-		}
+	for sleep(ctx, pause) {
+		// If an error persists, readers get it too.
+		_ = c.refresh(ctx)
 	}
 }
 
@@ -315,7 +326,7 @@ func (c *Cache) apply(events []*clientv3.Event, revision int64) bool {
 	for _, event := range events {
 		c.keys.apply(event)
 	}
-	c.revision = revision
+	c.revision, c.heardAt = revision, now()
 	announce(&c.advanced)
 	if len(events) > 0 {
 		announce(&c.changed)

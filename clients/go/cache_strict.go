@@ -162,7 +162,7 @@ func (c *Cache) renew(lease *cacheLease, ttl time.Duration) {
 		c.mu.Lock()
 		lease.offered, lease.needed = deadlineOf(answer.sent, millis(renewed.RemainingMs)), renewed.CacheRevision
 		if c.revision < lease.needed {
-			signal(c.progress)
+			signal(c.watchdog.progress)
 		}
 		// This also repeats the confirmation, which a member that has restarted does not know.
 		c.settle()
@@ -209,13 +209,15 @@ func (c *Cache) confirm(ctx context.Context, lease *cacheLease) {
 		}
 		return stream, err
 	}
-	read := func(ctx context.Context, stream tenurepb.Caches_ConfirmClient) (err error) {
+	read := func(ctx subscription, stream tenurepb.Caches_ConfirmClient) (err error) {
 		for err == nil {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
 			case <-lease.news:
+				arrived := ctx.expect(repeatAfter)
 				err = send(stream)
+				arrived()
 			}
 		}
 		return err

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -57,10 +58,11 @@ func (w *wait) end(err error) {
 type changes struct {
 	client *Client
 
-	mu     sync.Mutex
-	waits  map[int64]*wait
-	lastID int64
-	stop   context.CancelFunc
+	mu       sync.Mutex
+	waits    map[int64]*wait
+	lastID   int64
+	stop     context.CancelFunc
+	watchdog *watchdog
 	// outbox belongs to the latest stream.
 	outbox *outbox
 }
@@ -69,7 +71,7 @@ type changes struct {
 type outbox struct {
 	// unsent has the IDs of watches to create.
 	unsent map[int64]bool
-	// creating has the IDs of the requests without a response, in their order. A refusal does not name its ID.
+	// creating has the IDs of the requests without a response, in their order. A refusal does not name its ID. A ping has the ID 0.
 	creating []int64
 	// serverIDs has the server's ID for each confirmed wait. waitIDs is its inverse.
 	serverIDs, waitIDs map[int64]int64
@@ -78,10 +80,16 @@ type outbox struct {
 	// etcd's gRPC proxy chooses its own IDs, and confirms in any order. So it gets one request at a time.
 	acceptsIDs bool
 	wake       chan struct{}
+	// probes has the requests of the watchdog.
+	probes []*pb.WatchRequest
+	// heard is closed and replaced with each message.
+	heard chan struct{}
 }
 
 func newOutbox() *outbox {
-	return &outbox{unsent: map[int64]bool{}, serverIDs: map[int64]int64{}, waitIDs: map[int64]int64{}, wake: make(chan struct{}, 1)}
+	box := &outbox{unsent: map[int64]bool{}, serverIDs: map[int64]int64{}, waitIDs: map[int64]int64{}}
+	box.wake, box.heard = make(chan struct{}, 1), make(chan struct{})
+	return box
 }
 
 // cancel has no effect between a request and its confirmation, because the server's ID is unknown.
@@ -100,8 +108,8 @@ func (s *changes) add(w *wait) (id int64) {
 	defer s.mu.Unlock()
 	if s.waits == nil {
 		ctx, stop := context.WithCancel(s.client.ctx)
-		s.waits, s.stop, s.outbox = map[int64]*wait{}, stop, newOutbox()
-		go s.run(ctx)
+		s.waits, s.stop, s.outbox, s.watchdog = map[int64]*wait{}, stop, newOutbox(), newWatchdog()
+		go s.run(ctx, s.watchdog)
 	}
 	s.lastID++
 	s.waits[s.lastID], s.outbox.unsent[s.lastID] = w, true
@@ -120,12 +128,33 @@ func (s *changes) remove(id int64) {
 	}
 }
 
-func (s *changes) run(ctx context.Context) {
+// responding pings the stream, and returns its outbox, or nil if it does not respond soon. No stream outlasts the data of its server.
+func (s *changes) responding(ctx context.Context) *outbox {
+	s.mu.Lock()
+	box := s.outbox
+	if box == nil {
+		s.mu.Unlock()
+		return nil
+	}
+	heard := box.heard
+	signal(s.watchdog.ping)
+	s.mu.Unlock()
+	select {
+	case <-heard:
+		return box
+	case <-ctx.Done():
+	case <-time.After(pingAfter):
+	}
+	return nil
+}
+
+func (s *changes) run(ctx context.Context, dog *watchdog) {
 	// Opening a stream does not show that its member answers. The monitor does.
 	s.client.monitor(ctx)
 	open := func(ctx context.Context, m *member) (pb.Watch_WatchClient, error) { return m.watches.Watch(ctx) }
+	read := func(ctx subscription, stream pb.Watch_WatchClient) error { return s.read(ctx, stream, dog) }
 	for ctx.Err() == nil {
-		if err := subscribe(ctx, s.client, open, s.read); err != nil {
+		if err := subscribe(ctx, s.client, open, read); err != nil {
 			s.mu.Lock()
 			if ctx.Err() == nil {
 				for _, w := range s.waits {
@@ -138,7 +167,7 @@ func (s *changes) run(ctx context.Context) {
 	}
 }
 
-func (s *changes) read(ctx context.Context, stream pb.Watch_WatchClient) error {
+func (s *changes) read(ctx subscription, stream pb.Watch_WatchClient, dog *watchdog) error {
 	box := newOutbox()
 	s.mu.Lock()
 	if ctx.Err() == nil {
@@ -148,9 +177,10 @@ func (s *changes) read(ctx context.Context, stream pb.Watch_WatchClient) error {
 		}
 	}
 	s.mu.Unlock()
-	go s.send(ctx, stream, box)
+	go s.send(ctx, stream, box, dog)
+	receive := dog.guard(ctx, stream, func(request *pb.WatchRequest) { s.probe(box, request) })
 	for {
-		response, err := stream.Recv()
+		response, err := receive()
 		if err == nil {
 			err = s.deliver(box, response)
 		}
@@ -160,9 +190,26 @@ func (s *changes) read(ctx context.Context, stream pb.Watch_WatchClient) error {
 	}
 }
 
-func (s *changes) send(ctx context.Context, stream pb.Watch_WatchClient, box *outbox) {
+// probe sends no ping while a watch is being created. Its response serves as well, and a refusal would look the same.
+func (s *changes) probe(box *outbox, request *pb.WatchRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if request == pingRequest {
+		if len(box.creating) > 0 {
+			return
+		}
+		box.creating = append(box.creating, 0)
+	}
+	box.probes = append(box.probes, request)
+	signal(box.wake)
+}
+
+func (s *changes) send(ctx context.Context, stream pb.Watch_WatchClient, box *outbox, dog *watchdog) {
 	for {
 		for _, request := range s.take(box) {
+			if request.GetCreateRequest().GetWatchId() != 0 {
+				signal(dog.created)
+			}
 			// The reader of the stream gets the error too.
 			_ = stream.Send(request)
 		}
@@ -177,13 +224,14 @@ func (s *changes) send(ctx context.Context, stream pb.Watch_WatchClient, box *ou
 func (s *changes) take(box *outbox) (requests []*pb.WatchRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	requests, box.probes = box.probes, nil
 	for _, serverID := range box.unwanted {
 		cancel := &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: serverID}}
 		requests = append(requests, &pb.WatchRequest{RequestUnion: cancel})
 	}
 	box.unwanted = nil
 	for _, id := range slices.Sorted(maps.Keys(box.unsent)) {
-		if !box.acceptsIDs && len(box.creating) > 0 {
+		if len(box.creating) > 0 && (!box.acceptsIDs || box.creating[0] == 0) {
 			return requests
 		}
 		delete(box.unsent, id)
@@ -199,6 +247,7 @@ func (s *changes) take(box *outbox) (requests []*pb.WatchRequest) {
 func (s *changes) deliver(box *outbox, response *pb.WatchResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	announce(&box.heard)
 	id := box.waitIDs[response.WatchId]
 	if response.Created && len(box.creating) > 0 {
 		id, box.creating = box.creating[0], box.creating[1:]

@@ -8,14 +8,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
+
+// A waiter reads its queue again after rereadMin and a random part of rereadJitter.
+const rereadMin, rereadJitter = 4 * time.Second, time.Second
 
 type claim struct {
 	lease *Lease
@@ -203,8 +209,26 @@ func (c *claim) obstacles(ctx context.Context) (others []*mvccpb.KeyValue, revis
 	return nil, revision, nil
 }
 
-// await returns when the queue should be read again.
+// await returns when the queue may have changed. It does not rely on the watch: a waiter that misses its turn blocks all others.
 func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision int64) error {
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() {
+		defer stop()
+		for sleep(watching, rereadMin+rand.N(rereadJitter)) {
+			if latest, _, err := c.obstacles(watching); err != nil || !slices.EqualFunc(latest, others, isSameVersion) {
+				return
+			}
+		}
+	}()
+	err := c.awaitEvent(watching, others, revision)
+	if watching.Err() != nil && ctx.Err() == nil {
+		return nil
+	}
+	return err
+}
+
+func (c *claim) awaitEvent(ctx context.Context, others []*mvccpb.KeyValue, revision int64) error {
 	client := c.lease.client
 	if c.mode == permitted {
 		matters := map[string]bool{c.name: true, string(c.key): true}
@@ -244,7 +268,7 @@ func (c *claim) guard(ctx context.Context, revision int64, lost func()) {
 		if err := c.lease.client.changed(ctx, revision, c.key); err != nil && !sleep(ctx, probeInterval) {
 			return
 		}
-		response, err := c.ifThere(ctx)
+		response, err := c.ifThere(ctx, readOp(&pb.RangeRequest{Key: c.key, CountOnly: true}))
 		if err == nil {
 			revision = response.Header.Revision
 		} else if errors.Is(err, ErrLost) {
@@ -282,7 +306,8 @@ func (c *claim) leave(ctx context.Context) (wasGone bool, err error) {
 	return err == nil && !response.Succeeded && suspects.Load() == 0, err
 }
 
-// ifThere runs operations that are safe to repeat, or fails with a LostError if the key is gone.
+// ifThere runs operations that are safe to repeat, or fails with a LostError if the key is gone. Without an operation, the
+// comparison would not be linearizable.
 func (c *claim) ifThere(ctx context.Context, ops ...*pb.RequestOp) (*pb.TxnResponse, error) {
 	response, err := call(ctx, c.lease.client, c.attempt(&pb.TxnRequest{Compare: c.exists(), Success: ops}))
 	if err == nil && !response.Succeeded {

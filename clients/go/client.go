@@ -65,13 +65,15 @@ type Client struct {
 	stay   context.Context
 	move   context.CancelFunc
 	leases map[LeaseID]*Lease
+	// receiptsQuery is set while it has no result.
+	receiptsQuery *receiptsQuery
 }
 
 // Option configures a [Client].
 type Option func(*Client)
 
 // WithRequestTimeout sets how long a request is tried before it fails with [ErrUnavailable]. The default is 5 s. It does not limit the
-// wait for a lock.
+// wait for a lock, or a large response that is still arriving.
 func WithRequestTimeout(timeout time.Duration) Option {
 	return func(c *Client) { c.timeout = timeout }
 }
@@ -150,7 +152,7 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	// With windows of a fixed size, gRPC does not send a ping after each response to measure the bandwidth.
 	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(4 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 	config.DialOptions = slices.Concat(windows, []grpc.DialOption{grpc.WithUserAgent(userAgent())}, config.DialOptions)
-	etcd, err := clientv3.New(config)
+	etcd, err := newEtcd(config)
 	if isUnanswered(err) {
 		return nil, fmt.Errorf("%w: logging in at %v: %v", ErrUnavailable, config.Endpoints, err)
 	} else if err != nil {

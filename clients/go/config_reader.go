@@ -151,6 +151,8 @@ func (r *ConfigReader) awaitChange(read chain) error {
 	go func() {
 		changed <- r.client.changedIn(ctx, read.config.Revision, spans, func([]byte) bool { return true })
 	}()
+	// compared is the stream that was open when the values were last compared.
+	var compared *outbox
 	for ticks := time.Tick(comparisonInterval); ; {
 		select {
 		case err := <-changed:
@@ -162,6 +164,13 @@ func (r *ConfigReader) awaitChange(read chain) error {
 		if err != nil || revision < read.config.Revision || !slices.EqualFunc(keys, read.keys, haveSameRevisions) {
 			return err
 		}
+		// Replaced data can have other values with the same revisions.
+		if stream := r.client.changes.responding(ctx); stream == nil || stream != compared {
+			if keys, _, err = r.client.readSets(ctx, read.sets); err != nil || !slices.EqualFunc(keys, read.keys, haveSameVersions) {
+				return err
+			}
+			compared = stream
+		}
 		r.mu.Lock()
 		r.confirmedAt = sent
 		r.mu.Unlock()
@@ -172,6 +181,8 @@ func (r *ConfigReader) awaitChange(read chain) error {
 func haveSameRevisions(a, b []*mvccpb.KeyValue) bool {
 	return slices.EqualFunc(a, b, func(a, b *mvccpb.KeyValue) bool { return a.ModRevision == b.ModRevision })
 }
+
+func haveSameVersions(a, b []*mvccpb.KeyValue) bool { return slices.EqualFunc(a, b, isSameVersion) }
 
 // save writes the file unless it has these items.
 func (r *ConfigReader) save(config *Config) {

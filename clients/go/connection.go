@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
@@ -62,11 +63,13 @@ func newMember(c *Client, endpoint string) (*member, error) {
 func (m *member) suspect() {
 	m.link.suspect()
 	m.renewals.suspect()
+	// Behind a proxy, they may all lead to a silent member.
+	m.closeIdleStreams()
 }
 
 // reconnect ends the pause after a failed attempt to connect. gRPC would wait for up to two minutes.
 func (m *member) reconnect() {
-	for _, conn := range []*grpc.ClientConn{m.conn.Load(), m.renewals.conn.Load()} {
+	for _, conn := range []*connection{m.conn.Load(), m.renewals.conn.Load()} {
 		// gRPC reads a map without its mutex here, and writes that map when it begins to connect.
 		if conn.GetState() == connectivity.TransientFailure {
 			conn.ResetConnectBackoff()
@@ -83,17 +86,18 @@ func (m *member) close() {
 type link struct {
 	client   *Client
 	endpoint string
-	conn     atomic.Pointer[grpc.ClientConn]
+	conn     atomic.Pointer[connection]
 	// answers counts the answered calls. It tells a busy connection from a silent one.
 	answers     atomic.Uint64
 	isSuspected atomic.Bool
+	receipts    atomic.Pointer[receipts]
 
 	mu       sync.Mutex
 	isClosed bool
 }
 
 func newLink(c *Client, endpoint string) (*link, error) {
-	conn, err := c.dialer.Dial(endpoint)
+	conn, err := c.dial(endpoint)
 	l := &link{client: c, endpoint: endpoint}
 	l.conn.Store(conn)
 	return l, err
@@ -103,10 +107,19 @@ func newLink(c *Client, endpoint string) (*link, error) {
 var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 
 func (l *link) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	if id, has := ctx.Value(writeIDKey{}).(string); has {
+		var header metadata.MD
+		ctx, options = metadata.AppendToOutgoingContext(ctx, "tenure-write-id", id), append(options, grpc.Header(&header))
+		defer func() {
+			if r := receiptsIn(header); r.areKept {
+				l.receipts.Store(r)
+			}
+		}()
+	}
 	// gRPC sets the peer only if the call got a stream on a connection.
 	var reached peer.Peer
 	err := l.conn.Load().Invoke(ctx, method, request, response, append(options, anySize, grpc.Peer(&reached))...)
-	if wasSent, _ := ctx.Value(sentFlag{}).(*atomic.Bool); wasSent != nil && (err == nil || reached.Addr != nil) {
+	if wasSent, _ := ctx.Value(sentFlag{}).(*atomic.Bool); wasSent != nil && (err == nil || reached.Addr != nil && !isTurnedAway(err)) {
 		wasSent.Store(true)
 	}
 	if !isUnanswered(err) {
@@ -139,9 +152,10 @@ func (l *link) replaceIfSilent() {
 	c, old, answers := l.client, l.conn.Load(), l.answers.Load()
 	works := func(timeout time.Duration) bool { return c.probe(old, timeout) || l.answers.Load() != answers }
 	if works(silenceMax) {
+		l.answers.Add(1)
 		return
 	}
-	unused, err := c.dialer.Dial(l.endpoint)
+	unused, err := c.dial(l.endpoint)
 	if err != nil {
 		return
 	}
@@ -154,7 +168,7 @@ func (l *link) replaceIfSilent() {
 		l.mu.Unlock()
 		c.log.Info("replaced a connection that did not answer", "endpoint", l.endpoint)
 	}
-	unused.Close()
+	go unused.retire(c.ctx)
 }
 
 func (l *link) close() {
@@ -165,7 +179,7 @@ func (l *link) close() {
 }
 
 // probe says whether a connection leads to a member that has a leader.
-func (c *Client) probe(conn *grpc.ClientConn, timeout time.Duration) bool {
+func (c *Client) probe(conn *connection, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(c.ctx), timeout)
 	defer cancel()
 	return !isUnanswered(ping(ctx, tenurepb.NewLeasesClient(conn)))

@@ -38,7 +38,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	if err := checkValue(value); err != nil {
 		return err
 	}
-	_, err := l.Txn(ctx).Then(clientv3.OpPut(string(l.claim.key), value, clientv3.WithIgnoreLease())).Commit()
+	_, err := ofRecipe(l.Txn(ctx)).Then(clientv3.OpPut(string(l.claim.key), value, clientv3.WithIgnoreLease())).Commit()
 	return err
 }
 
@@ -62,14 +62,14 @@ func (l *Leadership) ChooseNext(ctx context.Context, value string) error {
 		case place < 0:
 			return ErrNoCandidate
 		case place == 0:
-			_, err = l.Txn(ctx).Then(clientv3.OpDelete(string(c.successorKey()))).Commit()
+			_, err = ofRecipe(l.Txn(ctx)).Then(clientv3.OpDelete(string(c.successorKey()))).Commit()
 			return err
 		case waiters[place].CreateRevision == told:
 			err = client.changedIn(ctx, response.Header.Revision, []span{prefixSpan(c.name + "/")}, func([]byte) bool { return true })
 		default:
 			told = waiters[place].CreateRevision
 			// The first waiter watches the key of the leader. When it leaves, the next one sees that key, and so on.
-			_, err = l.Txn(ctx).Then(
+			_, err = ofRecipe(l.Txn(ctx)).Then(
 				clientv3.OpPut(string(c.successorKey()), strconv.FormatInt(told, 10), clientv3.WithLease(c.owner)),
 				clientv3.OpPut(string(c.key), "", clientv3.WithIgnoreValue(), clientv3.WithIgnoreLease()),
 			).Commit()
@@ -117,7 +117,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 				return
 			}
 			queue := prefixSpan(name + "/")
-			err = c.watch(ctx, queue, header.ClusterId, header.Revision, mirroring{}, func(events []*clientv3.Event, _ int64) bool {
+			err = c.watch(ctx, queue, header.ClusterId, header.Revision, mirroring{keys: keys}, func(events []*clientv3.Event, _ int64) bool {
 				for i, event := range events {
 					keys.apply(event)
 					endsRevision := i+1 == len(events) || events[i+1].Kv.ModRevision != event.Kv.ModRevision

@@ -163,6 +163,22 @@ func isDeclined(err error) bool {
 	return is(err, rpctypes.ErrTooManyRequests) || status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCNotSupportedForLearner)
 }
 
+// isTurnedAway says whether a member that cannot keep up has refused the request. It counts as never sent.
+func isTurnedAway(err error) bool {
+	return code(err) == codes.Unavailable && status.Convert(err).Message() == "there is no connection available"
+}
+
+// isOutOfDate says whether an attempt did nothing, because the cluster cannot tell whether it has seen the write's ID.
+func isOutOfDate(err error) bool {
+	return code(err) == codes.FailedPrecondition && status.Convert(err).Message() == "tenure: the write ID is out of date"
+}
+
+// isFinalRefusal says whether a typed error holds for all attempts of a write with an ID. A refusal before the log, such as that of a
+// login, says nothing about the other attempts.
+func isFinalRefusal(err error) bool {
+	return isLeaseNotFound(err) || isDenied(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrStoreFull)
+}
+
 // isHeld says whether a grant was refused because its resource is held. HeldBy does not tell: it is missing if the holder has just
 // ended, or is a key without a lease.
 func isHeld(refusal *tenurepb.Refusal) bool {

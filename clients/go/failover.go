@@ -148,13 +148,14 @@ func (c *Client) noAnswer(timeout time.Duration) error {
 }
 
 // race returns the first answer to a request that is safe to repeat. It asks the current member, and after the head start or an error
-// also all others. Attempts run concurrently, and may outlast the call.
+// also all others. Later, it asks them again. Attempts run concurrently, and may outlast the call.
 func race[T any](ctx context.Context, c *Client, headStart, timeout time.Duration, attempt attemptFunc[T]) (T, error) {
 	return raceAt(ctx, c, pace{headStart: headStart, timeout: timeout}, attempt)
 }
 
 func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc[T]) (T, error) {
-	ctx, cancel := context.WithCancel(outer)
+	transferred := new(transfer)
+	ctx, cancel := context.WithCancel(context.WithValue(outer, transferKey{}, transferred))
 	defer cancel()
 	var (
 		mu      sync.Mutex
@@ -162,19 +163,21 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 		value   T
 		lastErr error
 	)
+	try := func(m *member) {
+		v, err := attempt(ctx, m)
+		isAnswer := !c.isTransient(err)
+		mu.Lock()
+		defer mu.Unlock()
+		if winner == nil && isAnswer {
+			winner, value, lastErr = m, v, err
+			cancel()
+		} else if winner == nil && !hasEnded(ctx) {
+			lastErr = fmt.Errorf("%s: %w", m.endpoint, err)
+		}
+	}
 	persist := func(m *member, failed func()) {
 		for pause := retryPause; ctx.Err() == nil && c.ctx.Err() == nil; pause = min(2*pause, p.headStart) {
-			v, err := attempt(ctx, m)
-			isAnswer := !c.isTransient(err)
-			mu.Lock()
-			if winner == nil && isAnswer {
-				winner, value, lastErr = m, v, err
-				cancel()
-			} else if winner == nil && !hasEnded(ctx) {
-				lastErr = fmt.Errorf("%s: %w", m.endpoint, err)
-			}
-			mu.Unlock()
-			if ctx.Err() != nil {
+			if try(m); ctx.Err() != nil {
 				return
 			}
 			failed()
@@ -197,22 +200,8 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 	// A request that is answered in time costs only one timer.
 	defer time.AfterFunc(min(p.headStart, p.timeout), func() {
 		defer cancel()
-		ctx, stop := context.WithTimeout(ctx, p.timeout-p.headStart)
-		defer stop()
-		answers := answersBefore
-		for waited := p.headStart; waited < p.patience && first.answers.Load() != answers; waited += p.headStart {
-			if answers = first.answers.Load(); !sleep(ctx, p.headStart) {
-				return
-			}
-		}
-		askOthers()
-		first.suspect()
-		for sleep(ctx, headStart) {
-			members, _ := c.connect()
-			for _, m := range members {
-				m.suspect()
-			}
-		}
+		h := hedge{pace: p, transfer: transferred, first: first, answers: answersBefore, askOthers: askOthers, repeat: try}
+		h.run(ctx)
 	}).Stop()
 	persist(first, askOthers)
 
@@ -330,39 +319,4 @@ func (c *Client) isTransient(err error) bool {
 		return true
 	}
 	return isUnanswered(err) || errors.Is(err, errOtherCluster) || isDeclined(err)
-}
-
-// subscribe opens a stream at a member that answers, and passes it to read. open should wait for the first response. The stream is
-// cancelled when the client moves to another member. subscribe returns nil if the stream should be opened again.
-func subscribe[S any](ctx context.Context, c *Client, open attemptFunc[S], read func(context.Context, S) error) error {
-	streams, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type opened struct {
-		stream S
-		member *member
-	}
-	o, err := call(ctx, c, func(attempt context.Context, m *member) (opened, error) {
-		ctx, cancel := context.WithCancel(streams)
-		defer context.AfterFunc(attempt, cancel)()
-		stream, err := open(ctx, m)
-		if err != nil {
-			cancel()
-		}
-		return opened{stream, m}, err
-	})
-	if current, stay := c.member(); err == nil && current == o.member {
-		defer context.AfterFunc(stay, cancel)()
-		err = read(streams, o.stream)
-	}
-	switch {
-	case errors.Is(err, errEnough):
-		return err
-	case c.ctx.Err() != nil:
-		return ErrClosed
-	case err != nil && !c.isTransient(err) && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil:
-		return typed(err)
-	case !sleep(ctx, retryPause):
-		return context.Cause(ctx)
-	}
-	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -132,8 +133,8 @@ func (c *Client) GrantBatch(ctx context.Context, specs []Spec) ([]*Lease, error)
 }
 
 // GrantDetached grants a lease that this client does not renew. The lease and its keys outlive the program, and end after the TTL or
-// with the parent. It never waits for a resource. A grant with keys or a resource, or without a TTL, is sent once: without an answer,
-// the error is [ErrUnknownOutcome].
+// with the parent. It never waits for a resource. A grant with keys or a resource, or without a TTL, is applied at most
+// once: if no member answers in time, the error is [ErrUnknownOutcome].
 func (c *Client) GrantDetached(ctx context.Context, spec Spec) (LeaseID, error) {
 	if spec.Adapt != (TTLRange{}) || spec.HolderOnly && spec.Secret == "" {
 		return 0, invalid("a detached lease cannot adapt its TTL, and needs a Secret if it is holder-only")
@@ -216,15 +217,25 @@ func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.Ne
 		// A slow grant uses up the TTL, so short leases ask the other members earlier.
 		p.headStart, p.patience = min(p.headStart, ttl/4), min(p.patience, ttl/4)
 	}
-	return callAt(ctx, c, p, tracked(d, grantAttempt(leases...)))
+	attempt := grantAttempt(leases...)
+	// The claim of a child without a TTL is like that of a lock: if it arrives late, the roll call removes it.
+	needsID := func(lease *tenurepb.NewLease) bool { return len(lease.Keys) > 0 || len(lease.Resource) > 0 && lease.TtlMs > 0 }
+	if slices.ContainsFunc(leases, needsID) {
+		w := identified[grantAnswer]{client: c, pace: p, doubt: d, attempt: attempt}
+		if answer, err := w.send(ctx); err != errNoReceipts {
+			return answer, err
+		}
+	}
+	return callAt(ctx, c, p, tracked(d, attempt))
 }
 
-// sendUnheldGrant repeats only the grant of an empty lease that expires. A late attempt could bring back keys that were deleted since.
+// sendUnheldGrant needs a write ID to repeat a grant, unless the lease is empty and expires. A late attempt could bring back keys
+// that were deleted since.
 func (c *Client) sendUnheldGrant(ctx context.Context, lease *tenurepb.NewLease) (grantAnswer, error) {
 	if lease.TtlMs > 0 && len(lease.Keys) == 0 && len(lease.Resource) == 0 {
 		return c.sendGrant(ctx, new(doubt), lease)
 	}
-	return once(ctx, c, grantAttempt(lease))
+	return recipeWrite(ctx, c, grantAttempt(lease))
 }
 
 // grantAttempt returns one result for each lease.
@@ -236,10 +247,15 @@ func grantAttempt(leases ...*tenurepb.NewLease) attemptFunc[grantAnswer] {
 	} else if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetReserved) {
 		method = tenurepb.FullLeasesClient.GrantReserved
 	}
+	firstSent := sync.OnceValue(now)
 	return func(ctx context.Context, m *member) (grantAnswer, error) {
 		// The first renewal must not wait for its connection.
 		m.renewals.conn.Load().Connect()
 		sent := now()
+		if ctx.Value(writeIDKey{}) != nil {
+			// The response may be that of the first attempt, with the time that remained then.
+			sent = firstSent()
+		}
 		response, err := method(m.leases, ctx, &tenurepb.GrantRequest{Leases: leases})
 		if err == nil && len(response.Results) != len(leases) {
 			err = fmt.Errorf("tenure: the server has answered %d grants with %d results", len(leases), len(response.Results))

@@ -3,7 +3,6 @@
 package tenure
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -27,6 +26,8 @@ type InstanceList struct {
 	mu sync.Mutex
 	// late has the revision at which each late lease has ended, or the highest one if it has not.
 	late map[int64]int64
+	// lateAt is when the last read of the late leases was sent.
+	lateAt time.Duration
 	// decoded has the instances of the last list, by the keys that the cache had then.
 	decoded map[*mvccpb.KeyValue]Instance
 	changed chan struct{}
@@ -38,7 +39,7 @@ func (c *Client) FollowService(ctx context.Context, service string) (*InstanceLi
 	if err := checkServiceName(service); err != nil {
 		return nil, err
 	}
-	l := &InstanceList{client: c, service: service, changed: make(chan struct{})}
+	l := &InstanceList{client: c, service: service, lateAt: now(), changed: make(chan struct{})}
 	var err error
 	// The leases are read before the keys, because a late lease that ended in between would look healthy.
 	if l.late, err = l.readLate(ctx); err != nil {
@@ -110,7 +111,11 @@ func (l *InstanceList) Changed() <-chan struct{} {
 }
 
 // Age returns how old the list may be. While the cluster is reachable, that is a few seconds at most.
-func (l *InstanceList) Age() time.Duration { return max(l.keys.Age(), l.maintenance.Age()) }
+func (l *InstanceList) Age() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(l.keys.Age(), l.maintenance.Age(), now()-l.lateAt)
+}
 
 func (l *InstanceList) prefix() string { return instancesPrefix + l.service + "/" }
 
@@ -142,30 +147,66 @@ func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {
 
 func (l *InstanceList) followLate(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := l.watchLeases(ctx); sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
+		if err := l.watchLeases(ctx); err != nil && sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
 			l.client.log.Warn("cannot follow the leases of a service", "service", l.service, "error", err)
 		}
 	}
 }
 
+// watchLeases also reads the late leases regularly. It returns nil if the watch has missed a change, because its stream may be silent.
 func (l *InstanceList) watchLeases(ctx context.Context) error {
-	isFirst := true
-	for changes, err := range l.client.WatchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}) {
-		if err != nil {
-			return err
-		} else if !isFirst && !changes.HistoryLost && !changes.Reconnected {
-			l.changeLate(func() { l.noteLeases(changes.Leases) })
-			continue
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watched := make(chan LeaseChanges)
+	go func() {
+		for changes, err := range l.client.watchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}, false) {
+			if err != nil {
+				cancel(err)
+				return
+			}
+			select {
+			case watched <- changes:
+			case <-ctx.Done():
+			}
 		}
-		late, err := l.readLate(ctx)
+	}()
+	for isFirst, ticks := true, time.Tick(comparisonInterval); ; {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-ticks:
+			if hasChanged, err := l.updateLate(ctx); err != nil || hasChanged {
+				return err
+			}
+		case changes := <-watched:
+			if !isFirst && !changes.HistoryLost && !changes.Reconnected {
+				l.changeLate(func() { l.noteLeases(changes.Leases) })
+			} else if _, err := l.updateLate(ctx); err != nil {
+				return err
+			}
+			isFirst = false
+		}
+	}
+}
+
+func (l *InstanceList) updateLate(ctx context.Context) (hasChanged bool, _ error) {
+	sent := now()
+	late, err := l.readLate(ctx)
+	if err != nil {
+		return false, err
+	}
+	// Only this goroutine changes the map.
+	if hasChanged = !maps.Equal(late, l.late); hasChanged {
 		// The copy must have lost the keys of the late leases that have ended.
-		if err := cmp.Or(err, l.keys.refresh(ctx)); err != nil {
-			return err
+		if err := l.keys.refresh(ctx); err != nil {
+			return false, err
 		}
 		l.changeLate(func() { l.late = late })
-		isFirst = false
 	}
-	return nil
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lateAt = sent
+	return hasChanged, nil
 }
 
 func (l *InstanceList) noteLeases(leases []*tenurepb.Lease) {

@@ -69,7 +69,8 @@ func TestAStrayClaimOfAnotherKindIsNotAdopted(t *testing.T) {
 func TestAKeyWithATTLIsWrittenOnce(t *testing.T) {
 	c, _, ctx := start(t, 1)
 	client, _ := c.losingGrant(func(*tenurepb.NewLease) bool { return true })
-	fails(t, errOf(client.PutWithTTL(ctx, "k", "", time.Minute)), tenure.ErrUnknownOutcome)
+	must(client.PutWithTTL(ctx, "k", "", time.Minute))(t)
+	equal(t, must(client.Get(ctx, "k"))(t).Kvs[0].Version, 1)
 }
 
 func TestAChildThatComesBackIsRevokedAgain(t *testing.T) {

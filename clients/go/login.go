@@ -4,7 +4,6 @@ package tenure
 
 import (
 	"context"
-	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -35,15 +34,6 @@ type loginResult struct {
 	at       time.Duration
 }
 
-// dialerWith returns a shallow copy of etcd's client with another Auth. Only Dial can open connections with the client's private
-// settings, and the original must not change, because the program may be using it.
-func dialerWith(etcd *clientv3.Client, auth clientv3.Auth) *clientv3.Client {
-	dialer := new(clientv3.Client)
-	reflect.ValueOf(dialer).Elem().Set(reflect.ValueOf(etcd).Elem())
-	dialer.Auth = auth
-	return dialer
-}
-
 // Authenticate is called before each stream, and after a call whose token was refused.
 func (l *login) Authenticate(ctx context.Context, name, password string) (*clientv3.AuthenticateResponse, error) {
 	oldest := now()
@@ -59,6 +49,8 @@ func (l *login) Authenticate(ctx context.Context, name, password string) (*clien
 	if last := l.last.Load(); last != nil && last.at > oldest {
 		return last.response, last.err
 	}
+	// The login is no attempt of the write that needs it.
+	ctx = context.WithValue(context.WithValue(ctx, writeIDKey{}, nil), sentFlag{}, nil)
 	// The call that needs the token may have taken the last turn.
 	response, err := raceAt(ctx, l.client, l.client.usualPace(), func(ctx context.Context, m *member) (*pb.AuthenticateResponse, error) {
 		return pb.NewAuthClient(m).Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password})

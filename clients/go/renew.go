@@ -289,11 +289,15 @@ func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest) 
 	response, err := stream.Recv()
 	if err != nil && ctx.Err() == nil {
 		// The idle streams have the same connection and token. Each would cost an attempt and a pause.
-		for idle := m.idleStream(); idle != nil; idle = m.idleStream() {
-			idle.close()
-		}
+		m.closeIdleStreams()
 	}
 	return renewal{response, sent}, err
+}
+
+func (m *member) closeIdleStreams() {
+	for idle := m.idleStream(); idle != nil; idle = m.idleStream() {
+		idle.close()
+	}
 }
 
 func (m *member) idleStream() *renewalStream {

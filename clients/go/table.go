@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -58,15 +59,31 @@ type LeaseChanges struct {
 // on, none is missed. The watch waits while the cluster is unreachable. It ends with an error: that of the context, or one that
 // retries cannot fix.
 func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest) iter.Seq2[LeaseChanges, error] {
+	return c.watchLeases(ctx, filter, true)
+}
+
+// watchLeases notices a silent stream only with needsWitness.
+func (c *Client) watchLeases(ctx context.Context, filter *tenurepb.WatchRequest, needsWitness bool) iter.Seq2[LeaseChanges, error] {
 	type opened struct {
 		tenurepb.Leases_WatchClient
 		first *tenurepb.WatchResponse
 	}
 	return func(yield func(LeaseChanges, error) bool) {
 		position, hasBegun := filter.GetAfter(), false
-		read := func(ctx context.Context, stream opened) (err error) {
+		read := func(ctx subscription, stream opened) (err error) {
 			c.monitor(ctx)
-			for response := stream.first; err == nil; response, err = stream.Recv() {
+			receive := func() (*tenurepb.WatchResponse, error) {
+				if after := position; needsWitness {
+					quiet, stop := context.WithCancel(ctx)
+					defer stop()
+					defer time.AfterFunc(comparisonInterval, func() {
+						c.witness(quiet, filter, after)
+						context.AfterFunc(quiet, ctx.expect(pingTimeout))
+					}).Stop()
+				}
+				return stream.Recv()
+			}
+			for response := stream.first; err == nil; response, err = receive() {
 				changes := LeaseChanges{response.Leases, response.Position, response.HistoryLost, hasBegun && response == stream.first}
 				if position, hasBegun = response.Position, true; !yield(changes, nil) {
 					return errEnough
@@ -91,5 +108,24 @@ func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest)
 		if !errors.Is(err, errEnough) {
 			yield(LeaseChanges{}, err)
 		}
+	}
+}
+
+// witness returns when a second stream has shown a change, or the context has ended. A watch of leases takes no requests, so only this
+// tells a silent stream from a quiet one. The second stream is replaced regularly, because it can go silent too.
+func (c *Client) witness(ctx context.Context, filter *tenurepb.WatchRequest, position uint64) {
+	for hasChange := false; !hasChange && ctx.Err() == nil; {
+		request := &tenurepb.WatchRequest{}
+		proto.Merge(request, filter)
+		request.After = position
+		round, cancel := context.WithTimeout(ctx, comparisonInterval)
+		for changes, err := range c.watchLeases(round, request, false) {
+			if err != nil {
+				<-round.Done()
+			} else if position, hasChange = changes.Position, len(changes.Leases) > 0 || changes.HistoryLost; hasChange {
+				break
+			}
+		}
+		cancel()
 	}
 }

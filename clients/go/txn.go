@@ -32,6 +32,7 @@ func guarded(ctx context.Context, c *claim, held func() error, lose func()) clie
 			return nil, err
 		}
 		outer := &transaction{when: []clientv3.Cmp{c.comparison()}, then: []clientv3.Op{clientv3.OpTxn(t.when, t.then, t.otherwise)}}
+		outer.isRecipe = t.isRecipe
 		response, err := c.lease.client.commit(ctx, outer)
 		switch {
 		case err != nil:
@@ -53,6 +54,13 @@ type transaction struct {
 	commit          func(*transaction) (*clientv3.TxnResponse, error)
 	when            []clientv3.Cmp
 	then, otherwise []clientv3.Op
+	isRecipe        bool
+}
+
+// ofRecipe gives a transaction of this package a write ID, so that it survives a failover.
+func ofRecipe(txn clientv3.Txn) clientv3.Txn {
+	txn.(*transaction).isRecipe = true
+	return txn
 }
 
 func (t *transaction) If(comparisons ...clientv3.Cmp) clientv3.Txn {
@@ -73,7 +81,11 @@ func (t *transaction) Else(ops ...clientv3.Op) clientv3.Txn {
 func (t *transaction) Commit() (*clientv3.TxnResponse, error) { return t.commit(t) }
 
 func (c *Client) commit(ctx context.Context, t *transaction) (*clientv3.TxnResponse, error) {
-	return once(ctx, c, func(ctx context.Context, m *member) (*clientv3.TxnResponse, error) {
+	send := once[*clientv3.TxnResponse]
+	if t.isRecipe {
+		send = recipeWrite
+	}
+	return send(ctx, c, func(ctx context.Context, m *member) (*clientv3.TxnResponse, error) {
 		return m.etcd.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
 	})
 }

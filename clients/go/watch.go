@@ -3,6 +3,7 @@
 package tenure
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,16 +14,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const (
-	// probeInterval is how often a client with watches checks that their member answers.
-	probeInterval = 500 * time.Millisecond
-	// progressInterval is how often a watch asks for its revision. Otherwise, a quiet watch could not resume after a compaction.
-	progressInterval = 4 * time.Second
-)
+// probeInterval is how often a client with watches checks that their member answers.
+const probeInterval = 500 * time.Millisecond
 
 var (
 	errCompacted = fmt.Errorf("tenure: the watch cannot continue; read the keys again: %w", rpctypes.ErrCompacted)
@@ -72,12 +70,12 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 	}
 }
 
-// mirroring is what a cache adds to a watch.
+// mirroring is what a copy of the keys adds to a watch.
 type mirroring struct {
-	// A value in progress asks for a call of the handler without events.
-	progress <-chan struct{}
-	// mayFollow is asked for each new stream, including the first one.
-	mayFollow func(context.Context) bool
+	// With a watchdog, the handler is called for each message, even without events.
+	watchdog *watchdog
+	// keys is compared with the cluster for each new stream, including the first one. Only the handler may change it.
+	keys keyValues
 }
 
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false.
@@ -89,6 +87,7 @@ func (c *Client) watch(
 		pb.Watch_WatchClient
 		first *pb.WatchResponse
 	}
+	dog := cmp.Or(mirror.watchdog, newWatchdog())
 	for {
 		after := revision
 		open := func(ctx context.Context, m *member) (opened, error) {
@@ -103,19 +102,25 @@ func (c *Client) watch(
 			first, err := stream.Recv()
 			return opened{stream, first}, err
 		}
-		read := func(ctx context.Context, stream opened) (err error) {
+		read := func(ctx subscription, stream opened) (err error) {
 			c.monitor(ctx)
-			if mirror.mayFollow != nil && !mirror.mayFollow(ctx) {
-				return errCompacted
+			dog.traffic.Store(ctx.traffic)
+			if mirror.keys != nil {
+				if err := c.checkHistory(ctx, keys, mirror.keys, revision); err != nil {
+					return err
+				}
 			}
-			go requestProgress(ctx, stream, mirror.progress)
-			for response := stream.first; err == nil; response, err = stream.Recv() {
+			// The reader of the stream gets the error too.
+			receive := dog.guard(ctx, stream, func(request *pb.WatchRequest) { _ = stream.Send(request) })
+			for response := stream.first; err == nil; response, err = receive() {
 				answering := response.Header.GetClusterId()
 				cluster = cmp.Or(cluster, answering)
 				switch events := response.Events; {
 				case response.CompactRevision != 0, answering != 0 && answering != cluster:
 					// The revisions of another cluster say nothing about the changes that are missing.
 					return errCompacted
+				case response.Created && response != stream.first:
+					// The response to a ping does not say which revision the watch has reached.
 				case response.Canceled:
 					return cancellation(response.CancelReason)
 				case len(events) > 0:
@@ -125,7 +130,7 @@ func (c *Client) watch(
 				default:
 					revision = max(revision, response.Header.GetRevision())
 				}
-				if (len(response.Events) > 0 || mirror.progress != nil) && !handle(response.Events, revision) {
+				if (len(response.Events) > 0 || mirror.watchdog != nil) && !handle(response.Events, revision) {
 					return errEnough
 				}
 			}
@@ -137,20 +142,28 @@ func (c *Client) watch(
 	}
 }
 
-// requestProgress asks for the progress of a watch regularly, and whenever wanted has a value.
-func requestProgress(ctx context.Context, stream pb.Watch_WatchClient, wanted <-chan struct{}) {
-	ticker := time.NewTicker(progressInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-wanted:
-		case <-ticker.C:
-		}
-		// The reader of the stream gets the error too.
-		_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
+// checkHistory returns errCompacted if the server's data was replaced since the copy was made. Such a server has the same cluster ID,
+// and may soon have a higher revision.
+func (c *Client) checkHistory(ctx context.Context, s span, copied keyValues, revision int64) error {
+	request := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Revision: revision, Limit: 1}
+	request.SortTarget, request.SortOrder = pb.RangeRequest_MOD, pb.RangeRequest_DESCEND
+	if copied.isSmall() {
+		request.Limit += int64(len(copied))
 	}
+	found, err := c.read(ctx, request)
+	if isUnanswered(err) {
+		return err
+	}
+	differs := func(kv *mvccpb.KeyValue) bool { return !isSameVersion(copied[string(kv.Key)], kv) }
+	if err != nil || found.Count != int64(len(copied)) || slices.ContainsFunc(found.Kvs, differs) {
+		return errCompacted
+	}
+	return nil
+}
+
+func isSameVersion(a, b *mvccpb.KeyValue) bool {
+	return a.GetModRevision() == b.GetModRevision() && a.GetLease() == b.GetLease() &&
+		bytes.Equal(a.GetKey(), b.GetKey()) && bytes.Equal(a.GetValue(), b.GetValue())
 }
 
 // monitor makes sure that the client notices a member that hangs, until the context of a stream ends. One probe serves all streams. If

@@ -29,15 +29,31 @@ import (
 
 type command struct {
 	Op, Name, Key, Value, Holder, Resource, Prefix string
+	Service, Set, User, Token                      string
 
 	Count          int
 	Permits        *int
 	Shared, Strict bool
-	ID, Parent     tenure.LeaseID
+	Healthy        bool
+	ID             identifier
+	Parent         tenure.LeaseID
 	GraceMs        int64  `json:"grace_ms"`
 	TTLMs          int64  `json:"ttl_ms"`
 	TimeoutMs      *int64 `json:"timeout_ms"`
 	MaxAgeMs       int64  `json:"max_age_ms"`
+}
+
+// identifier is a number for a lease, and a string for an instance.
+type identifier struct {
+	lease    tenure.LeaseID
+	instance string
+}
+
+func (i *identifier) UnmarshalJSON(text []byte) error {
+	if json.Unmarshal(text, &i.instance) == nil {
+		return nil
+	}
+	return json.Unmarshal(text, &i.lease)
 }
 
 type fields = map[string]any
@@ -50,6 +66,11 @@ type driver struct {
 	leading map[string]*tenure.Leadership
 	leases  map[tenure.LeaseID]*tenure.Lease
 
+	web           *tenure.WebSessions
+	registrations map[string]*tenure.Registration
+	lists         map[string]*tenure.InstanceList
+	readers       map[string]*tenure.ConfigReader
+
 	mu    sync.Mutex
 	locks map[string][]*tenure.Lock
 }
@@ -61,7 +82,8 @@ var (
 
 func main() {
 	d := driver{config: configure(), locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}}
-	d.leases = map[tenure.LeaseID]*tenure.Lease{}
+	d.leases, d.registrations = map[tenure.LeaseID]*tenure.Lease{}, map[string]*tenure.Registration{}
+	d.lists, d.readers = map[string]*tenure.InstanceList{}, map[string]*tenure.ConfigReader{}
 	// The end of stdin ends the driver even while a command waits. The scenarios send far fewer commands at once.
 	commands := make(chan command, 1024)
 	go func() {
@@ -106,6 +128,7 @@ func (d *driver) run(c command) (reply fields, err error) {
 		if d.client, err = tenure.Connect(d.config); err != nil {
 			return nil, err
 		}
+		d.web = d.client.NewWebSessions()
 	}
 	switch c.Op {
 	case "session":
@@ -144,7 +167,7 @@ func (d *driver) run(c command) (reply fields, err error) {
 	case "grant":
 		return d.grant(c)
 	case "revoke":
-		return nil, d.leases[c.ID].Revoke(ctx, "")
+		return nil, d.leases[c.ID.lease].Revoke(ctx, "")
 	case "burst":
 		var reads sync.WaitGroup
 		for range c.Count {
@@ -175,7 +198,7 @@ func (d *driver) run(c command) (reply fields, err error) {
 		go work(d.client, c)
 		return nil, nil
 	}
-	return nil, fmt.Errorf("unknown command %q", c.Op)
+	return d.runRecipe(c)
 }
 
 func (d *driver) use(session *tenure.Session, err error) (fields, error) {

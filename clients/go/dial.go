@@ -1,0 +1,132 @@
+// Opens connections with the settings of etcd's client.
+
+package tenure
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+)
+
+// newEtcd is like clientv3.New, but starts again while a login gets no answer. The earlier attempts stay open.
+func newEtcd(config clientv3.Config) (*clientv3.Client, error) {
+	if config.Password == "" {
+		return clientv3.New(config)
+	}
+	type result struct {
+		etcd *clientv3.Client
+		err  error
+	}
+	results, done := make(chan result), make(chan struct{})
+	defer close(done)
+	for began := now(); ; {
+		go func() {
+			etcd, err := clientv3.New(config)
+			select {
+			case results <- result{etcd, err}:
+			case <-done:
+				if err == nil {
+					etcd.Close()
+				}
+			}
+		}()
+		select {
+		case first := <-results:
+			return first.etcd, first.err
+		case <-time.After(max(repeatAfter, (now()-began)/3)):
+		}
+	}
+}
+
+// dialerWith returns a shallow copy of etcd's client with another Auth. Only Dial can open connections with the client's private
+// settings, and the original must not change, because the program may be using it.
+//
+// Dial takes no options, so they go into the copy's private configuration. The program's own options take precedence.
+func dialerWith(etcd *clientv3.Client, auth clientv3.Auth, options ...grpc.DialOption) *clientv3.Client {
+	dialer := new(clientv3.Client)
+	copied := reflect.ValueOf(dialer).Elem()
+	copied.Set(reflect.ValueOf(etcd).Elem())
+	dialer.Auth = auth
+	for _, field := range copied.Fields() {
+		if field.Type() == reflect.TypeFor[clientv3.Config]() {
+			config := (*clientv3.Config)(field.Addr().UnsafePointer())
+			config.DialOptions = slices.Concat(options, config.DialOptions)
+		}
+	}
+	return dialer
+}
+
+// connection is a connection of gRPC with its traffic.
+type connection struct {
+	*grpc.ClientConn
+	*traffic
+}
+
+func (c *Client) dial(endpoint string) (*connection, error) {
+	t := &traffic{heardAt: now()}
+	options := []grpc.DialOption{grpc.WithStatsHandler(t), grpc.WithChainUnaryInterceptor(hideUnanswered)}
+	if isDirectTCP(endpoint) {
+		options = append(options, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			// As in gRPC, the system chooses the times for keepalives.
+			dialer := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: -1, Interval: -1, Count: -1}}
+			socket, err := dialer.DialContext(ctx, "tcp", address)
+			if err != nil {
+				return nil, err
+			}
+			return countedSocket{socket, t}, nil
+		}))
+	}
+	conn, err := dialerWith(c.dialer, c.login, options...).Dial(endpoint)
+	return &connection{conn, t}, err
+}
+
+// isDirectTCP is false for Unix sockets and for HTTPS_PROXY, which need gRPC's own dialer.
+func isDirectTCP(endpoint string) bool {
+	host := endpoint
+	if parsed, err := url.Parse(endpoint); err == nil && parsed.Host != "" {
+		host = parsed.Host
+	}
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: host}})
+	return proxy == nil && err == nil && !strings.HasPrefix(endpoint, "unix:") && !strings.HasPrefix(endpoint, "unixs:")
+}
+
+// hidden is an error that etcd's client does not recognize. That client would retry a refusal 100 times at the same member, and would
+// repeat a write whose stream a proxy has cancelled.
+type hidden struct{ err error }
+
+func (h hidden) Error() string { return "no answer: " + h.err.Error() }
+
+func hideUnanswered(
+	ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	err := invoke(ctx, method, request, response, conn, options...)
+	if isUnanswered(err) {
+		return hidden{err}
+	}
+	return err
+}
+
+func (c *connection) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	err := c.ClientConn.Invoke(ctx, method, request, response, options...)
+	if h, isHidden := err.(hidden); isHidden {
+		return h.err
+	}
+	return err
+}
+
+// retire closes a connection that was replaced. If it is only busy with a large message, its calls and streams may finish first.
+func (c *connection) retire(ctx context.Context) {
+	if c.transferCount.Load() > 0 || c.isReceiving() {
+		for c.callCount.Load() > 0 && sleep(ctx, time.Second) {
+		}
+	}
+	c.Close()
+}

@@ -1,0 +1,102 @@
+// Decides when a request without an answer is sent again, and to which member.
+
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/connectivity"
+)
+
+// repeatAfter is when an endpoint gets a second attempt. It may be a proxy that has passed the first one to a silent member.
+const repeatAfter = time.Second
+
+// hedge belongs to a request whose head start is over.
+type hedge struct {
+	pace
+	transfer *transfer
+	first    *member
+	// answers is the count of the first member when it was last compared.
+	answers uint64
+	// askOthers starts the attempts at all other members. repeat makes one more attempt.
+	askOthers func()
+	repeat    func(*member)
+
+	began time.Time
+}
+
+// run returns when the request has ended, or must time out.
+func (h *hedge) run(ctx context.Context) {
+	c := h.first.client
+	h.began = time.Now().Add(-h.headStart)
+	for h.isSlow() || h.elapsed() < h.sendTime() || h.isQueued() {
+		if !h.wait(ctx, h.headStart) {
+			return
+		}
+	}
+	h.askOthers()
+	h.first.suspect()
+	delay := min(repeatAfter, h.timeout/4)
+	due := max(delay+h.sendTime(), h.headStart+delay/2)
+	for round := 0; h.wait(ctx, min(headStart, due-h.elapsed())); {
+		if h.isSlow() {
+			due = h.elapsed() + delay
+			continue
+		}
+		members, _ := c.connect()
+		for _, m := range members {
+			m.suspect()
+		}
+		if h.elapsed() < due {
+			continue
+		}
+		// The pauses grow, and only one member is asked each time, so that a slow cluster is not flooded.
+		due = h.elapsed() + max(delay/2, h.elapsed()/3) + h.sendTime()
+		members = slices.DeleteFunc(members, func(m *member) bool { return m.state() == connectivity.TransientFailure })
+		// A burst is not repeated while the member answers nothing.
+		if len(members) > 0 && (len(c.calls) < callsMax || h.answersOthers()) {
+			slices.SortFunc(members, func(a, b *member) int { return cmp.Compare(a.endpoint, b.endpoint) })
+			go h.repeat(members[round%len(members)])
+			round++
+		}
+	}
+}
+
+func (h *hedge) elapsed() time.Duration { return time.Since(h.began) }
+
+// sendTime leaves half of the timeout for other members.
+func (h *hedge) sendTime() time.Duration { return min(h.transfer.sendTime(), h.timeout/2) }
+
+// isSlow says whether the response has begun, and has not stopped as far as the client can see.
+func (h *hedge) isSlow() bool {
+	call := h.transfer.responding.Load()
+	if call == nil {
+		return false
+	} else if !call.traffic.showsBytes.Load() {
+		return h.elapsed() < h.timeout/2
+	}
+	return h.elapsed() < min(repeatAfter, h.timeout/2) || call.traffic.isReceiving()
+}
+
+// isQueued says whether the request probably waits behind others. Only a burst explains a long wait.
+func (h *hedge) isQueued() bool {
+	isBurst := len(h.first.client.calls) >= callsMax/2
+	return h.elapsed() < h.patience && (isBurst || h.elapsed()+h.headStart < repeatAfter) && h.answersOthers()
+}
+
+func (h *hedge) answersOthers() bool {
+	before := h.answers
+	h.answers = h.first.answers.Load()
+	return h.answers != before
+}
+
+// wait returns false after the timeout, unless the response is arriving. A retry would fetch it again, and time out again.
+func (h *hedge) wait(ctx context.Context, pause time.Duration) bool {
+	if left := h.timeout - h.elapsed(); !h.transfer.isArriving() {
+		pause = min(pause, left)
+	}
+	return sleep(ctx, pause) && (h.elapsed() < h.timeout || h.transfer.isArriving())
+}

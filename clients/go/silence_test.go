@@ -1,0 +1,200 @@
+// Tests of single calls and streams that go silent while their connection works, as behind a gRPC proxy.
+
+package tenure_test
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	tenure "github.com/tenure/tenure/clients/go"
+)
+
+// silencer numbers the streams of the methods with a suffix. Those up to silentUpTo carry nothing, not even their end.
+type silencer struct {
+	suffix                                  string
+	opened, answered, pingCount, silentUpTo atomic.Int32
+}
+
+func (s *silencer) silence() { s.silentUpTo.Store(s.opened.Load()) }
+
+func (s *silencer) config(endpoints ...string) clientv3.Config {
+	return clientv3.Config{Endpoints: endpoints, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, conn, method, options...)
+		if err != nil || !strings.HasSuffix(method, s.suffix) {
+			return stream, err
+		}
+		return &silencedStream{ClientStream: stream, silencer: s, ctx: ctx, number: s.opened.Add(1)}, nil
+	})}}
+}
+
+type silencedStream struct {
+	grpc.ClientStream
+	*silencer
+	ctx    context.Context
+	number int32
+	first  sync.Once
+}
+
+func (s *silencedStream) SendMsg(message any) error {
+	if s.number <= s.silentUpTo.Load() {
+		return nil
+	} else if request, _ := message.(*pb.WatchRequest); string(request.GetCreateRequest().GetKey()) == "ping" {
+		s.pingCount.Add(1)
+	}
+	return s.ClientStream.SendMsg(message)
+}
+
+func (s *silencedStream) RecvMsg(message any) error {
+	if err := s.ClientStream.RecvMsg(message); s.number > s.silentUpTo.Load() {
+		s.first.Do(func() { s.answered.Add(1) })
+		return err
+	}
+	<-s.ctx.Done()
+	return s.ctx.Err()
+}
+
+func (c *cluster) untilAnswered(s *silencer, count int32) {
+	c.Helper()
+	c.until("the streams are open", func() bool { return s.answered.Load() >= count })
+}
+
+// follow reads in the background. The channel has room for more values than any test causes.
+func follow[T any](values iter.Seq2[T, error]) <-chan T {
+	channel := make(chan T, 100)
+	go func() {
+		for value := range values {
+			channel <- value
+		}
+	}()
+	return channel
+}
+
+func TestSilentWatchesAreOpenedAgain(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	streams := &silencer{suffix: "/Watch"}
+	client := c.connect(streams.config())
+	lock, ended := must(c.session(client).Lock(ctx, "a"))(t), c.session(admin)
+	// A watch of leases has a position only after the first end.
+	ok(t, c.session(admin).Close())
+	events := follow(client.WatchPrefix(ctx, "c/", lock.Token()))
+	leaders, leases := follow(client.Observe(ctx, "e")), follow(client.WatchLeases(ctx, nil))
+	cache := must(client.NewCache(ctx, "c/", 0))(t)
+	receive(t, leaders)
+	receive(t, leases)
+	c.untilAnswered(streams, 5)
+	streams.silence()
+
+	must(admin.Etcd().Put(ctx, "c/k", "new"))(t)
+	must(admin.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
+	must(c.session(admin).Campaign(ctx, "e", "new"))(t)
+	ok(t, ended.Close())
+	equal(t, c.cached(cache, "c/k"), "new")
+	equal(t, string(receive(t, events).Kv.Value), "new")
+	equal(t, receive(t, leaders).Value, "new")
+	c.lost(lock.Context(), tenure.ClaimDeleted)
+	changes := receive(t, leases)
+	equal(t, changes.Reconnected && changes.Leases[0].Id == int64(ended.ID()), true)
+}
+
+func TestWaitersAndServiceListsDoNotRelyOnWatches(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	keys, leases := &silencer{suffix: "Watch/Watch"}, &silencer{suffix: "Leases/Watch"}
+	keys.silentUpTo.Store(1000)
+	leases.silentUpTo.Store(1000)
+	lock, session := must(c.session(admin).Lock(ctx, "a"))(t), c.session(c.connect(keys.config()))
+	waiter := background(t, func() (*tenure.Lock, error) { return session.Lock(ctx, "a") })
+	list := must(c.connect(leases.config()).FollowService(ctx, "s"))(t)
+	must(admin.GrantDetached(ctx, tenure.Spec{TTL: time.Second, Grace: time.Hour, Keys: map[string]string{"/services/s/1": "{}"}}))(t)
+	c.until("the waiter watches", func() bool { return keys.opened.Load() > 0 })
+	ok(t, lock.Unlock(ctx))
+	must(waiter())(t)
+	c.until("the instance is late", func() bool { all := list.All(); return len(all) == 1 && all[0].State == tenure.InstanceLate })
+}
+
+func TestPingsDoNotDisturbWatchesBehindEtcdProxy(t *testing.T) {
+	c, admin, revision := startBehindEtcdProxy(t)
+	streams := &silencer{suffix: "/Watch"}
+	client := c.connect(streams.config(admin.Etcd().Endpoints()...))
+	wait := func() (any, error) { return nil, tenure.Changed(client, c.ctx, revision, []byte("k")) }
+	events, before := follow(client.WatchPrefix(c.ctx, "k", revision)), background(t, wait)
+	c.until("both streams are pinged", func() bool { return streams.pingCount.Load() >= 2 })
+	after := background(t, wait)
+	must(admin.Etcd().Put(c.ctx, "k", "new"))(t)
+	equal(t, string(receive(t, events).Kv.Value), "new")
+	must(before())(t)
+	must(after())(t)
+}
+
+func TestSilentRenewalsAndConfirmationsAreRepeated(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	renewals, confirmations := &silencer{suffix: "/KeepAlive"}, &silencer{suffix: "/Confirm"}
+	renewals.silentUpTo.Store(2)
+	_, session, err := admin.NewWebSessions().Create(ctx, tenure.WebContent{}, 0)
+	ok(t, err)
+	ok(t, c.connect(renewals.config()).NewWebSessions().Touch(ctx, session))
+
+	ok(t, admin.AllowCaches(ctx, "c/"))
+	must(c.connect(confirmations.config()).NewStrictCache(ctx, "c/", tenure.StrictOptions{}))(t)
+	c.untilAnswered(confirmations, 1)
+	confirmations.silence()
+	c.untilAnswered(confirmations, 2)
+}
+
+func TestSilentCallsAreRepeatedAtTheSameEndpoint(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	must(admin.Etcd().UserAdd(ctx, "root", "secret"))(t)
+	must(admin.Etcd().RoleAdd(ctx, "root"))(t)
+	must(admin.Etcd().UserGrantRole(ctx, "root", "root"))(t)
+	must(admin.Etcd().AuthEnable(ctx))(t)
+	var methods sync.Map
+	config := aroundCall(func(a attempt) error {
+		if _, isRepeat := methods.LoadOrStore(a.method, true); isRepeat || a.is("List") {
+			return a.send()
+		}
+		return a.staySilent()
+	})
+	config.Username, config.Password = "root", "secret"
+	client := c.connect(config)
+	must(client.GrantDetached(ctx, tenure.Spec{TTL: time.Minute, Reserved: true, Keys: map[string]string{"k": ""}}))(t)
+	equal(t, must(client.Get(ctx, "k"))(t).Count, 1)
+}
+
+func TestReplacedDataIsNoProofForCopiesWithSilentWatches(t *testing.T) {
+	identity := []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1", "--initial-cluster", "n0=http://127.0.0.1:1"}
+	c, old, ctx := start(t, 1, identity...)
+	next, replacement, _ := start(struct{ testing.TB }{t}, 1, identity...)
+	for value, admin := range map[string]*tenure.Client{"old": old, "new": replacement} {
+		must(admin.Etcd().Put(ctx, "c/k", value))(t)
+		must(admin.Etcd().Put(ctx, "c/same", ""))(t)
+		must(admin.Etcd().Put(ctx, "/config/s", `{"item": "`+value+`"}`))(t)
+		must(c.session(admin).Campaign(ctx, "e", value))(t)
+	}
+	proxy, streams := c.proxy(0), &silencer{suffix: "/Watch"}
+	client := c.connect(streams.config(proxy.address))
+	reader, leaders := must(client.FollowConfig(ctx, "s", ""))(t), follow(client.Observe(ctx, "e"))
+	equal(t, receive(t, leaders).Value, "old")
+	cache := must(client.NewCache(ctx, "c/", 0))(t)
+	equal(t, c.cached(cache, "c/k"), "old")
+	c.untilAnswered(streams, 3)
+
+	streams.silence()
+	proxy.leadTo(next.endpoints[0])
+	ok(t, c.members[0].Kill())
+	must(c.members[0].Wait())(t)
+	replaced := time.Now()
+	equal(t, c.cached(cache, "c/k"), "new")
+	c.until("the reader is current", func() bool { return time.Since(replaced) > reader.Age() })
+	equal(t, reader.Latest().Items()["item"], "new")
+	equal(t, receive(t, leaders).Value, "new")
+}
