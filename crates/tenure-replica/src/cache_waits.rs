@@ -3,15 +3,19 @@
 //! A response waits for each cache on its prefixes until the cache confirms the revision, or releases its lease, or until the time has
 //! passed that the lease had left. That time is counted on this member's monotonic clock, so a change of the leader does not matter.
 //! Confirmations only shorten the wait, so they are not in the log.
+//!
+//! A prefix can have many caches and many waiting writes. So only the first write looks at the caches, and at each of them only until it
+//! has passed. What it finds often ends the wait of the next writes too.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::applied::LeaseRow;
+use tenure_state::applied::{Change, LeaseRow};
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::caches::{CachePrefix, PrefixSet, TTL_MAX};
 use tenure_state::command::LeaseTerms;
+use tenure_state::effort::Effort;
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 
 use crate::effect::{Answer, CacheWait, Failure};
@@ -21,14 +25,17 @@ use crate::ids::Ticket;
 const WAITING_MAX: usize = 10_000;
 /// The clock of this member may be fast by one part in this many, compared with the leader's.
 const DRIFT_PARTS: u64 = 1_000;
-/// How often the confirmations of leases that have ended are dropped.
+/// How often the confirmations of ended leases and the queues of disallowed prefixes are dropped.
 const SWEEP_EVERY: Nanos = Nanos::from_secs(10);
+/// The work of one turn, which takes a few milliseconds. To take a response from a queue costs one unit.
+const TURN_EFFORT: usize = 12_000;
+const CACHE_EFFORT: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct CacheWaits {
     responses: BTreeMap<Ticket, Waiting>,
-    /// For each prefix, in the order of the log.
-    queues: BTreeMap<Bytes, VecDeque<Place>>,
+    /// For the prefixes that writes have waited for.
+    queues: BTreeMap<Bytes, Queue>,
     /// By renewal ID. Other members may report a confirmation before this one has applied the grant.
     confirmed: BTreeMap<LeaseId, Confirmed>,
     sweep_at: Nanos,
@@ -53,6 +60,33 @@ pub(crate) struct Awaited {
     lease_clock: Nanos,
 }
 
+/// The responses that wait for one prefix, and what is known of its caches.
+#[derive(Default)]
+struct Queue {
+    /// In the order of the log.
+    places: VecDeque<Place>,
+    /// No lease of a cache lasts longer. `None` until a write needs it.
+    last_deadline: Option<Nanos>,
+    /// No cache with a lease returns anything older than this revision.
+    settled: Revision,
+    scan: Scan,
+}
+
+/// How far the first response of a queue has come through the caches.
+struct Scan {
+    next: LeaseId,
+    /// The caches before `next` have all confirmed this revision, which may be before the write.
+    confirmed: Revision,
+    /// The cache for which it waited last. Its lease may expire before the wait ends.
+    cache: Option<Unconfirmed>,
+}
+
+impl Default for Scan {
+    fn default() -> Scan {
+        Scan { next: LeaseId(i64::MIN), confirmed: Revision(i64::MAX), cache: None }
+    }
+}
+
 struct Waiting {
     response: Response,
     /// In how many queues it still is.
@@ -69,8 +103,6 @@ struct Place {
     lease_clock: Nanos,
     /// The last deadline that a cache had then. A cache that is renewed and revoked afterwards does not prolong the wait.
     last_deadline: Nanos,
-    /// The cache for which it waited last. Its lease may expire before the wait ends.
-    cache: Option<Unconfirmed>,
 }
 
 struct Unconfirmed {
@@ -84,24 +116,7 @@ struct Confirmed {
     heard_at: Nanos,
 }
 
-/// What the caches of a prefix mean for a write.
-enum Verdict {
-    /// `cache` has not confirmed the write. It is `None` if its lease was revoked.
-    Wait { until: Nanos, cache: Option<LeaseRow> },
-    /// All caches have confirmed this revision, which may be before the write.
-    Done { confirmed: Revision },
-}
-
 impl Awaited {
-    pub(crate) fn of(prefixes: PrefixSet, state: &State) -> Awaited {
-        let of_prefix = |known: &CachePrefix| {
-            let deadlines = state.caches_of(&known.prefix).map(|cache| cache.base);
-            (known.prefix.clone(), known.changed, deadlines.fold(known.revoked_until, Nanos::max))
-        };
-        let prefixes = prefixes.of(state).map(of_prefix).collect();
-        Awaited { prefixes, lease_clock: state.clock() }
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.prefixes.is_empty()
     }
@@ -117,17 +132,47 @@ impl CacheWaits {
         self.responses.len() >= WAITING_MAX
     }
 
+    /// Notes the grants and renewals of caches. Call it for each entry.
+    pub(crate) fn applied(&mut self, changes: &[Change]) {
+        if self.queues.is_empty() {
+            return;
+        }
+        for change in changes {
+            if let Change::Lease(lease) = change
+                && let Some(prefix) = &lease.terms.details().cache_prefix
+                && let Some(Queue { last_deadline: Some(last), .. }) = self.queues.get_mut(&prefix[..])
+            {
+                *last = lease.base.max(*last);
+            }
+        }
+    }
+
+    /// A snapshot has skipped entries.
+    pub(crate) fn state_replaced(&mut self) {
+        self.queues.values_mut().for_each(|queue| queue.last_deadline = None);
+    }
+
+    pub(crate) fn awaited(&mut self, prefixes: PrefixSet, state: &State) -> Awaited {
+        let of_prefix = |known: &CachePrefix| {
+            let find =
+                || state.caches_of(&known.prefix).map(|cache| cache.base).fold(Nanos::ZERO, Nanos::max);
+            let last =
+                *self.queues.entry(known.prefix.clone()).or_default().last_deadline.get_or_insert_with(find);
+            (known.prefix.clone(), known.changed, last.max(known.revoked_until))
+        };
+        Awaited { prefixes: prefixes.of(state).map(of_prefix).collect(), lease_clock: state.clock() }
+    }
+
     pub(crate) fn add(&mut self, response: Response, awaited: Awaited, now: Nanos) {
         let (ticket, Awaited { prefixes, lease_clock }) = (response.ticket, awaited);
         self.responses.insert(ticket, Waiting { response, prefix_count: prefixes.len(), late: None });
         for (prefix, revision, last_deadline) in prefixes {
-            self.queues.entry(prefix).or_default().push_back(Place {
+            self.queues.entry(prefix).or_default().places.push_back(Place {
                 ticket,
                 revision,
                 since: now,
                 lease_clock,
                 last_deadline,
-                cache: None,
             });
         }
     }
@@ -152,20 +197,24 @@ impl CacheWaits {
 
     /// The responses whose wait is over.
     pub(crate) fn turn(&mut self, state: &State, now: Nanos) -> Vec<(Response, CacheWait)> {
-        if !self.confirmed.is_empty() && self.sweep_at <= now {
+        if self.sweep_at <= now {
             self.sweep_at = now + SWEEP_EVERY;
             self.confirmed
                 .retain(|id, confirmed| now < confirmed.heard_at + TTL_MAX || is_of_cache(state, *id));
+            self.queues
+                .retain(|prefix, queue| !queue.places.is_empty() || state.cache_prefix(prefix).is_some());
         }
         let mut done = Vec::new();
         self.deadline = None;
         // An entry that revokes caches has removed their leases, but not noted their deadlines yet.
-        if !state.is_changing_leases() {
+        if !state.is_changing_leases() && !self.responses.is_empty() {
             let mut queues = std::mem::take(&mut self.queues);
-            queues.retain(|prefix, queue| {
-                self.advance(state, prefix, queue, now, &mut done);
-                !queue.is_empty()
-            });
+            let busy_count = queues.values().filter(|queue| !queue.places.is_empty()).count();
+            let share = Effort::new((TURN_EFFORT / busy_count).max(CACHE_EFFORT));
+            let next = queues
+                .iter_mut()
+                .filter_map(|(prefix, queue)| self.advance(state, prefix, queue, now, share, &mut done));
+            self.deadline = next.min();
             self.queues = queues;
         }
         done
@@ -176,60 +225,77 @@ impl CacheWaits {
         self.deadline
     }
 
-    /// Later writes of a prefix never end their wait before earlier ones, so only the first one in the queue matters.
+    /// Later writes of a prefix never end their wait before earlier ones, so only the first one in the queue matters. Returns when to
+    /// continue.
     fn advance(
         &mut self,
         state: &State,
         prefix: &[u8],
-        queue: &mut VecDeque<Place>,
+        queue: &mut Queue,
         now: Nanos,
+        mut effort: Effort,
         done: &mut Vec<(Response, CacheWait)>,
-    ) {
-        let mut all_confirmed = Revision::ZERO;
-        while let Some(place) = queue.front_mut() {
-            let revoked_until = state.cache_prefix(prefix).map_or(Nanos::ZERO, |known| known.revoked_until);
-            let verdict = match self.end_of(place, revoked_until.min(place.last_deadline), TTL_MAX) {
-                until if until > now => Verdict::Wait { until, cache: None },
-                _ if place.revision <= all_confirmed => Verdict::Done { confirmed: all_confirmed },
-                _ => self.judge(state.caches_of(prefix), place, now),
-            };
-            match verdict {
-                Verdict::Wait { until, cache } => {
-                    self.deadline = Some(self.deadline.map_or(until, |other| other.min(until)));
-                    place.cache = cache.map(|lease| Unconfirmed { lease, until });
-                    return;
-                }
-                Verdict::Done { confirmed } => {
-                    all_confirmed = confirmed;
-                    // A cache that was released in time is not late.
-                    let late = place.cache.take().filter(|Unconfirmed { lease, until }| {
-                        (*until <= now || lease.base <= state.clock())
-                            && self.confirmed_by(&lease.terms) < place.revision
-                    });
-                    let late = late.map(|cache| cache.lease.terms);
-                    done.extend(self.leave(place, late, now));
-                    queue.pop_front();
-                }
+    ) -> Option<Nanos> {
+        while let Some(place) = queue.places.front() {
+            if effort.is_spent() {
+                return Some(now);
             }
+            effort.spend(1);
+            let revoked_until = state.cache_prefix(prefix).map_or(Nanos::ZERO, |known| known.revoked_until);
+            let until = self.end_of(place, revoked_until.min(place.last_deadline), TTL_MAX);
+            if until > now {
+                queue.scan.cache = None;
+                return Some(until);
+            }
+            if place.revision > queue.settled {
+                if let Some(until) = self.scan(state, prefix, place, &mut queue.scan, now, &mut effort) {
+                    return Some(until);
+                }
+                queue.settled = place.revision.max(queue.scan.confirmed);
+            }
+            // A cache that was released in time is not late.
+            let late = std::mem::take(&mut queue.scan).cache.filter(|Unconfirmed { lease, until }| {
+                (*until <= now || lease.base <= state.clock())
+                    && self.confirmed_by(&lease.terms) < place.revision
+            });
+            done.extend(self.leave(place, late.map(|cache| cache.lease.terms), now));
+            queue.places.pop_front();
         }
+        None
     }
 
-    fn judge(&self, caches: impl Iterator<Item = LeaseRow>, place: &Place, now: Nanos) -> Verdict {
-        let mut all_confirmed = Revision(i64::MAX);
-        for cache in caches {
-            let confirmed = self.confirmed_by(&cache.terms);
-            all_confirmed = all_confirmed.min(confirmed);
+    /// Goes on to the next cache for which the write must wait. Returns when to continue, or `None` if there is no such cache.
+    fn scan(
+        &self,
+        state: &State,
+        prefix: &[u8],
+        place: &Place,
+        scan: &mut Scan,
+        now: Nanos,
+        effort: &mut Effort,
+    ) -> Option<Nanos> {
+        // The scan can miss a cache that is granted from now on. Such a cache starts with this revision, but may lack later ones.
+        scan.confirmed = scan.confirmed.min(state.revision());
+        for lease in state.caches_from(prefix, scan.next) {
+            scan.next = lease.terms.id;
+            if effort.is_spent() {
+                return Some(now);
+            }
+            effort.spend(CACHE_EFFORT);
+            let confirmed = self.confirmed_by(&lease.terms);
             // A cache that was granted after the write starts with it.
-            if confirmed < place.revision && cache.granted_at <= place.lease_clock {
+            if confirmed < place.revision && lease.granted_at <= place.lease_clock {
                 // A renewal after the write counts only once the cache has the write. So the TTL limits the wait.
-                let ttl = if self.bugs.has(Bug::RenewalsProlongWait) { Nanos::MAX } else { cache.terms.ttl };
-                let until = self.end_of(place, cache.base, ttl);
+                let ttl = if self.bugs.has(Bug::RenewalsProlongWait) { Nanos::MAX } else { lease.terms.ttl };
+                let until = self.end_of(place, lease.base, ttl);
                 if until > now {
-                    return Verdict::Wait { until, cache: Some(cache) };
+                    scan.cache = Some(Unconfirmed { lease, until });
+                    return Some(until);
                 }
             }
+            scan.confirmed = scan.confirmed.min(confirmed);
         }
-        Verdict::Done { confirmed: all_confirmed }
+        None
     }
 
     fn confirmed_by(&self, cache: &LeaseTerms) -> Revision {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use tenure_state::State;
 use tenure_state::applied::{Applied, Change, Progress};
 use tenure_state::command::{Command, Entry, MemberChange, Write};
-use tenure_state::ids::Revision;
+use tenure_state::ids::{Revision, WriteId};
 use tenure_state::record::Event;
 
 use crate::entry::{self, LogEntry, Proposal, Reconfig};
@@ -27,6 +27,7 @@ pub(crate) struct Running {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) origin: ProposalId,
+    pub(crate) write_id: Option<WriteId>,
     pub(crate) batches: Vec<ProposalId>,
     pub(crate) kind: Kind,
     /// What the entry may add. `None` if the NOSPACE alarm was active before it: then a refusal says nothing about the quota.
@@ -78,14 +79,6 @@ impl Commits {
 
     pub(crate) fn has_work(&self) -> bool {
         self.unfinished.is_some() || !self.queue.is_empty()
-    }
-
-    /// The entry with this index, unless it is completely applied or not committed.
-    pub(crate) fn waiting(&self, index: u64) -> Option<&LogEntry> {
-        let unfinished =
-            self.unfinished.as_ref().map(|(entry, _)| entry).filter(|entry| entry.index == index);
-        unfinished
-            .or_else(|| self.queue.get(usize::try_from(index.checked_sub(self.queue.front()?.index)?).ok()?))
     }
 
     /// Whether an entry is only partly applied.
@@ -142,6 +135,7 @@ fn decode(state: &State, entry: LogEntry) -> (Running, Entry) {
         index,
         term,
         origin: proposal.origin,
+        write_id: proposal.write_id,
         batches: proposal.batches.clone(),
         kind: kind_of(&proposal),
         cost: match &proposal.command {

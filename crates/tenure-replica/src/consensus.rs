@@ -1,9 +1,10 @@
 //! Wraps the Raft library. No other module names it: the rest of the crate works with proposals, batches and committed entries.
 //!
-//! raft 0.7.0 is a pure state machine except that it draws its election timeout at random. This file replaces that value after every
+//! raft 0.7.0 is a pure state machine except that it draws its election timeout at random. This module replaces that value after every
 //! step and tick, so that two runs with the same inputs are identical.
 
 mod convert;
+mod elections;
 mod log;
 mod logging;
 mod notices;
@@ -148,16 +149,6 @@ impl Consensus {
         consensus
     }
 
-    /// Starts an election at once if this member is the only voter.
-    pub(crate) fn campaign_if_alone(&mut self) {
-        // Raft would panic if the end of the log is not durable. In that case, a later tick starts the election.
-        if self.is_sole_voter() && !self.is_leader() && self.unpersisted.is_empty() {
-            // Fails only if a committed membership change is not applied yet. A later tick tries again.
-            let _ = self.node.campaign();
-            self.settle_election_draw();
-        }
-    }
-
     pub(crate) fn is_sole_voter(&self) -> bool {
         let membership = self.membership();
         membership.voters == [self.node.raft.id] && membership.voters_outgoing.is_empty()
@@ -185,28 +176,6 @@ impl Consensus {
         &self.node.store().membership
     }
 
-    pub(crate) fn tick(&mut self) {
-        // Raft panics if a sole voter wins its election before the end of its log is durable.
-        let has_tail = self.is_sole_voter() && !self.is_leader() && !self.unpersisted.is_empty();
-        if has_tail || self.restored.is_some() {
-            return;
-        }
-        self.node.tick();
-        self.settle_election_draw();
-    }
-
-    /// How many of the next ticks only count the time: they neither send heartbeats nor start an election.
-    pub(crate) fn quiet_ticks(&self) -> usize {
-        let raft = &self.node.raft;
-        let until_next = if self.is_leader() {
-            let heartbeat = raft.heartbeat_timeout().saturating_sub(raft.heartbeat_elapsed());
-            heartbeat.min(raft.election_timeout().saturating_sub(raft.election_elapsed))
-        } else {
-            raft.randomized_election_timeout().saturating_sub(raft.election_elapsed)
-        };
-        until_next.saturating_sub(1)
-    }
-
     fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
@@ -228,6 +197,13 @@ impl Consensus {
         self.node.store().entries.iter().filter(move |entry| entry.index > applied).map(to_log_entry)
     }
 
+    /// An entry that is committed and not applied. It need not be durable here.
+    pub(crate) fn committed_entry(&self, index: u64) -> Option<LogEntry> {
+        let entries = &self.node.store().entries;
+        let place = usize::try_from(index.checked_sub(entries.front()?.index)?).ok()?;
+        entries.get(place).filter(|_| index <= self.committed()).map(to_log_entry)
+    }
+
     /// Processes a message from another member. Returns false if the leader expects more log entries than this member has: then this member
     /// has lost some.
     #[must_use]
@@ -247,11 +223,15 @@ impl Consensus {
             self.called = Some(message);
             return true;
         }
+        let was_leader = self.is_leader();
         let (notice_term, earlier_count) = (notices::term_of(&message), self.node.raft.msgs.len());
         // Fails only if the sender is not a member. Then the message is dropped.
         let _ = self.node.step(message);
         if let Some(term) = notice_term.filter(|_| self.node.raft.msgs.len() > earlier_count) {
             self.node.raft.msgs.pop_if(|response| notices::is_needless(response, term));
+        }
+        if !was_leader && self.is_leader() {
+            self.postpone_first_appends();
         }
         self.settle_election_draw();
         true
@@ -291,45 +271,6 @@ impl Consensus {
             let hs = self.node.raft.hard_state();
             HardState { term: hs.term, vote: hs.vote, commit: hs.commit }
         })
-    }
-
-    /// Call this when the leader is gone. Until Raft forgets the leader, it ignores requests for votes.
-    pub(crate) fn forget_leader(&mut self) {
-        if !self.is_leader() {
-            self.node.raft.leader_id = raft::INVALID_ID;
-        }
-    }
-
-    /// Starts an election.
-    pub(crate) fn campaign(&mut self) {
-        let able = self.node.raft.promotable() && self.restored.is_none();
-        if !self.is_sole_voter() && !self.is_leader() && able {
-            // Fails only if a committed membership change is not applied yet. A later tick tries again.
-            let _ = self.node.campaign();
-            self.settle_election_draw();
-        }
-    }
-
-    /// Starts a transfer of the leadership. Raft drops all proposals until the transfer is done, or has timed out after an election
-    /// timeout. Does nothing during another transfer, because each new target postpones Raft's check of the quorum.
-    pub(crate) fn transfer(&mut self, to: MemberId) {
-        if self.transferring().is_none() {
-            self.node.transfer_leader(to.0);
-            self.settle_election_draw();
-        }
-    }
-
-    pub(crate) fn transferring(&self) -> Option<MemberId> {
-        self.node.raft.lead_transferee.map(MemberId)
-    }
-
-    /// Steps down without a successor.
-    pub(crate) fn step_down(&mut self) {
-        if self.is_leader() && !self.is_sole_voter() {
-            let term = self.node.raft.term;
-            self.node.raft.become_follower(term, raft::INVALID_ID);
-            self.settle_election_draw();
-        }
     }
 
     /// The progress of the other members, ordered by ID. Empty except on the leader.
@@ -574,18 +515,5 @@ impl Consensus {
             }
         }
         self.node.mut_store().cut(index, needed, bytes_max as usize);
-    }
-
-    /// The library chooses election timeouts at random. This replaces them by a function of seed, member and term.
-    fn settle_election_draw(&mut self) {
-        let raft = &self.node.raft;
-        let mut draw = self.seed ^ raft.id.rotate_left(17) ^ raft.term.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        draw ^= draw >> 30;
-        draw = draw.wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        draw ^= draw >> 27;
-        draw = draw.wrapping_mul(0x94d0_49bb_1331_11eb);
-        draw ^= draw >> 31;
-        let ticks = TICKS_PER_ELECTION + (draw % (TICKS_PER_ELECTION as u64 / 2)) as usize;
-        self.node.raft.set_randomized_election_timeout(ticks);
     }
 }

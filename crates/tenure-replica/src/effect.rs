@@ -264,6 +264,9 @@ pub enum Failure {
     /// The leader changed while the request waited. The outcome of a write is unknown.
     #[error("leader changed")]
     LeaderChanged,
+    /// The others commit, but this member cannot apply. The request is safe to retry at another member.
+    #[error("the disk of this member hangs")]
+    Stuck,
     /// Too many requests are waiting. Nothing was done.
     #[error("too many requests")]
     TooManyRequests,

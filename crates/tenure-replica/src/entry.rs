@@ -1,11 +1,12 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 6)     1  kind of command
+//! 0  format version (1 to 7)     1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
 //! 42 since version 3: name of the user who asked, in UTF-8 behind its length as a base-128 varint
+//!    since version 7: 0, or 1 and the ID of the write: its receipt count u64 LE, and its digest of 16 bytes
 //!    a message of tenure.log, depending on the kind
 //! ```
 //!
@@ -21,9 +22,9 @@ use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
     AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, LEASES_FORMAT, LeaseStep, MemberChange,
-    NewLease, RESERVED_FORMAT, STRICT_FORMAT, Stamp, Write,
+    NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp, Write,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteDigest, WriteId};
 use thiserror::Error;
 
 use self::convert::malformed;
@@ -41,6 +42,7 @@ const RESERVING: u8 = 4;
 const BOUNDING: u8 = 5;
 /// And for [`STRICT_FORMAT`].
 const STRICT: u8 = 6;
+const IDENTIFIED: u8 = 7;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -82,6 +84,7 @@ pub struct Proposal {
     pub unix_ms: u64,
     /// The user who asked for it. See [`Entry::user`]. Never an empty name.
     pub user: Option<Arc<str>>,
+    pub write_id: Option<WriteId>,
     pub command: Command,
     /// The batches of renewals that a [`LeaseStep`] answers; empty for every other command.
     pub batches: Vec<ProposalId>,
@@ -91,7 +94,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {STRICT}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {IDENTIFIED}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -223,6 +226,7 @@ impl Proposal {
             stamp: None,
             unix_ms: 0,
             user: None,
+            write_id: None,
             command: command.into(),
             batches: Vec::new(),
         }
@@ -230,8 +234,8 @@ impl Proposal {
 
     /// The entry that this becomes at its place in the log.
     pub fn into_entry(self, index: u64, term: u64) -> Entry {
-        let Proposal { origin: _, quota_bytes, stamp, unix_ms, user, command, batches: _ } = self;
-        Entry { index, term, quota_bytes, stamp, unix_ms, user, command }
+        let Proposal { origin: _, quota_bytes, stamp, unix_ms, user, write_id, command, batches: _ } = self;
+        Entry { index, term, quota_bytes, stamp, unix_ms, user, write_id, command }
     }
 
     /// Whether Raft must treat this as a membership change.
@@ -301,6 +305,7 @@ impl Proposal {
     /// The format of entries that the command needs, whatever its user.
     fn format(&self) -> u32 {
         match &self.command {
+            _ if self.write_id.is_some() => RECEIPTS_FORMAT,
             Command::Write(write) => format_of_write(write, None),
             Command::UseFormat { format } => *format,
             _ => OLDEST,
@@ -311,14 +316,16 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            STRICT_FORMAT.. => STRICT,
+            RECEIPTS_FORMAT.. => IDENTIFIED,
+            STRICT_FORMAT => STRICT,
             BOUNDED_FORMAT => BOUNDING,
             RESERVED_FORMAT => RESERVING,
             _ if !user.is_empty() => NAMED,
             _ if date > 0 => DATED.max(kind.version()),
             _ => kind.version(),
         };
-        let mut bytes = Vec::with_capacity(HEADER_LEN + 10 + user.len() + command.encoded_len());
+        let id_len = self.write_id.map_or(0, |id| size_of_val(&id));
+        let mut bytes = Vec::with_capacity(HEADER_LEN + 10 + id_len + user.len() + command.encoded_len());
         bytes.push(version);
         bytes.push(kind as u8);
         bytes.extend_from_slice(&self.origin.member.0.to_le_bytes());
@@ -332,6 +339,13 @@ impl Proposal {
             prost::encoding::encode_varint(user.len() as u64, &mut bytes);
             bytes.extend_from_slice(user.as_bytes());
         }
+        if version >= IDENTIFIED {
+            bytes.push(self.write_id.is_some().into());
+        }
+        if let Some(WriteId { receipt_count, digest }) = self.write_id {
+            bytes.extend_from_slice(&receipt_count.to_le_bytes());
+            bytes.extend_from_slice(&digest.0);
+        }
         command.encode(&mut bytes).expect("a vector grows as needed");
         bytes.into()
     }
@@ -344,7 +358,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED..=STRICT => 8,
+            DATED..=IDENTIFIED => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -360,6 +374,7 @@ impl Proposal {
         let quota_bytes = data.get_u64_le();
         let date = if format >= DATED { data.get_u64_le() } else { 0 };
         let user = if format >= NAMED { take_user(&mut data)? } else { None };
+        let write_id = if format >= IDENTIFIED { take_write_id(&mut data)? } else { None };
         let unix_ms = if kind.is_dated() { date } else { 0 };
         let (mut stamp, mut batches) = (None, Vec::new());
         let command = match kind {
@@ -435,7 +450,7 @@ impl Proposal {
         // An invalid entry does not advance the lease clock.
         let (stamp, unix_ms) =
             if matches!(command, Command::Invalid(_)) { (None, 0) } else { (stamp, unix_ms) };
-        Ok(Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches })
+        Ok(Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches })
     }
 }
 
@@ -457,6 +472,18 @@ fn take_user(data: &mut Bytes) -> Result<Option<Arc<str>>, EntryError> {
     let name = data.split_to(len);
     let name = std::str::from_utf8(&name).map_err(|_| malformed("the name of the user is not UTF-8"))?;
     Ok((!name.is_empty()).then(|| name.into()))
+}
+
+fn take_write_id(data: &mut Bytes) -> Result<Option<WriteId>, EntryError> {
+    match data.try_get_u8() {
+        Ok(0) => Ok(None),
+        Ok(1) if data.len() >= size_of::<WriteId>() => {
+            let receipt_count = data.get_u64_le();
+            Ok(Some(WriteId { receipt_count, digest: WriteDigest(data.get_u128().to_be_bytes()) }))
+        }
+        Ok(1) | Err(_) => Err(EntryError::Short),
+        Ok(_) => Err(malformed("the ID of the write is invalid")),
+    }
 }
 
 /// The membership change that Raft must make for a command, if it affects voters or learners.
@@ -521,6 +548,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&IDENTIFIED) => RECEIPTS_FORMAT,
         Some(&STRICT) => STRICT_FORMAT,
         Some(&BOUNDING) => BOUNDED_FORMAT,
         Some(&RESERVING) => RESERVED_FORMAT,

@@ -11,6 +11,7 @@
 //! | 6 | Grants of reserved leases. The leader logs `UseFormat` first, which also changes the permissions for parents. |
 //! | 7 | The quota's alarm. The leader logs `UseFormat`, after which members refuse entries that need too much work, and larger roles. |
 //! | 8 | Strict caches, holder-only leases, releases, breaks, and stamped transactions. After `UseFormat`, expired overrides are archived. |
+//! | 9 | Writes with an ID. |
 //!
 //! A version that adds a kind of entry adds a format here. `Jump` needs none, because no older member is in the cluster when it is
 //! logged: older versions refuse the rows of a restore, and `--force-new-cluster` removes all other members.
@@ -21,13 +22,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_state::State;
-use tenure_state::command::{LEASES_FORMAT, STRICT_FORMAT};
+use tenure_state::command::{LEASES_FORMAT, RECEIPTS_FORMAT};
 use tenure_state::ids::{MemberId, Nanos};
 
 /// The format of members that announce none.
 pub const OLDEST: u32 = 1;
 /// The format of this version.
-pub const NEWEST: u32 = STRICT_FORMAT;
+pub const NEWEST: u32 = RECEIPTS_FORMAT;
 
 /// For this long after its start, a member does not refuse a write because another member has not connected yet. The write waits.
 const CONNECT_WITHIN: Nanos = Nanos::from_secs(10);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tenure_state::State;
 use tenure_state::applied::EndedLease;
 use tenure_state::command::{Range, TokenHash, Txn, Write};
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteId};
 use tenure_state::key::KeyRange;
 
 use crate::ids::{StreamId, Ticket};
@@ -31,6 +31,12 @@ pub enum Input {
     Write {
         ticket: Ticket,
         write: Write,
+    },
+    /// The same, but it is applied at most once. Each repeat gets the response of the first attempt.
+    WriteOnce {
+        ticket: Ticket,
+        id: WriteId,
+        write: Box<Write>,
     },
     /// Renew leases, in any order. All renewals until the next step share that step. The response is [`crate::effect::Answer::Renewed`], in
     /// the order of `ids`.
@@ -137,6 +143,8 @@ pub enum ClientTimeout {
     InAHurry,
     /// The write may wait for this long, if that is longer than the request timeout.
     After(Nanos),
+    /// The write cleans up after a client that has left. Nobody would retry it elsewhere, so even a member that is stuck forwards it.
+    Left,
 }
 
 impl Input {

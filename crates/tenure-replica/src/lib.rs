@@ -34,6 +34,7 @@ mod pauses;
 mod proposals;
 mod read;
 pub mod recover;
+mod replies;
 pub mod room;
 pub mod row;
 mod slow_checkpoints;
@@ -77,12 +78,14 @@ use crate::lookahead::Lookahead;
 use crate::message::Message;
 use crate::old_versions::OldVersions;
 use crate::pauses::Pauses;
-use crate::proposals::Proposals;
+use crate::proposals::{Proposals, Submitted};
 use crate::read::{Calendar, Reads, Told};
+use crate::replies::Replies;
 use crate::room::Room;
 use crate::slow_checkpoints::SlowCheckpoints;
 use crate::watch::Hub;
 
+pub use cluster::disk_lag::Lag;
 pub use commit::apply_whole;
 pub use config::Config;
 pub use effect::Effect;
@@ -102,6 +105,7 @@ pub struct Replica {
 
     // Requests.
     proposals: Proposals,
+    replies: Replies,
     renewals: Renewals,
     lease_steps: LeaseSteps,
     reads: Reads,
@@ -167,6 +171,7 @@ impl Replica {
             role: consensus.role(),
             consensus,
             proposals: Proposals::new(config.member, config.life, config.memory_bytes),
+            replies: Replies::new(config.memory_bytes),
             renewals: Renewals::new(config.member, config.life),
             lease_steps: LeaseSteps::new(now),
             reads: Reads::new(calendar),
@@ -238,7 +243,7 @@ impl Replica {
         self.finish_upgrade(now);
         self.take_ready(now);
         self.apply(now);
-        self.renew_ahead();
+        self.renew_ahead(now);
         self.end_cache_waits(now);
         self.notice_role(now);
         self.serve_reads(now);
@@ -279,9 +284,13 @@ impl Replica {
         self.role.leader != 0
     }
 
-    /// Whether the others commit, but this member's disk does not follow. Its clients should move to another member.
-    pub fn is_left_behind(&self) -> bool {
-        self.disk_lag.is_left_behind()
+    /// Whether this process has never known a leader.
+    pub fn is_starting(&self) -> bool {
+        self.counters.leader_changes == 0
+    }
+
+    pub fn lag(&self) -> Lag {
+        self.disk_lag.lag()
     }
 
     /// Whether this member leads, or heard from a leader within an election timeout.
@@ -466,7 +475,7 @@ impl Replica {
     fn propose_own(&mut self, now: Nanos, write: Option<Write>) {
         if let Some(write) = write {
             self.proposals
-                .add(None, None, write, now, input::ClientTimeout::Unknown)
+                .add(None, Submitted { write, user: None, id: None }, now, input::ClientTimeout::Unknown)
                 .expect("the replica's own writes are always taken");
         }
     }

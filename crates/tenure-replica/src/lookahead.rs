@@ -1,10 +1,10 @@
-//! Finds the results of renewals that are committed, but wait behind entries that take long to apply.
+//! Finds the results of renewals that are committed, but wait behind entries that take long to apply, or for the leader's disk.
 
 use tenure_state::applied::Renewed;
 use tenure_state::effort::Effort;
 use tenure_state::{Forecast, State};
 
-use crate::commit::Commits;
+use crate::consensus::Consensus;
 use crate::entry::Proposal;
 use crate::ids::ProposalId;
 
@@ -34,11 +34,11 @@ impl Lookahead {
     }
 
     /// Reads the next waiting entries.
-    pub(crate) fn advance(&mut self, state: &State, commits: &Commits) -> Vec<Foreseen> {
+    pub(crate) fn advance(&mut self, state: &State, consensus: &Consensus) -> Vec<Foreseen> {
         let mut foreseen = Vec::new();
         let mut bytes = Effort::new(TURN_BYTES_MAX);
         while !bytes.is_spent()
-            && let Some(entry) = commits.waiting(self.next)
+            && let Some(entry) = consensus.committed_entry(self.next)
             // Apply reports an entry that cannot be decoded.
             && let Ok(mut proposal) = Proposal::decode(entry.data.clone())
         {

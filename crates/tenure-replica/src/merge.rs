@@ -5,7 +5,7 @@ mod leases;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tenure_state::applied::{AuthRow, Change, EndedLease, LeaseRow, Meta};
+use tenure_state::applied::{Change, EndedLease, LeaseRow, Meta};
 use tenure_state::command::LeaseTerms;
 use tenure_state::ids::{MemberId, RevisionAt};
 use tenure_state::members::Member;
@@ -26,9 +26,8 @@ pub struct MergedCheckpoint {
     members: BTreeMap<MemberId, Option<Member>>,
     /// By their places.
     ended: BTreeMap<RowKey, Arc<EndedLease>>,
-    auth: BTreeMap<RowKey, AuthRow>,
-    /// By their numbers.
-    archived: BTreeMap<u64, Change>,
+    /// The kinds of rows that come after the ended leases.
+    others: BTreeMap<RowKey, Change>,
     bytes: u64,
 }
 
@@ -50,12 +49,7 @@ impl MergedCheckpoint {
 
     /// The approximate number of changed rows.
     pub fn row_count(&self) -> usize {
-        self.records.len()
-            + self.leases.len()
-            + self.members.len()
-            + self.ended.len()
-            + self.auth.len()
-            + self.archived.len()
+        self.records.len() + self.leases.len() + self.members.len() + self.ended.len() + self.others.len()
     }
 
     /// The number of ended leases to keep.
@@ -108,13 +102,7 @@ impl MergedCheckpoint {
             None => Change::MemberGone(*id),
         });
         let ended = self.ended.values().map(|lease| Change::LeaseEnded(Arc::clone(lease)));
-        let auth = self.auth.values().cloned().map(Change::Auth);
-        records
-            .chain(self.leases.changes())
-            .chain(members)
-            .chain(ended)
-            .chain(auth)
-            .chain(self.archived.values().cloned())
+        records.chain(self.leases.changes()).chain(members).chain(ended).chain(self.others.values().cloned())
     }
 
     fn change(&mut self, change: Change) {
@@ -135,22 +123,14 @@ impl MergedCheckpoint {
                 let before = self.ended.insert(RowKey::of_ended(&lease), lease);
                 before.map_or(0, |before| ended_weight(&before))
             }
-            Change::Archived(ref lease) => self.archive(lease.number, change),
-            Change::ArchivedGone(number) => self.archive(number, change),
             Change::Member(member) => of_member(self.members.insert(member.id, Some(member))),
             Change::MemberGone(id) => of_member(self.members.insert(id, None)),
-            Change::Auth(row) => {
-                let before = self.auth.insert(RowKey::of_auth(&row), row);
-                before.map_or(0, |before| before.bytes())
+            Change::Auth(_) | Change::Archived(_) | Change::ArchivedGone(_) | Change::Receipt(_) => {
+                self.others.insert(RowKey::of(&change), change).as_ref().map_or(0, self::weight)
             }
         };
         self.bytes += weight;
         self.bytes -= replaced;
-    }
-
-    /// Returns the weight of the change that it replaces.
-    fn archive(&mut self, number: u64, change: Change) -> u64 {
-        self.archived.insert(number, change).as_ref().map_or(0, weight)
     }
 }
 
@@ -173,7 +153,9 @@ fn weight(change: &Change) -> u64 {
         Change::Record(record) => record_weight(record),
         Change::Lease(row) => lease_weight(row),
         Change::LeaseEnded(lease) | Change::Archived(lease) => ended_weight(lease),
-        Change::RecordGone(_) | Change::LeaseGone(_) | Change::ArchivedGone(_) => ROW_BYTES,
+        Change::RecordGone(_) | Change::LeaseGone(_) | Change::ArchivedGone(_) | Change::Receipt(_) => {
+            ROW_BYTES
+        }
         // Members are few and rarely change, so their exact weight does not matter.
         Change::Member(_) | Change::MemberGone(_) => ROW_BYTES,
         Change::Auth(row) => row.bytes(),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_state::command::{
     AuthChange, Command, Compare, CompareTarget, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, Put,
-    Txn, Write,
+    RECEIPTS_FORMAT, Txn, Write,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, WriteId};
 use tenure_state::key::KeyRange;
 
 use crate::cluster::stalls::Patience;
@@ -27,6 +27,25 @@ const BYTES_MAX_FLOOR: u64 = 8 << 20;
 /// The weight of an entry without its keys and values.
 const ENTRY_OVERHEAD: usize = 128;
 
+/// A write as it arrives.
+#[derive(Debug)]
+pub(crate) struct Submitted {
+    pub(crate) write: Write,
+    pub(crate) user: Option<Arc<str>>,
+    pub(crate) id: Option<WriteId>,
+}
+
+impl Submitted {
+    /// The format of entries since which members can apply it.
+    pub(crate) fn format(&self) -> u32 {
+        if self.id.is_some() {
+            RECEIPTS_FORMAT
+        } else {
+            entry::format_of_write(&self.write, self.user.as_ref())
+        }
+    }
+}
+
 /// A write without a response.
 #[derive(Debug)]
 pub(crate) struct Pending {
@@ -35,6 +54,7 @@ pub(crate) struct Pending {
     pub(crate) since: Nanos,
     pub(crate) timeout: ClientTimeout,
     is_renewal: bool,
+    is_login: bool,
     /// A physical compaction. Its response is sent once the old versions are deleted, also in the checkpoint.
     pub(crate) physical: bool,
     bytes: usize,
@@ -71,10 +91,7 @@ pub(crate) struct Proposals {
 
 #[derive(Debug)]
 enum Outgoing {
-    New {
-        write: Write,
-        user: Option<Arc<str>>,
-    },
+    New(Submitted),
     /// Returned by a leader. It is an entry without the values that only a leader knows.
     Returned(Bytes),
 }
@@ -125,12 +142,12 @@ impl Proposals {
     pub(crate) fn add(
         &mut self,
         ticket: Option<Ticket>,
-        user: Option<Arc<str>>,
-        write: Write,
+        submitted: Submitted,
         now: Nanos,
         timeout: ClientTimeout,
     ) -> Result<(), Failure> {
-        let bytes = weight(&write) + user.as_deref().map_or(0, str::len);
+        let Submitted { write, user, id: _ } = &submitted;
+        let bytes = weight(write) + user.as_deref().map_or(0, str::len);
         // Its entry might not fit into a message to the other members.
         if bytes > USER_UNCOMMITTED_MAX {
             return Err(Failure::TooLarge);
@@ -139,16 +156,18 @@ impl Proposals {
         let too_many = self.pending.len() >= PENDING_MAX
             || self.pending_bytes >= self.bytes_max
             || self.pending_bytes + bytes > USER_UNCOMMITTED_MAX;
-        if !own && (too_many || (self.checkpoint_behind && adds(&write))) {
+        if !own && (too_many || (self.checkpoint_behind && adds(write))) {
             return Err(Failure::TooManyRequests);
         }
         let number = self.next_number;
         self.next_number += 1;
         let physical = matches!(write, Write::Compact { physical: true, .. });
         let is_renewal = matches!(write, Write::Renew(_));
-        self.pending.insert(number, Pending { ticket, since: now, timeout, is_renewal, physical, bytes });
+        let is_login = matches!(write, Write::Auth(AuthChange::Login { .. }));
+        self.pending
+            .insert(number, Pending { ticket, since: now, timeout, is_renewal, is_login, physical, bytes });
         self.pending_bytes += bytes;
-        self.outgoing.push_back((number, Outgoing::New { write, user }));
+        self.outgoing.push_back((number, Outgoing::New(submitted)));
         Ok(())
     }
 
@@ -190,7 +209,7 @@ impl Proposals {
                 continue;
             }
             let data = match outgoing {
-                Outgoing::New { write, user } => self.encode(number, user, write, leader),
+                Outgoing::New(submitted) => self.encode(number, submitted, leader),
                 Outgoing::Returned(data) => entry::adopt(&data, leader),
             };
             room = room.saturating_sub(data.len());
@@ -223,10 +242,11 @@ impl Proposals {
         taken
     }
 
-    fn encode(&self, number: u64, user: Option<Arc<str>>, write: Write, leader: FromLeader) -> Bytes {
+    fn encode(&self, number: u64, submitted: Submitted, leader: FromLeader) -> Bytes {
+        let Submitted { write, user, id: write_id } = submitted;
         let FromLeader { stamp, quota_bytes, unix_ms } = leader;
         let origin = self.origin(number);
-        Proposal { origin, quota_bytes, stamp, unix_ms, user, ..Proposal::new(write) }.encode()
+        Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, ..Proposal::new(write) }.encode()
     }
 
     /// The waiting writes, to be sent to the leader if it is another member. The leader adds the stamp.
@@ -234,7 +254,7 @@ impl Proposals {
         let mut entries = Vec::new();
         for (number, outgoing) in std::mem::take(&mut self.outgoing) {
             let data = match outgoing {
-                Outgoing::New { write, user } => self.encode(number, user, write, FromLeader::default()),
+                Outgoing::New(submitted) => self.encode(number, submitted, FromLeader::default()),
                 Outgoing::Returned(data) => data,
             };
             self.forwarded.insert(number, data.clone());
@@ -372,6 +392,12 @@ impl Proposals {
         }
     }
 
+    /// Fails the logins. Unlike other writes, they do no harm if they are applied twice.
+    pub(crate) fn give_up_logins(&mut self, give_up: impl FnMut(Ticket)) {
+        let logins = self.pending.iter().filter(|(_, pending)| pending.is_login);
+        self.refused(logins.map(|(number, _)| *number).collect(), give_up);
+    }
+
     /// Fails the writes that are in no log, because there is no leader.
     pub(crate) fn give_up_outgoing(&mut self, mut give_up: impl FnMut(Ticket)) {
         let outgoing = std::mem::take(&mut self.outgoing);
@@ -409,8 +435,8 @@ impl Proposals {
 impl Outgoing {
     fn is_change(&self) -> bool {
         match self {
-            Outgoing::New { write: Write::Member(change), .. } => change.changes_votes(),
-            Outgoing::New { .. } => false,
+            Outgoing::New(Submitted { write: Write::Member(change), .. }) => change.changes_votes(),
+            Outgoing::New(_) => false,
             Outgoing::Returned(data) => entry::change_of(data).is_some(),
         }
     }
@@ -418,7 +444,7 @@ impl Outgoing {
     /// The format of entries since which members can apply it.
     fn format(&self) -> u32 {
         match self {
-            Outgoing::New { write, user } => entry::format_of_write(write, user.as_ref()),
+            Outgoing::New(submitted) => submitted.format(),
             Outgoing::Returned(data) => entry::format_of(data),
         }
     }

@@ -210,6 +210,7 @@ impl RowReader {
             Row::User(user) => self.loader(place)?.user(user),
             Row::Role(role) => self.loader(place)?.role(role),
             Row::Token(token) => self.loader(place)?.token(token),
+            Row::Receipt(receipt) => self.loader(place)?.receipt(receipt),
         }
         Ok(())
     }

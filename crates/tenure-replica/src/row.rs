@@ -9,22 +9,27 @@
 //! needs them: first the owner and the format, then the applied index, then all others.
 
 mod auth;
+mod key;
 mod lease;
 mod parts;
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tenure_state::applied::{AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Role, Token, User};
-use tenure_state::command::{Alarm, BOUNDED_FORMAT, LEASES_FORMAT, RESERVED_FORMAT, STRICT_FORMAT};
-use tenure_state::ids::{COUNT_MAX, LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use tenure_state::applied::{
+    AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, Token, User,
+};
+use tenure_state::command::{
+    Alarm, BOUNDED_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT,
+};
+use tenure_state::ids::{COUNT_MAX, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use tenure_state::jump::Jump;
 use tenure_state::members::Member;
 use tenure_state::record::Record;
 use thiserror::Error;
 
 use self::auth::{put_role, put_token, put_user};
+pub use self::key::{KeyBytes, RowKey};
 use self::lease::{put_cache_prefix, put_ended, put_lease};
 use self::parts::{Content, put_i64, put_text, put_u32, put_u64};
 use crate::checksum::crc32c;
@@ -43,7 +48,8 @@ use crate::wal::Origin;
 /// | 5 | reserved leases, and users who revoked leases; written since [`RESERVED_FORMAT`] is in use |
 /// | 6 | the quota's alarm in the header; written since [`BOUNDED_FORMAT`] is in use, because older versions would apply later entries without its limits |
 /// | 7 | new details of leases, releases, archived leases, and the prefixes of caches in the header; written since [`STRICT_FORMAT`] is in use |
-pub const FORMAT: u32 = 7;
+/// | 8 | receipts; written since [`RECEIPTS_FORMAT`] is in use |
+pub const FORMAT: u32 = 8;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
@@ -51,60 +57,7 @@ const AUTH_ROWS: u32 = 3;
 const JUMP_ROWS: u32 = 4;
 const RESERVED_ROWS: u32 = 5;
 const BOUNDED_ROWS: u32 = 6;
-
-/// Identifies a row. Has the same order as the encoded keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum RowKey {
-    Format,
-    Head,
-    Membership,
-    Record(RevisionAt),
-    Lease(LeaseId),
-    Member(MemberId),
-    Installed,
-    /// The place of an ended lease. A later one overwrites it.
-    LeaseEnded(u32),
-    User(u64),
-    Role(u64),
-    Token(u64),
-    /// With the number of the ended lease.
-    Archived(u64),
-}
-
-/// For reports of damage.
-impl fmt::Display for RowKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            RowKey::Format => f.write_str("the format"),
-            RowKey::Head => f.write_str("the header row"),
-            RowKey::Membership => f.write_str("the list of members"),
-            RowKey::Record(at) => write!(f, "change {} of revision {}", at.sub, at.main.0),
-            RowKey::Lease(id) => write!(f, "lease {id}"),
-            RowKey::Member(id) => write!(f, "member {id}"),
-            RowKey::Installed => f.write_str("the mark of an installed snapshot"),
-            RowKey::LeaseEnded(place) => write!(f, "ended lease {place}"),
-            RowKey::User(id) => write!(f, "user {id}"),
-            RowKey::Role(id) => write!(f, "role {id}"),
-            RowKey::Token(_) => f.write_str("a token"),
-            RowKey::Archived(number) => write!(f, "archived lease {number}"),
-        }
-    }
-}
-
-/// The encoded key. It is short, so it needs no allocation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyBytes {
-    bytes: [u8; 13],
-    len: usize,
-}
-
-impl std::ops::Deref for KeyBytes {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.bytes[..self.len]
-    }
-}
+const STRICT_ROWS: u32 = 7;
 
 /// A decoded and checked row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +80,7 @@ pub enum Row {
     Role(Role),
     Token(Token),
     Archived(EndedLease),
+    Receipt(Receipt),
 }
 
 impl Row {
@@ -145,6 +99,7 @@ impl Row {
             Row::Role(role) => RowKey::Role(role.id),
             Row::Token(token) => RowKey::Token(token.id()),
             Row::Archived(lease) => RowKey::Archived(lease.number),
+            Row::Receipt(receipt) => RowKey::of_receipt(receipt),
         }
     }
 }
@@ -173,133 +128,6 @@ pub enum RowError {
 
 /// No entry makes this many changes.
 const SUB_MAX: u32 = 1 << 31;
-
-const KIND_FORMAT: u8 = 0;
-const KIND_HEAD: u8 = 1;
-const KIND_MEMBERSHIP: u8 = 2;
-const KIND_RECORD: u8 = 3;
-const KIND_LEASE: u8 = 4;
-const KIND_MEMBER: u8 = 5;
-const KIND_INSTALLED: u8 = 6;
-const KIND_LEASE_ENDED: u8 = 7;
-const KIND_USER: u8 = 8;
-const KIND_ROLE: u8 = 9;
-const KIND_TOKEN: u8 = 10;
-const KIND_ARCHIVED: u8 = 11;
-
-impl RowKey {
-    /// The key of an ended lease. There are as many keys as leases are kept, so no row has to be deleted.
-    pub(crate) fn of_ended(lease: &EndedLease) -> RowKey {
-        RowKey::LeaseEnded((lease.number % tenure_state::KEPT_MAX as u64) as u32)
-    }
-
-    pub(crate) fn of_auth(row: &AuthRow) -> RowKey {
-        match row {
-            AuthRow::User(User { id, .. }) | AuthRow::UserGone(id) => RowKey::User(*id),
-            AuthRow::Role(Role { id, .. }) | AuthRow::RoleGone(id) => RowKey::Role(*id),
-            AuthRow::Token(token) => RowKey::Token(token.id()),
-            AuthRow::TokenGone(id) => RowKey::Token(*id),
-        }
-    }
-
-    pub fn of(change: &Change) -> RowKey {
-        match change {
-            Change::Record(record) => RowKey::Record(record.at),
-            Change::RecordGone(at) => RowKey::Record(*at),
-            Change::Lease(row) => RowKey::Lease(row.terms.id),
-            Change::LeaseGone(id) => RowKey::Lease(*id),
-            Change::LeaseEnded(lease) => RowKey::of_ended(lease),
-            Change::Member(member) => RowKey::Member(member.id),
-            Change::MemberGone(id) => RowKey::Member(*id),
-            Change::Auth(row) => RowKey::of_auth(row),
-            Change::Archived(lease) => RowKey::Archived(lease.number),
-            Change::ArchivedGone(number) => RowKey::Archived(*number),
-        }
-    }
-
-    pub fn encode(self) -> KeyBytes {
-        let mut key = KeyBytes { bytes: [0; 13], len: 0 };
-        let mut put = |part: &[u8]| {
-            key.bytes[key.len..key.len + part.len()].copy_from_slice(part);
-            key.len += part.len();
-        };
-        match self {
-            RowKey::Format => put(&[KIND_FORMAT]),
-            RowKey::Head => put(&[KIND_HEAD]),
-            RowKey::Membership => put(&[KIND_MEMBERSHIP]),
-            RowKey::Record(at) => {
-                put(&[KIND_RECORD]);
-                put(&sortable(at.main.0));
-                put(&at.sub.to_be_bytes());
-            }
-            RowKey::Lease(id) => {
-                put(&[KIND_LEASE]);
-                put(&sortable(id.0));
-            }
-            RowKey::Member(id) => {
-                put(&[KIND_MEMBER]);
-                put(&id.0.to_be_bytes());
-            }
-            RowKey::Installed => put(&[KIND_INSTALLED]),
-            RowKey::LeaseEnded(place) => {
-                put(&[KIND_LEASE_ENDED]);
-                put(&place.to_be_bytes());
-            }
-            RowKey::User(id) => {
-                put(&[KIND_USER]);
-                put(&id.to_be_bytes());
-            }
-            RowKey::Role(id) => {
-                put(&[KIND_ROLE]);
-                put(&id.to_be_bytes());
-            }
-            RowKey::Token(id) => {
-                put(&[KIND_TOKEN]);
-                put(&id.to_be_bytes());
-            }
-            RowKey::Archived(number) => {
-                put(&[KIND_ARCHIVED]);
-                put(&number.to_be_bytes());
-            }
-        }
-        key
-    }
-
-    pub fn decode(key: &[u8]) -> Result<RowKey, RowError> {
-        let (kind, rest) = key.split_first().ok_or(RowError::Key)?;
-        let number = || u64::from_be_bytes(rest.try_into().expect("eight bytes were matched"));
-        Ok(match (*kind, rest.len()) {
-            (KIND_FORMAT, 0) => RowKey::Format,
-            (KIND_HEAD, 0) => RowKey::Head,
-            (KIND_MEMBERSHIP, 0) => RowKey::Membership,
-            (KIND_INSTALLED, 0) => RowKey::Installed,
-            (KIND_RECORD, 12) => RowKey::Record(RevisionAt {
-                main: Revision(unsortable(&rest[..8])),
-                sub: u32::from_be_bytes(rest[8..].try_into().expect("twelve bytes were matched")),
-            }),
-            (KIND_LEASE, 8) => RowKey::Lease(LeaseId(unsortable(rest))),
-            (KIND_MEMBER, 8) => RowKey::Member(MemberId(number())),
-            (KIND_USER, 8) => RowKey::User(number()),
-            (KIND_ROLE, 8) => RowKey::Role(number()),
-            (KIND_TOKEN, 8) => RowKey::Token(number()),
-            (KIND_ARCHIVED, 8) => RowKey::Archived(number()),
-            (KIND_LEASE_ENDED, 4) => {
-                RowKey::LeaseEnded(u32::from_be_bytes(rest.try_into().expect("four bytes were matched")))
-            }
-            _ => return Err(RowError::Key),
-        })
-    }
-}
-
-/// Big-endian with an inverted sign bit. So the bytes have the order of the numbers, with negative ones first.
-fn sortable(number: i64) -> [u8; 8] {
-    (number.cast_unsigned() ^ (1 << 63)).to_be_bytes()
-}
-
-fn unsortable(bytes: &[u8]) -> i64 {
-    let bytes = bytes.try_into().expect("the caller sliced eight bytes");
-    (u64::from_be_bytes(bytes) ^ (1 << 63)).cast_signed()
-}
 
 /// In the header row, these follow a number, like the kind of an alarm follows its member.
 const HEAD_FORMAT: u8 = 5;
@@ -349,6 +177,10 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
         Change::Auth(AuthRow::User(user)) => put_user(&mut out, user),
         Change::Auth(AuthRow::Role(role)) => put_role(&mut out, role),
         Change::Auth(AuthRow::Token(token)) => put_token(&mut out, token),
+        Change::Receipt(Receipt { number, digest }) => {
+            put_u64(&mut out, *number);
+            out.extend_from_slice(&digest.0);
+        }
     }
     Some(seal(&key, out))
 }
@@ -356,7 +188,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        STRICT_FORMAT.. => FORMAT,
+        RECEIPTS_FORMAT.. => FORMAT,
+        STRICT_FORMAT => STRICT_ROWS,
         BOUNDED_FORMAT => BOUNDED_ROWS,
         RESERVED_FORMAT => RESERVED_ROWS,
         _ if meta.pending_jump.is_some() => JUMP_ROWS,
@@ -504,6 +337,10 @@ impl Content<'_> {
             RowKey::User(id) => Row::User(self.user(id)?),
             RowKey::Role(id) => Row::Role(self.role(id)?),
             RowKey::Token(id) => Row::Token(self.token().filter(|token| token.id() == id)?),
+            RowKey::Receipt(_) => {
+                let receipt = Receipt { number: self.count()?, digest: WriteDigest(self.number()?) };
+                (RowKey::of_receipt(&receipt) == key).then_some(Row::Receipt(receipt))?
+            }
         })
     }
 

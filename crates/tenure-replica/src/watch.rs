@@ -285,6 +285,10 @@ impl Hub {
     ) {
         let revision = self.revision;
         let why = if let Err(refusal) = state.may_read(user.as_deref(), &create.range) {
+            if create.range.is_empty() {
+                // Clients ping a stream in this way. It is not worth a report.
+                state.take_denial();
+            }
             Some(WatchRefusal::Forbidden(refusal))
         } else if create.range.is_empty() {
             Some(WatchRefusal::EmptyRange)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tenure_mailbox::Turns;
 use tenure_replica::watch::WatchConfig;
-use tenure_replica::{Replica, Start};
+use tenure_replica::{Lag, Replica, Start};
 use tenure_state::ids::{MemberId, Nanos};
 use tenure_storage::Storage;
 use tokio::sync::{Semaphore, watch};
@@ -77,7 +77,7 @@ impl<I: Io> Parts<'_, I> {
             Arc::new(Clients::new(config.max_client_request_rate, metrics.requests_limited.clone()));
         let (halt, halted) = watch::channel(None);
         let (tell_members, members) = members::channel(identity.member);
-        let (tell_left_behind, left_behind) = watch::channel(false);
+        let (tell_lag, lag) = watch::channel(Lag::None);
         let (tell_leaderless, leaderless) = leaderless::channel(nanos(config.election_timeout));
         let auth_settings = auth::Settings::default();
         let refusal_log = Arc::new(LogLimiter::per_minute());
@@ -93,7 +93,7 @@ impl<I: Io> Parts<'_, I> {
             io: self.io,
             members: tell_members,
             leaderless: tell_leaderless,
-            left_behind: tell_left_behind,
+            lag: tell_lag,
             halted: halt,
             clock,
             metrics: Arc::clone(&metrics),
@@ -113,7 +113,7 @@ impl<I: Io> Parts<'_, I> {
             members: members.clone(),
             is_joinable: !peer_urls.is_empty(),
             leaderless,
-            left_behind,
+            lag,
             limits: Limits {
                 max_request_bytes: config.max_request_bytes,
                 max_txn_ops: config.max_txn_ops,

@@ -126,12 +126,13 @@ impl Clients {
 
     /// Whether the rate limit allows one more request of this client.
     pub(crate) fn admits(&self, client: &Client) -> bool {
-        let is_admitted = self.rate.as_ref().is_none_or(|rate| rate.admits(&client.bucket));
-        if !is_admitted {
-            client.limited.add(1);
-            self.limited.inc();
-        }
-        is_admitted
+        self.rate.as_ref().is_none_or(|rate| rate.admits(&client.bucket))
+    }
+
+    /// Counts a request that the rate limit has refused.
+    pub(crate) fn count_limited(&self, client: &Client) {
+        client.limited.add(1);
+        self.limited.inc();
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

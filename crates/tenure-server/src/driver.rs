@@ -16,7 +16,7 @@ use tenure_mailbox::{Pause, Turns};
 use tenure_replica::effect::{Answer, CacheWait, Failure, Header, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::WatchInput;
-use tenure_replica::{Doze, Effect, Input, Replica};
+use tenure_replica::{Doze, Effect, Input, Lag, Replica};
 use tenure_state::applied::AuthSettings;
 use tenure_state::command::Alarm;
 use tenure_state::ids::Nanos;
@@ -52,7 +52,7 @@ pub(crate) struct Driver<I> {
     pub(crate) io: I,
     pub(crate) members: TellMembers,
     pub(crate) leaderless: TellLeaderless,
-    pub(crate) left_behind: watch::Sender<bool>,
+    pub(crate) lag: watch::Sender<Lag>,
     pub(crate) auth: auth::Settings,
     pub(crate) clients: Arc<Clients>,
     pub(crate) refusal_log: Arc<LogLimiter>,
@@ -152,13 +152,13 @@ impl<I: Io> Running<I> {
         }
         self.driver.metrics.loop_inputs.observe(self.inputs.len() as f64);
         let applied = self.driver.replica.state().applied();
-        let was_left_behind = self.driver.replica.is_left_behind();
+        let lag_before = self.driver.replica.lag();
         let effects = self.driver.replica.step(now, self.inputs.drain(..));
         let applied = self.driver.replica.state().applied() - applied;
         self.driver.glimpse.take(&self.driver.replica);
         self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
-        if self.driver.replica.is_left_behind() != was_left_behind {
-            self.driver.left_behind.send_replace(!was_left_behind);
+        if self.driver.replica.lag() != lag_before {
+            self.driver.lag.send_replace(self.driver.replica.lag());
         }
         self.lease_log.summarize(now);
         for effect in effects {

@@ -16,6 +16,7 @@ mod fake;
 mod gate;
 mod health;
 pub(crate) mod idleness;
+mod lag;
 pub(crate) mod large;
 mod leader;
 mod pacer;
@@ -24,6 +25,7 @@ mod reflection;
 pub(crate) mod renewers;
 mod rust_client;
 pub(crate) mod tenure;
+mod write_id;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -33,6 +35,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, stream};
 use tenure_proto::etcdserverpb as pb;
+use tenure_replica::Lag;
 use tenure_replica::effect::{Header, Status as MemberStatus};
 use tenure_replica::input::Consistency;
 use tenure_state::ids::{LeaseId, Nanos};
@@ -101,8 +104,7 @@ pub(crate) struct Context {
     /// Becomes true when the server stops. Then all open streams end.
     pub(crate) stopping: tokio::sync::watch::Receiver<bool>,
     pub(crate) leaderless: tokio::sync::watch::Receiver<Leaderless>,
-    /// Whether the others commit, but this member's disk does not follow.
-    pub(crate) left_behind: tokio::sync::watch::Receiver<bool>,
+    pub(crate) lag: tokio::sync::watch::Receiver<Lag>,
     /// `None` in tests without a data directory.
     pub(crate) storage: Option<Arc<Storage>>,
     pub(crate) forecast: Arc<Forecast>,

@@ -1,28 +1,29 @@
 //! [`Handle`]: how services send requests to the replica and await the responses.
 
+mod auth;
 mod leases;
 mod renew;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tenure_mailbox::Sender;
 use tenure_replica::effect::{
-    Answer, AuthAnswer, Failure, Header, LeaseChanges, LeasePage, Listed, QueuePage, RangePage, Status,
-    TimeToLive, TokenInfo, TxnPage, WatchOutput,
+    Answer, Failure, Header, LeaseChanges, LeasePage, Listed, QueuePage, RangePage, Status, TimeToLive,
+    TxnPage, WatchOutput,
 };
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{
-    AuthRead, ClientTimeout, Consistency, Input, LeaseCursor, LeaseQuery, QueueQuery, Rank, Read, WatchInput,
+    ClientTimeout, Consistency, Input, LeaseCursor, LeaseQuery, QueueQuery, Read, WatchInput,
 };
 use tenure_state::HashKv;
-use tenure_state::applied::{AuthSettings, DeleteReply, Granted, PutReply, Reply, Role, TxnReply, User};
+use tenure_state::applied::{DeleteReply, Granted, PutReply, Reply, TxnReply};
 use tenure_state::command::{
-    Alarm, AlarmAction, AuthChange, DeleteRange, LeaseTerms, MemberChange, NewLease, PasswordHash, Put,
-    Range, TokenHash, Txn, Valid, Write,
+    Alarm, AlarmAction, DeleteRange, LeaseTerms, MemberChange, NewLease, Put, Range, Txn, Valid, Write,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteId};
 use tenure_state::members::Member;
 use tenure_state::refusal::Refusal;
 use tokio::sync::{mpsc, oneshot};
@@ -44,6 +45,10 @@ macro_rules! only {
 }
 use only;
 
+/// A member that is stuck refuses calls only after this time. etcd's Go client retries 100 times almost without a pause, and would give up
+/// within seconds if it knows no other member.
+pub(crate) const STUCK_PAUSE: Duration = Duration::from_millis(500);
+
 tokio::task_local! {
     /// How long the client of the current call waits.
     static CLIENT_TIMEOUT: ClientTimeout;
@@ -59,6 +64,11 @@ pub(crate) fn within_call<F: Future>(work: F) -> impl Future<Output = F::Output>
     CLIENT_TIMEOUT.scope(client_timeout(), work)
 }
 
+/// For work that cleans up after a client.
+pub(crate) fn after_call<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    CLIENT_TIMEOUT.scope(ClientTimeout::Left, work)
+}
+
 fn client_timeout() -> ClientTimeout {
     CLIENT_TIMEOUT.try_with(|timeout| *timeout).unwrap_or_default()
 }
@@ -69,6 +79,7 @@ pub struct Handle {
     /// The user on whose behalf it asks. `None`: nobody has logged in.
     user: Option<Arc<str>>,
     missing: Option<MissingPermission>,
+    write_id: Option<Box<WriteId>>,
     shared: Arc<Shared>,
 }
 
@@ -90,7 +101,7 @@ impl Handle {
             denied_renewals: Arc::default(),
             glimpse: Arc::default(),
         };
-        Handle { user: None, missing: None, shared: Arc::new(shared) }
+        Handle { user: None, missing: None, write_id: None, shared: Arc::new(shared) }
     }
 
     pub(crate) fn denied_renewals(&self) -> &Arc<DeniedRenewals> {
@@ -104,6 +115,15 @@ impl Handle {
     /// The same on behalf of a user.
     pub(crate) fn of(&self, user: Arc<str>) -> Handle {
         Handle { user: Some(user), ..self.clone() }
+    }
+
+    /// The same for one write, which is applied at most once. Repeats must be the same kind of write, because they get its reply.
+    pub(crate) fn once(&self, id: WriteId) -> Handle {
+        Handle { write_id: Some(Box::new(id)), ..self.clone() }
+    }
+
+    pub(crate) fn has_write_id(&self) -> bool {
+        self.write_id.is_some()
     }
 
     /// If a request is denied, `missing` gets the reason.
@@ -149,7 +169,11 @@ impl Handle {
         let message =
             ToLoop::Ask { ticket, input, answer, home: Home::here(), missing: self.missing.clone() };
         post(&self.shared.to_loop, message).map_err(|_| Failure::Stopped)?;
-        let (header, answer) = answered.await.unwrap_or(Err(Failure::Stopped))?;
+        let answered = answered.await.unwrap_or(Err(Failure::Stopped));
+        if matches!(answered, Err(Failure::Stuck)) {
+            Box::pin(tokio::time::sleep(STUCK_PAUSE)).await;
+        }
+        let (header, answer) = answered?;
         self.heard_term(header.term);
         let response =
             response(answer).expect("the replica answers each request with a response of its kind");
@@ -161,7 +185,10 @@ impl Handle {
     async fn write<T>(&self, write: Write, response: fn(Reply) -> Option<(Revision, T)>) -> Answered<T> {
         let ticket = self.ticket();
         let response = |answer| if let Answer::Applied(reply) = answer { response(reply) } else { None };
-        let mut input = Input::Write { ticket, write };
+        let mut input = match self.write_id.as_deref() {
+            Some(&id) => Input::WriteOnce { ticket, id, write: Box::new(write) },
+            None => Input::Write { ticket, write },
+        };
         let timeout = client_timeout();
         if timeout != ClientTimeout::Unknown {
             input = Input::Within { timeout, write: Box::new(input) };
@@ -189,9 +216,9 @@ impl Handle {
         self.write(Write::Compact { revision, physical }, response).await
     }
 
-    /// Returns the TTL that was granted.
-    pub(crate) async fn grant(&self, terms: Valid<LeaseTerms>) -> Answered<Nanos> {
-        let response = only!(Reply::Grant { ttl, revision, .. } => (revision, ttl));
+    /// Returns the ID and the TTL that were granted.
+    pub(crate) async fn grant(&self, terms: Valid<LeaseTerms>) -> Answered<(LeaseId, Nanos)> {
+        let response = only!(Reply::Grant { id, ttl, revision } => (revision, (id, ttl)));
         self.write(Write::Grant(terms), response).await
     }
 
@@ -241,71 +268,6 @@ impl Handle {
     pub(crate) async fn finish_upgrade(&self) -> Answered<u32> {
         let ticket = self.ticket();
         self.ask(ticket, Input::FinishUpgrade { ticket }, only!(Answer::Finishing(format) => format)).await
-    }
-
-    /// Changes users, roles, or whether users must log in.
-    pub(crate) async fn change_auth(&self, change: AuthChange) -> Answered<()> {
-        self.write(Write::Auth(change), only!(Reply::Auth { revision } => (revision, ()))).await
-    }
-
-    /// Keeps a token from expiring.
-    pub(crate) async fn renew_token(&self, token: TokenHash) -> Answered<()> {
-        self.change_auth(AuthChange::RenewToken { token }).await
-    }
-
-    /// Fails unless the user has this rank. A serializable answer is from what this member knows.
-    pub(crate) async fn permit(&self, rank: Rank, consistency: Consistency) -> Answered<()> {
-        let read = Read::Auth(AuthRead::Permission(rank));
-        self.read(read, consistency, only!(Answer::Auth(AuthAnswer::Permitted) => ())).await
-    }
-
-    pub(crate) async fn auth_settings(&self) -> Answered<AuthSettings> {
-        let response = only!(Answer::Auth(AuthAnswer::Settings(settings)) => settings);
-        self.read(Read::Auth(AuthRead::Settings), Consistency::Linearizable, response).await
-    }
-
-    pub(crate) async fn user(&self, name: String) -> Answered<User> {
-        let response = only!(Answer::Auth(AuthAnswer::User(user)) => user);
-        self.read(Read::Auth(AuthRead::User(name)), Consistency::Linearizable, response).await
-    }
-
-    /// The same as far as this member knows. It needs no leader.
-    pub(crate) async fn known_user(&self, name: String) -> Answered<User> {
-        let response = only!(Answer::Auth(AuthAnswer::User(user)) => user);
-        self.read(Read::Auth(AuthRead::User(name)), Consistency::Serializable, response).await
-    }
-
-    /// The names of all users.
-    pub(crate) async fn users(&self) -> Answered<Vec<String>> {
-        let response = only!(Answer::Auth(AuthAnswer::Names(names)) => names);
-        self.read(Read::Auth(AuthRead::Users), Consistency::Linearizable, response).await
-    }
-
-    pub(crate) async fn role(&self, name: String) -> Answered<Role> {
-        let response = only!(Answer::Auth(AuthAnswer::Role(role)) => role);
-        self.read(Read::Auth(AuthRead::Role(name)), Consistency::Linearizable, response).await
-    }
-
-    /// The names of all roles.
-    pub(crate) async fn roles(&self) -> Answered<Vec<String>> {
-        let response = only!(Answer::Auth(AuthAnswer::Names(names)) => names);
-        self.read(Read::Auth(AuthRead::Roles), Consistency::Linearizable, response).await
-    }
-
-    /// The hash of a user's password. `None` if the user does not exist, or has none.
-    pub(crate) async fn password(&self, user: String) -> Answered<Option<PasswordHash>> {
-        let response = only!(Answer::Auth(AuthAnswer::Password(password)) => password);
-        self.read(Read::Auth(AuthRead::Password { user }), Consistency::Linearizable, response).await
-    }
-
-    /// Whose token it is. `None` if it does not exist, or has expired.
-    pub(crate) async fn token(
-        &self,
-        hash: TokenHash,
-        consistency: Consistency,
-    ) -> Answered<Option<TokenInfo>> {
-        let response = only!(Answer::Auth(AuthAnswer::Token(token)) => token);
-        self.read(Read::Auth(AuthRead::Token(hash)), consistency, response).await
     }
 
     /// What this member knows of itself and the cluster. Never waits for other members.

@@ -167,6 +167,7 @@ impl DivergenceCheck {
                 Change::RecordGone(_)
                 | Change::Member(_)
                 | Change::Auth(_)
+                | Change::Receipt(_)
                 | Change::Archived(_)
                 | Change::ArchivedGone(_) => {}
             }

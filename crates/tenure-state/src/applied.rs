@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::cache_prefix::{CachePrefix, PrefixSet};
 use crate::command::{Access, Alarm, LeaseTerms, PasswordHash, TokenHash};
-use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use crate::jump::Jump;
 use crate::key::KeyRange;
 use crate::members::Member;
@@ -61,6 +61,16 @@ pub enum Change {
     /// The row of a removed member stays, and says that it was removed.
     MemberGone(MemberId),
     Auth(AuthRow),
+    /// It takes the place of the oldest one, and is the last change of its entry.
+    Receipt(Receipt),
+}
+
+/// Shows that a write with an ID was applied or refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// How many receipts were issued before it.
+    pub number: u64,
+    pub digest: WriteDigest,
 }
 
 /// A lease as it is stored. Its keys are not in it, because each key names its lease.

@@ -150,9 +150,10 @@ impl State {
         self.mvcc.publish(draft.revision());
         self.applied = index;
         while self.keep_next(&mut draft) {}
+        draft.changes.extend(draft.digest.map(|digest| Change::Receipt(self.receipts.issue(digest))));
         let awaited = self.publish_prefixes(&mut draft);
         // Other refusals do not say that the work is done.
-        let is_done = matches!(reply, Ok(_) | Err(Refusal::LeaseNotFound));
+        let is_done = matches!(reply, Ok(_) | Err(Refusal::LeaseNotFound | Refusal::Repeated));
         let awaited = if is_done { awaited } else { PrefixSet::default() };
         let Draft { events, changes, ended, put_bytes, effort, .. } = draft;
         Progress::Done(Applied { reply, events, changes, ended, awaited, put_bytes, effort: effort.spent() })
@@ -175,6 +176,14 @@ impl State {
     }
 
     fn begin_command(&mut self, entry: &Entry, at: Nanos, draft: &mut Draft) -> Result<Turn, Refusal> {
+        if let Command::Write(write) = &entry.command {
+            self.note_named(write, draft);
+            if let Some(id) = entry.write_id {
+                self.receipts.check_new(id)?;
+                // A refusal gets a receipt too. Otherwise, a late duplicate could succeed after the client was told of the refusal.
+                draft.digest = Some(id.digest);
+            }
+        }
         self.admit(entry)?;
         if self.format >= RESERVED_FORMAT {
             draft.revoked_by.clone_from(&entry.user);
@@ -222,7 +231,6 @@ impl State {
         at: Nanos,
         draft: &mut Draft,
     ) -> Result<Turn, Refusal> {
-        self.note_named(write, draft);
         let reply = match write {
             Write::Put(put) => self.apply_put(put, draft)?,
             Write::DeleteRange(delete) => {

@@ -55,6 +55,11 @@ impl State {
         self.leases.caches_of(prefix).map(|id| self.leases.get(id).expect("the index has only live leases"))
     }
 
+    /// The same, from this ID on.
+    pub fn caches_from(&self, prefix: &[u8], from: LeaseId) -> impl Iterator<Item = LeaseRow> {
+        self.leases.caches_from(prefix, from).filter_map(|id| self.leases.get(id))
+    }
+
     /// The prefixes of the keys that a write names. It waits for their caches even if it changes nothing, because it may be the retry of a
     /// write that they have not seen yet.
     pub fn prefixes_named(&self, write: &Write) -> PrefixSet {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 pub use self::lease::{Break, Broken, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Renewal};
 pub use self::valid::{Flaw, Valid};
-use crate::ids::{LeaseId, MemberId, Nanos, Revision};
+use crate::ids::{LeaseId, MemberId, Nanos, Revision, WriteId};
 use crate::key::KeyRange;
 
 /// A committed entry of the log.
@@ -33,13 +33,24 @@ pub struct Entry {
     /// The user who asked for it. `None`: a member itself did, or users did not have to log in when it was proposed. What such entries may
     /// do once users must log in is in `permission.rs`.
     pub user: Option<Arc<str>>,
+    /// Only a [`Write`] can have one.
+    pub write_id: Option<WriteId>,
     pub command: Command,
 }
 
 impl Entry {
-    /// An entry without a quota, a stamp, a date and a user.
+    /// An entry without a quota, a stamp, a date, a user and an ID.
     pub fn new(index: u64, term: u64, command: impl Into<Command>) -> Entry {
-        Entry { index, term, quota_bytes: 0, stamp: None, unix_ms: 0, user: None, command: command.into() }
+        Entry {
+            index,
+            term,
+            quota_bytes: 0,
+            stamp: None,
+            unix_ms: 0,
+            user: None,
+            write_id: None,
+            command: command.into(),
+        }
     }
 }
 
@@ -87,6 +98,8 @@ pub const BOUNDED_FORMAT: u32 = 7;
 /// The format of entries since which members know strict caches, holder-only leases, releases, broken claims and comparisons of leases, and
 /// archive expired overrides.
 pub const STRICT_FORMAT: u32 = 8;
+/// The format of entries since which members keep [receipts](crate::receipts).
+pub const RECEIPTS_FORMAT: u32 = 9;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {

@@ -212,6 +212,7 @@ impl State {
                 feed(&number.to_le_bytes());
             }
         }
+        self.receipts.feed(feed);
         if let Some(jump) = meta.pending_jump {
             feed(&u64::from(jump.compact).to_le_bytes());
         }

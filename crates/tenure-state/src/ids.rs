@@ -7,6 +7,18 @@ use core::ops::{Add, Sub};
 /// damage and are refused. So counting on from a valid one never overflows.
 pub const COUNT_MAX: u64 = 1 << 62;
 
+/// Makes a write recognizable, so that it is applied at most once. See [`crate::receipts`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteId {
+    /// How many receipts the cluster had issued at some time before the first attempt.
+    pub receipt_count: u64,
+    pub digest: WriteDigest,
+}
+
+/// The same for all attempts of one write, and for no other write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriteDigest(pub [u8; 16]);
+
 /// A time span or a reading of the lease clock, in nanoseconds.
 ///
 /// The lease clock is replicated state. Only log entries advance it.

@@ -36,6 +36,7 @@ pub mod key;
 pub mod lease;
 pub mod members;
 pub mod range;
+pub mod receipts;
 pub mod record;
 pub mod refusal;
 pub mod txn;
@@ -69,6 +70,7 @@ use crate::key::KeyRange;
 use crate::lease::{Group, LeaseTable};
 use crate::members::{Member, Members};
 use crate::mvcc::Mvcc;
+use crate::receipts::Receipts;
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
 
@@ -82,6 +84,7 @@ pub struct State {
     alarms: BTreeSet<(MemberId, Alarm)>,
     members: Members,
     auth: Auth,
+    receipts: Receipts,
     /// See [`command::Command::UseFormat`].
     format: u32,
     /// When the last leader took over.
@@ -107,6 +110,7 @@ impl State {
             alarms: BTreeSet::new(),
             members: Members::default(),
             auth: Auth::default(),
+            receipts: Receipts::default(),
             format: 0,
             led_since: Nanos::ZERO,
             pending_jump: None,
@@ -358,6 +362,11 @@ impl State {
     /// The number of the lease that ended last.
     pub fn last_ended(&self) -> u64 {
         self.ended.last()
+    }
+
+    /// How many [`receipts`] were ever issued.
+    pub fn receipt_count(&self) -> u64 {
+        self.receipts.count()
     }
 
     /// The format of entries in use. See [`command::Command::UseFormat`].

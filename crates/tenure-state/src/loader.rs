@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use crate::applied::{EndedLease, LeaseRow, Meta, Role, Token, User};
+use crate::applied::{EndedLease, LeaseRow, Meta, Receipt, Role, Token, User};
 use crate::apply::SLICE_MAX;
 use crate::auth::Auth;
 use crate::bugs::Bugs;
@@ -18,6 +18,7 @@ use crate::ids::{LeaseId, MemberId, Revision, RevisionAt};
 use crate::lease::LeaseTable;
 use crate::members::{Member, Members};
 use crate::mvcc::Mvcc;
+use crate::receipts::Receipts;
 use crate::record::Record;
 use crate::{LoadError, State};
 
@@ -31,6 +32,7 @@ pub struct Loader {
     archived: Vec<EndedLease>,
     members: Members,
     auth: Auth,
+    receipts: Vec<Receipt>,
     error: Option<LoadError>,
 }
 
@@ -48,6 +50,7 @@ impl Loader {
             archived: Vec::new(),
             members: Members::default(),
             auth,
+            receipts: Vec::new(),
             error,
         }
     }
@@ -100,6 +103,10 @@ impl Loader {
         self.auth.load_token(token);
     }
 
+    pub fn receipt(&mut self, receipt: Receipt) {
+        self.receipts.push(receipt);
+    }
+
     fn note(&mut self, loaded: Result<(), &'static str>) {
         if let (None, Err(what)) = (&self.error, loaded) {
             self.error = Some(LoadError(what.to_string()));
@@ -108,7 +115,7 @@ impl Loader {
 
     /// Fails with a description if the rows contradict each other. Then the checkpoint is damaged.
     pub fn finish(self) -> Result<State, LoadError> {
-        let Loader { meta, mut mvcc, mut leases, ended, archived, members, auth, error } = self;
+        let Loader { meta, mut mvcc, mut leases, ended, archived, members, auth, receipts, error } = self;
         if let Some(error) = error {
             return Err(error);
         }
@@ -137,6 +144,7 @@ impl Loader {
             alarms,
             members,
             auth,
+            receipts: Receipts::load(receipts).map_err(|what| LoadError(what.to_string()))?,
             format: meta.format,
             led_since: meta.led_since,
             pending_jump: meta.pending_jump,

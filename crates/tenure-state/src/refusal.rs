@@ -110,6 +110,12 @@ pub enum Refusal {
     /// Users or roles have changed since the token was signed.
     #[error("token is older than the last change of users and roles")]
     OldToken,
+    /// The write has a [receipt](crate::receipts).
+    #[error("write was applied before")]
+    Repeated,
+    /// The receipts do not show whether the write is new.
+    #[error("write ID is out of date")]
+    WriteIdOutdated,
     /// See [`crate::command::Command::Invalid`].
     #[error("invalid entry")]
     Invalid,

@@ -12,7 +12,7 @@ use crate::applied::{Change, DeleteReply, EndedLease};
 use crate::cache_prefix::PrefixChanges;
 use crate::command::{DeleteRange, Put, PutLease};
 use crate::effort::{self, Effort};
-use crate::ids::{LeaseId, Revision, RevisionAt};
+use crate::ids::{LeaseId, Revision, RevisionAt, WriteDigest};
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
 
@@ -39,6 +39,8 @@ pub(crate) struct Draft {
     /// The user to name in the leases that the entry ends.
     pub revoked_by: Option<Arc<str>>,
     pub prefixes: PrefixChanges,
+    /// Set if the entry gets a receipt.
+    pub digest: Option<WriteDigest>,
 }
 
 impl Draft {
@@ -56,6 +58,7 @@ impl Draft {
             unix_ms,
             revoked_by: None,
             prefixes: PrefixChanges::default(),
+            digest: None,
         }
     }
 

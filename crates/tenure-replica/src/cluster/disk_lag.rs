@@ -10,6 +10,19 @@ use crate::effect::Append;
 
 /// Streams also end after this many election timeouts without a leader.
 const LEFT_BEHIND_ELECTIONS: u64 = 3;
+/// Early enough for a waiter to get its lock at another member within 10 s.
+const STUCK_ELECTIONS: u64 = 5;
+
+/// How well this member follows the commits of the others. Each state includes those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lag {
+    #[default]
+    None,
+    /// Clients are better off at another member, if they know one.
+    LeftBehind,
+    /// The disk completes nothing, so waiting here helps no client.
+    Stuck,
+}
 
 /// Raft's limit on entries in flight bounds the queues.
 #[derive(Debug)]
@@ -23,7 +36,9 @@ pub(crate) struct DiskLag {
     current: Nanos,
     /// The lag of the last write. It still counts, so that a slow disk does not seem to recover with each fsync.
     previous: Nanos,
-    was_left_behind: bool,
+    /// How long the disk has had work without completing any.
+    disk_waiting: Nanos,
+    logged: Lag,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,13 +57,20 @@ impl DiskLag {
             pending: VecDeque::new(),
             current: Nanos::ZERO,
             previous: Nanos::ZERO,
-            was_left_behind: false,
+            disk_waiting: Nanos::ZERO,
+            logged: Lag::None,
         }
     }
 
-    /// Whether clients are better off at another member.
-    pub(crate) fn is_left_behind(&self) -> bool {
-        self.current.max(self.previous) >= self.election_timeout.saturating_mul(LEFT_BEHIND_ELECTIONS)
+    pub(crate) fn lag(&self) -> Lag {
+        let elections = |lag: Nanos| lag.0 / self.election_timeout.0;
+        if elections(self.current.min(self.disk_waiting)) >= STUCK_ELECTIONS {
+            Lag::Stuck
+        } else if elections(self.current.max(self.previous)) >= LEFT_BEHIND_ELECTIONS {
+            Lag::LeftBehind
+        } else {
+            Lag::None
+        }
     }
 
     /// The disk was given a batch to write.
@@ -66,7 +88,8 @@ impl DiskLag {
     }
 
     /// `missed_election`: the others have elected a leader in a term that is not durable here. That leader tells this member of no commits.
-    pub(crate) fn measure(&mut self, now: Nanos, committed: u64, missed_election: bool) {
+    pub(crate) fn measure(&mut self, now: Nanos, committed: u64, missed_election: bool, disk_waiting: Nanos) {
+        self.disk_waiting = disk_waiting;
         while let Some(&batch) = self.pending.front()
             && (missed_election || batch.first_index.is_some_and(|index| index <= committed))
         {
@@ -85,13 +108,18 @@ impl DiskLag {
     }
 
     fn log_change(&mut self) {
-        match (self.was_left_behind, self.is_left_behind()) {
-            (false, true) => tracing::warn!(
+        let lag = self.lag();
+        match (std::mem::replace(&mut self.logged, lag), lag) {
+            (Lag::None, Lag::LeftBehind | Lag::Stuck) => tracing::warn!(
                 "the disk does not keep up with the cluster; this member sends its clients away"
             ),
-            (true, false) => tracing::warn!("the disk has caught up with the cluster"),
+            (Lag::LeftBehind, Lag::Stuck) => {
+                tracing::warn!("the disk hangs; this member refuses all calls that need current data");
+            }
+            (Lag::LeftBehind | Lag::Stuck, Lag::None) => {
+                tracing::warn!("the disk has caught up with the cluster")
+            }
             _ => {}
         }
-        self.was_left_behind = self.is_left_behind();
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct Stalls {
     disk_since: Option<Nanos>,
     /// The longest time that the disk took. Older measurements count less.
     disk_took: Nanos,
+    /// Since when this leader has proposed nothing, so that the others can complete their logs before the handover.
+    leaving_since: Option<Nanos>,
     leader: Option<StalledLeader>,
 }
 
@@ -61,17 +63,17 @@ pub(crate) struct Patience {
 impl Patience {
     pub(crate) fn write(self, timeout: ClientTimeout) -> Nanos {
         match timeout {
-            ClientTimeout::Unknown => self.request,
+            ClientTimeout::Unknown | ClientTimeout::Left => self.request,
             ClientTimeout::InAHurry => self.hurried,
             ClientTimeout::After(timeout) => timeout.min(self.longest).max(self.request),
         }
     }
 }
 
-/// When a leader stalled, and how far it had applied the log then. Clients that waited were answered, so nothing else shows it.
+/// A leader that is handing over, and how far it had applied the log. Clients that waited were answered, so nothing else shows it.
 #[derive(Clone, Copy, Debug)]
 struct StalledLeader {
-    since: Nanos,
+    steps_down_at: Nanos,
     applied: u64,
 }
 
@@ -98,6 +100,7 @@ impl Stalls {
             given: 0,
             disk_since: None,
             disk_took: Nanos::ZERO,
+            leaving_since: None,
             leader: None,
         }
     }
@@ -178,21 +181,42 @@ impl Stalls {
 
     /// This member does not lead, or has no other member to hand the leadership to.
     pub(crate) fn cannot_step_down(&mut self) {
-        self.leader = None;
+        (self.leader, self.leaving_since) = (None, None);
     }
 
-    /// What this leader does about a stall. `reaches_all`: all voters respond.
-    pub(crate) fn leader_step(&mut self, now: Nanos, reaches_all: bool) -> Option<StalledStep> {
+    /// Whether the others have committed entries that this leader's disk has lacked for longer than equal disks differ.
+    pub(crate) fn is_outrun(&self, now: Nanos) -> bool {
+        self.outrun_since.is_some_and(|since| since + Nanos(self.election_timeout.0 / 10) <= now)
+    }
+
+    /// Whether this leader must propose nothing.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.leaving_since.is_some()
+    }
+
+    /// What this leader does about a stall. `reaches_all`: all voters respond. `is_drained`: its whole log is committed.
+    pub(crate) fn leader_step(
+        &mut self,
+        now: Nanos,
+        reaches_all: bool,
+        is_drained: bool,
+    ) -> Option<StalledStep> {
+        let is_leaving = self.stall == Some(Stall::Disks)
+            && self.is_outrun(now)
+            && self.others_committed_within(self.commit_max());
+        self.leaving_since = is_leaving.then(|| self.leaving_since.unwrap_or(now));
         match self.leader {
-            None if self.is_in_the_way(now, reaches_all) => {
-                self.leader = Some(StalledLeader { since: now, applied: self.applied });
+            None if self.is_ready_to_leave(now, is_drained) || self.is_in_the_way(now, reaches_all) => {
+                // A successor that has the whole log is called at once.
+                let wait = Nanos(self.election_timeout.0 / if is_leaving && is_drained { 20 } else { 4 });
+                self.leader = Some(StalledLeader { steps_down_at: now + wait, applied: self.applied });
                 Some(StalledStep::HandOver)
             }
             Some(stall) if !self.is_stalled() && stall.applied < self.applied => {
                 self.leader = None;
                 None
             }
-            Some(stall) if stall.since + self.handover_max() <= now => {
+            Some(stall) if stall.steps_down_at <= now => {
                 self.leader = None;
                 Some(StalledStep::StepDown)
             }
@@ -200,32 +224,36 @@ impl Stalls {
         }
     }
 
-    /// Whether another leader may do better. If the disks of a quorum are slow, none does, and an election would need them too.
+    /// Members that commit within this time can also elect a leader. That needs an fsync within an election timeout. A commit takes up to
+    /// two, because it may have to wait for one that is running.
+    fn commit_max(&self) -> Nanos {
+        self.election_timeout.saturating_mul(2)
+    }
+
+    fn others_committed_within(&self, time: Nanos) -> bool {
+        self.open_since.zip(self.outrun_since).is_some_and(|(open, outrun)| outrun <= open + time)
+    }
+
+    /// If the others are slow, an election is costly. So this disk gets more time.
+    fn is_ready_to_leave(&self, now: Nanos, is_drained: bool) -> bool {
+        let has_had_time = self.others_committed_within(Nanos(self.election_timeout.0 / 2))
+            || self.outrun_since.is_some_and(|since| since + self.election_timeout <= now);
+        has_had_time && self.leaving_since.is_some_and(|since| is_drained || since + self.commit_max() <= now)
+    }
+
+    /// Whether another leader may do better, although the others do not commit quickly. If the disks of a quorum are slow, none does, and
+    /// an election would need them too.
     fn is_in_the_way(&self, now: Nanos, reaches_all: bool) -> bool {
-        match (self.stall, self.open_since) {
-            (Some(Stall::Links), _) => true,
-            (Some(Stall::Disks), Some(open)) => {
-                // An election needs two fsyncs within two election timeouts. A commit takes up to two as well, because it may have to wait
-                // for one that is running. If the election may fail, this disk gets more time.
-                let election = self.election_timeout;
-                let others_are_quick = self.outrun_since.is_some_and(|since| {
-                    since <= open + Nanos(election.0 / 2)
-                        || (since <= open + Nanos(election.0 * 2) && since + election <= now)
-                });
-                // Or they have waited for this disk for long, or may reach a member that this one does not.
-                let since = if reaches_all { self.outrun_since } else { Some(open) };
-                others_are_quick || since.is_some_and(|since| since + self.request_timeout <= now)
-            }
-            (Some(Stall::Disks), None) | (None, _) => false,
+        // The others have waited for this disk for long, or may reach a member that this one does not.
+        let since = if reaches_all { self.outrun_since } else { self.open_since };
+        match self.stall {
+            Some(Stall::Links) => true,
+            Some(Stall::Disks) => since.is_some_and(|since| since + self.request_timeout <= now),
+            None => false,
         }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {
-        self.leader.map(|stall| stall.since + self.handover_max())
-    }
-
-    /// How long a stalled leader waits for its successor before it steps down anyway.
-    fn handover_max(&self) -> Nanos {
-        Nanos(self.election_timeout.0 / 4)
+        self.leader.map(|stall| stall.steps_down_at)
     }
 }

@@ -264,7 +264,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: STRICT_FORMAT.. } => STRICT_FORMAT,
+        Command::UseFormat { format: RECEIPTS_FORMAT.. } => RECEIPTS_FORMAT,
+        Command::UseFormat { format: STRICT_FORMAT } => STRICT_FORMAT,
         Command::UseFormat { format: BOUNDED_FORMAT } => BOUNDED_FORMAT,
         Command::UseFormat { format: RESERVED_FORMAT } => RESERVED_FORMAT,
         Command::UseFormat { .. } => LEASES_FORMAT,
@@ -291,7 +292,10 @@ proptest! {
         (term, clock) in any::<(u64, u64)>(),
         batches in prop::collection::vec(origin(), 0..3),
         user in user(),
+        write_id in any::<Option<(u64, [u8; 16])>>(),
     ) {
+        let write_id = write_id.filter(|_| matches!(command, Command::Write(_)));
+        let write_id = write_id.map(|(receipt_count, digest)| WriteId { receipt_count, digest: WriteDigest(digest) });
         let user = user.filter(|_| matches!(command, Command::Write(_)));
         let stamp = match &command {
             Command::Write(
@@ -315,12 +319,13 @@ proptest! {
         );
         let jumps = matches!(command, Command::Jump { .. });
         let grants = matches!(command, Command::Write(Write::GrantAll(_)));
-        let is_dated = ends_leases || jumps || grants || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
+        let is_dated = ends_leases || jumps || grants || matches!(command, Command::UseFormat { .. }) || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
         let unix_ms = if is_dated { unix_ms } else { 0 };
-        let format = format_of_command(&command, user.as_ref());
-        let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, command, batches };
+        let format = if write_id.is_some() { RECEIPTS_FORMAT } else { format_of_command(&command, user.as_ref()) };
+        let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches };
         let data = proposal.encode();
         let version = match format {
+            RECEIPTS_FORMAT => IDENTIFIED,
             STRICT_FORMAT => STRICT,
             BOUNDED_FORMAT => BOUNDING,
             RESERVED_FORMAT => RESERVING,

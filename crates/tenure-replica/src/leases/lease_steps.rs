@@ -2,8 +2,8 @@
 //! the lease clock.
 //!
 //! One step is in flight at a time. Renewals that arrive meanwhile go into the next one, so many renewals share the cost of one commit.
-//! While a step is not committed, time stops for leases. If it is committed but waits behind a long entry, *extra* steps follow. They only
-//! renew leases, and members answer them before they are applied.
+//! While a step is not committed, time stops for leases. If it is committed but waits behind a long entry or for the leader's disk,
+//! *extra* steps follow. They only renew leases, and members answer them before they are applied.
 //!
 //! A step that begins in the hold after a pause expires nothing. If it lasts until the next pause, the next step begins in a hold too, and
 //! so on. So while steps are slow and a lease is due, the next one waits for the end of the hold.

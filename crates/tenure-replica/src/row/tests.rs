@@ -187,6 +187,10 @@ fn stored() -> impl Strategy<Value = (Vec<u8>, Vec<u8>, Row)> {
         }),
         ended()
             .prop_map(move |lease| change(Change::Archived(Arc::new(lease.clone())), Row::Archived(lease))),
+        (0..COUNT_MAX, any::<[u8; 16]>()).prop_map(move |(number, digest)| {
+            let receipt = Receipt { number, digest: WriteDigest(digest) };
+            change(Change::Receipt(receipt), Row::Receipt(receipt))
+        }),
         member().prop_map(move |member| change(Change::Member(member.clone()), Row::Member(member))),
         any::<u64>()
             .prop_map(move |id| { change(Change::MemberGone(MemberId(id)), Row::MemberGone(MemberId(id))) }),
@@ -221,6 +225,7 @@ fn key() -> impl Strategy<Value = RowKey> {
         any::<u64>().prop_map(RowKey::User),
         any::<u64>().prop_map(RowKey::Role),
         any::<u64>().prop_map(RowKey::Archived),
+        any::<u64>().prop_map(RowKey::Receipt),
     ]
 }
 
@@ -295,7 +300,8 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!((head(&meta).len(), format_of(&meta)), (7 * 8 + 4 + 9 + 4 * 9 + 4, 4));
     assert_eq!(format_of(&Meta { format: RESERVED_FORMAT, ..meta.clone() }), 5);
     assert_eq!(format_of(&Meta { format: BOUNDED_FORMAT, ..meta.clone() }), 6);
-    assert_eq!(format_of(&Meta { format: STRICT_FORMAT, ..meta }), 7);
+    assert_eq!(format_of(&Meta { format: STRICT_FORMAT, ..meta.clone() }), 7);
+    assert_eq!(format_of(&Meta { format: RECEIPTS_FORMAT, ..meta }), 8);
 }
 
 /// Released versions read these bytes, so they can never change.

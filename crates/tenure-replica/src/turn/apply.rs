@@ -40,8 +40,13 @@ impl Replica {
         self.applying.store(applied_before + 1, Ordering::Relaxed);
         self.commits.apply(&mut self.state, |state, running, applied| {
             self.divergence.applied(state);
+            self.cache_waits.applied(&applied.changes);
             let is_awaited = !applied.awaited.is_empty() && self.proposals.is_own(running.origin);
-            let awaited = if is_awaited { Awaited::of(applied.awaited, state) } else { Awaited::default() };
+            let awaited = if is_awaited {
+                self.cache_waits.awaited(applied.awaited, state)
+            } else {
+                Awaited::default()
+            };
             done.push((
                 running,
                 applied,
@@ -57,6 +62,7 @@ impl Replica {
             self.applied_ops.extend(op);
             self.lease_changes.applied(&self.state, &applied);
             self.reads.calendar.applied(running.index, after.revision, self.dates.unix_ms(now));
+            self.replies.applied(&applied);
             outcome.term = Some(running.term);
             outcome.has_jump |= matches!(running.kind, Kind::Jump { .. });
             outcome.take_from(&mut applied);
@@ -92,15 +98,21 @@ impl Replica {
         }
     }
 
-    /// Answers renewals whose step is committed, but waits behind other entries.
-    pub(crate) fn renew_ahead(&mut self) {
+    /// Whether committed steps wait behind long entries, or for the disk of this leader.
+    pub(crate) fn renews_ahead(&self, now: Nanos) -> bool {
+        self.is_behind() || self.stalls.is_outrun(now)
+    }
+
+    /// Answers renewals whose step is committed, but cannot be applied yet.
+    pub(crate) fn renew_ahead(&mut self, now: Nanos) {
         self.lookahead.take_if(|lookahead| lookahead.is_outdated(&self.state));
-        if !self.is_behind() || self.renewals.waiting_since().is_none() {
+        if !self.renews_ahead(now) || self.renewals.waiting_since().is_none() {
             return;
         }
         let start = || Lookahead::new(&self.state, self.consensus.committed());
         let mut answers = Vec::new();
-        for (batches, renewed) in self.lookahead.get_or_insert_with(start).advance(&self.state, &self.commits)
+        for (batches, renewed) in
+            self.lookahead.get_or_insert_with(start).advance(&self.state, &self.consensus)
         {
             self.renewals.answer_ahead(&batches, &renewed, |ticket, answer| answers.push((ticket, answer)));
         }
@@ -170,7 +182,9 @@ impl Replica {
         } else if physical && applied.reply.is_ok() {
             self.old_versions.wait(ticket, applied.reply);
         } else {
-            let answer = applied.reply.map(Answer::Applied).map_err(Failure::from);
+            let repeated = running.write_id.filter(|_| applied.reply == Err(Refusal::Repeated));
+            let reply = repeated.and_then(|id| self.replies.first(id)).unwrap_or(applied.reply);
+            let answer = reply.map(Answer::Applied).map_err(Failure::from);
             if !awaited.is_empty() {
                 return self.cache_waits.add(Response { ticket, revision, answer }, awaited, now);
             }

@@ -19,7 +19,7 @@ impl Replica {
         if !self.role.is_leader {
             return self.forward(now);
         }
-        if self.consensus.transferring().is_some() {
+        if self.consensus.transferring().is_some() || self.stalls.is_leaving() {
             return self.lease_steps.hold();
         }
         self.propose_lease_entries(now);
@@ -76,7 +76,7 @@ impl Replica {
             &mut self.state,
             &mut self.renewals,
         );
-        if entries.is_empty() && self.is_behind() {
+        if entries.is_empty() && self.renews_ahead(now) {
             let committed = self.consensus.committed();
             entries = self.lease_steps.propose_extra(now, self.role.term, committed, &mut self.renewals);
         }

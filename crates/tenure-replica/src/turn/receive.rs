@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tenure_state::FINGERPRINT_FORM;
 use tenure_state::command::{BOUNDED_FORMAT, Write};
 use tenure_state::ids::{MemberId, Nanos};
+use tenure_state::refusal::Refusal;
 
 use crate::cluster::log_loss::{self, LogLoss};
 use crate::effect::{Answer, Effect, Failure, Halt};
@@ -13,8 +14,9 @@ use crate::input::{ClientTimeout, Consistency, Read, Snapshot};
 use crate::leases::renewal_delay::{self, Delay};
 use crate::membership::others;
 use crate::message::{Message, Raft, RaftKind, Why};
+use crate::proposals::Submitted;
 use crate::read::Asked;
-use crate::{Input, Replica, entry, forwarding, watch};
+use crate::{Input, Lag, Replica, forwarding, watch};
 
 impl Replica {
     pub(crate) fn receive(&mut self, now: Nanos, input: Input) {
@@ -32,20 +34,10 @@ impl Replica {
         match input {
             Input::Of { .. } | Input::Within { .. } => unreachable!("a request has one user and one timeout"),
             Input::Write { ticket, write } => {
-                let format = entry::format_of_write(&write, user.as_ref());
-                if let Some(failure) = self.format_refusal(format, now) {
-                    return self.fail([ticket], failure);
-                }
-                if self.cache_waits.is_full() && !self.state.prefixes_named(&write).is_empty() {
-                    return self.fail([ticket], Failure::TooManyRequests);
-                }
-                if matches!(write, Write::Renew(_)) {
-                    // Its response may have to follow those of earlier renewals on its stream.
-                    self.renewals.limit(Delay::NONE);
-                }
-                if let Err(failure) = self.proposals.add(Some(ticket), user, write, now, timeout) {
-                    self.fail([ticket], failure);
-                }
+                self.write(now, ticket, Submitted { write, user, id: None }, timeout)
+            }
+            Input::WriteOnce { ticket, id, write } => {
+                self.write(now, ticket, Submitted { write: *write, user, id: Some(id) }, timeout);
             }
             Input::Renew { ticket, ids, pace, only_exceptions } => {
                 // Renewals have no log entry of their own that could be refused.
@@ -81,7 +73,11 @@ impl Replica {
             Input::Appended { batch } => {
                 self.stalls.appended(batch, now);
                 self.disk_lag.appended(batch);
+                let is_voting = self.consensus.is_voting();
                 self.consensus.appended(batch);
+                if is_voting && self.consensus.is_vote_durable() {
+                    self.liveness.election_advanced(now);
+                }
             }
             Input::Checkpointed { applied } => self.checkpointed(applied),
             Input::DiskSpace { full } => self.alarms.disk_said(full),
@@ -112,6 +108,25 @@ impl Replica {
             }
             Input::CheckpointFull { full } => self.slow_checkpoints.set_full(full),
             Input::Date { unix_ms } => self.dates.told(now, unix_ms),
+        }
+    }
+
+    fn write(&mut self, now: Nanos, ticket: Ticket, submitted: Submitted, timeout: ClientTimeout) {
+        if self.lag() == Lag::Stuck && timeout != ClientTimeout::Left {
+            return self.fail([ticket], Failure::Stuck);
+        }
+        if let Some(failure) = self.format_refusal(submitted.format(), now) {
+            return self.fail([ticket], submitted.id.map_or(failure, |_| Refusal::WriteIdOutdated.into()));
+        }
+        if self.cache_waits.is_full() && !self.state.prefixes_named(&submitted.write).is_empty() {
+            return self.fail([ticket], Failure::TooManyRequests);
+        }
+        if matches!(submitted.write, Write::Renew(_)) {
+            // Its response may have to follow those of earlier renewals on its stream.
+            self.renewals.limit(Delay::NONE);
+        }
+        if let Err(failure) = self.proposals.add(Some(ticket), submitted, now, timeout) {
+            self.fail([ticket], failure);
         }
     }
 
@@ -277,8 +292,12 @@ impl Replica {
             self.reads.calendar.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
         }
         let (term, index) = (raft.term, raft.commit);
+        let was_voting = self.consensus.is_voting();
         if !self.consensus.receive(from, raft) {
             self.halt(Halt::LostLog { term, index });
+        }
+        if !was_voting && self.consensus.is_voting() {
+            self.liveness.election_advanced(now);
         }
     }
 
@@ -306,6 +325,7 @@ impl Replica {
         self.divergence.replaced();
         self.commits.clear();
         self.lookahead = None;
+        self.cache_waits.state_replaced();
         self.checkpointed = applied;
         let mut outputs = watch::Outputs::new();
         self.hub.jumped(&self.state, &mut outputs);

@@ -2,10 +2,10 @@
 
 use tenure_state::ids::{MemberId, Nanos};
 
-use crate::Replica;
 use crate::cluster::stalls::{Stall, StalledStep};
 use crate::effect::Failure;
 use crate::ids::Ticket;
+use crate::{Lag, Replica};
 
 impl Replica {
     /// Comes after apply, so that requests that this turn completed are answered. Does nothing right after a pause of the process, in which
@@ -29,9 +29,7 @@ impl Replica {
             self.fail(unknown, Failure::LeaderChanged);
         }
         self.check_stall(now);
-        let missed_election =
-            self.role.leader != 0 && !self.role.is_leader && !self.consensus.is_vote_durable();
-        self.disk_lag.measure(now, self.consensus.committed(), missed_election);
+        self.check_lag(now);
         if self.is_leaderless(now) {
             return self.fail_without_leader();
         }
@@ -67,6 +65,29 @@ impl Replica {
         self.stalls.stalls_at(waiting.into_iter().flatten().min(), bytes)
     }
 
+    /// A member that is stuck fails the requests that are safe to retry. Writes that it has forwarded wait for their outcome.
+    fn check_lag(&mut self, now: Nanos) {
+        let missed_election =
+            self.role.leader != 0 && !self.role.is_leader && !self.consensus.is_vote_durable();
+        let before = self.lag();
+        self.disk_lag.measure(
+            now,
+            self.consensus.committed(),
+            missed_election,
+            self.stalls.disk_waiting(now),
+        );
+        if self.lag() < Lag::Stuck {
+            return;
+        }
+        let mut tickets = Vec::new();
+        if before < Lag::Stuck {
+            self.proposals.give_up_logins(|ticket| tickets.push(ticket));
+        }
+        self.renewals.expire(Nanos::MAX, |ticket| tickets.push(ticket));
+        self.fail(tickets, Failure::Stuck);
+        self.with_reads(|reads, _, out| reads.expire(Nanos::MAX, Failure::Stuck, out));
+    }
+
     /// A leader that cannot commit entries hands the leadership over, or steps down, if another one may do better.
     fn check_stall(&mut self, now: Nanos) {
         let (_, last) = self.consensus.last();
@@ -77,7 +98,7 @@ impl Replica {
             let waits_for_disks = if self.role.is_leader {
                 self.liveness.reaches_quorum(now, &self.consensus)
             } else {
-                last > applied
+                last > applied || self.role.leader == 0
             };
             if waits_for_disks { Stall::Disks } else { Stall::Links }
         });
@@ -86,7 +107,7 @@ impl Replica {
             return self.stalls.cannot_step_down();
         }
         let (reachable, all) = self.liveness.reachable_voters(now, &self.consensus);
-        match self.stalls.leader_step(now, reachable == all) {
+        match self.stalls.leader_step(now, reachable == all, self.consensus.committed() == last) {
             None => {}
             Some(StalledStep::HandOver) => {
                 tracing::warn!(

@@ -17,3 +17,4 @@ mod restored;
 mod room;
 mod slow_disks;
 mod waiting;
+mod write_ids;

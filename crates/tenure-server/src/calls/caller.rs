@@ -2,6 +2,7 @@
 //! subject, and the end of the call writes both to the logs.
 
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use hyper::HeaderMap;
@@ -65,8 +66,10 @@ impl Connection {
 #[derive(Default)]
 pub(crate) struct Caller {
     connection: Arc<Connection>,
-    path: &'static str,
+    pub(crate) path: &'static str,
     pub(crate) class: Class,
+    /// The client exceeds its request rate. The service refuses the call, unless it is a release.
+    pub(crate) is_over_limit: AtomicBool,
     client: OnceLock<Arc<Client>>,
     subject: Mutex<Subject>,
     /// Allocated on first use, because calls without a user need none.
@@ -81,6 +84,7 @@ impl Caller {
             connection,
             path,
             class,
+            is_over_limit: AtomicBool::new(false),
             client: OnceLock::new(),
             subject: Mutex::default(),
             missing: OnceLock::new(),

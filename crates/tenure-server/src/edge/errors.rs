@@ -166,6 +166,10 @@ pub(crate) fn refusal(refusal: Refusal) -> Status {
         }
         Refusal::InvalidToken => (Code::Unauthenticated, "etcdserver: invalid auth token"),
         Refusal::OldToken => (Code::InvalidArgument, "etcdserver: revision of auth store is old"),
+        Refusal::Repeated => {
+            (Code::Unavailable, "tenure: the write was applied before, but this member lacks its response")
+        }
+        Refusal::WriteIdOutdated => (Code::FailedPrecondition, "tenure: the write ID is out of date"),
         Refusal::Invalid => (Code::InvalidArgument, "tenure: the request is invalid"),
     };
     Status::new(code, text)
@@ -182,6 +186,8 @@ pub(crate) fn failure(failure: Failure) -> Status {
         Failure::Refused(why) => refusal(why),
         Failure::NoLeader => no_leader(),
         Failure::LeaderChanged => leader_changed(),
+        // etcd's Go client retries a write only after this text, which means to it that nothing was sent.
+        Failure::Stuck => Status::new(Code::Unavailable, "there is no connection available"),
         // etcd returns this error without its code. Clients recognize it by its text.
         Failure::TooManyRequests => Status::new(Code::Unknown, "etcdserver: too many requests"),
         Failure::TimedOut => Status::new(Code::Unavailable, "etcdserver: request timed out"),
@@ -221,6 +227,11 @@ pub(crate) fn reply_too_large(bytes: usize, bytes_max: usize) -> Status {
 
 pub(crate) fn no_leader() -> Status {
     Status::new(Code::Unavailable, "etcdserver: no leader")
+}
+
+/// etcd's Go client looks for the exact text of [`no_leader`].
+pub(crate) fn starting() -> Status {
+    Status::new(Code::Unavailable, "etcdserver: no leader yet, because this member is starting")
 }
 
 /// etcd's Go client gives a watch up after `no leader`, but opens it elsewhere after other errors with this code.

@@ -117,7 +117,7 @@ impl Fake {
             is_joinable: true,
             forecast: Arc::default(),
             leaderless,
-            left_behind: watch::channel(false).1,
+            lag: watch::channel(tenure_replica::Lag::None).1,
             limits,
             stopping,
             storage: Some(storage()),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
+use tenure_replica::Lag;
 use tenure_replica::input::ClientTimeout;
 use tenure_state::ids::Nanos;
 use tonic::body::Body;
@@ -19,8 +20,9 @@ use super::admission::admit;
 use super::deadline::Deadline;
 use super::errors::{self, Invalid};
 use super::leader::{self, Loss, WhileLed};
-use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, large, permission, rust_client};
+use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, lag, large, permission, rust_client, write_id};
 use crate::calls::CLIENT_VERSION;
+use crate::glimpse::Glimpse;
 use crate::handle;
 use crate::leaderless::Leaderless;
 
@@ -28,8 +30,8 @@ use crate::leaderless::Leaderless;
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// With the value `true`, the call is refused if there has been no leader for an election timeout, and a stream ends after three.
 static REQUIRE_LEADER: http::HeaderName = http::HeaderName::from_static("hasleader");
-/// With the value `true`, the call is refused if this member is left behind. Other calls wait, because their client may know no other
-/// member, or may not repeat a write.
+/// With the value `true`, the call is refused if this member is left behind. Other calls are accepted until it is stuck, because their
+/// client may know no other member.
 static FAILOVER: http::HeaderName = http::HeaderName::from_static("tenure-failover");
 
 /// The only methods that a learner serves. `Range` must also be serializable, which the KV service checks.
@@ -82,45 +84,52 @@ where
         let (ctx, make) = (&self.ctx, self.make);
         let mut serve = |request: http::Request<Body>| {
             if is_auth_enabled {
-                return Ok(Serving::AsUser(Box::pin(serve_as_user(Arc::clone(ctx), make, request))));
+                return Ok(Serving::Later(Box::pin(serve_as_user(Arc::clone(ctx), make, request))));
             }
             admit(ctx, None, request.headers(), request.extensions())
                 .map(|()| Serving::Directly(self.service.call(request)))
         };
-        let headers = request.headers();
+        let (method, headers) = (request.uri().path(), request.headers());
         let is_text = |value: &http::HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
         let is_true = |name: &http::HeaderName| headers.get(name).is_some_and(|value| value == "true");
         let wording = Wording {
-            is_txn: request.uri().path().ends_with("/Txn"),
+            is_txn: method.ends_with("/Txn"),
+            is_starting: leader::is_spared(ctx, method),
             request_bytes_max: self.ctx.limits.max_request_bytes,
         };
-        let is_refused = self.ctx.members.is_learner() && !LEARNERS_SERVE.contains(&request.uri().path());
+        let is_refused = self.ctx.members.is_learner() && !LEARNERS_SERVE.contains(&method);
         let (deadline, malformed) = match Deadline::of(headers) {
-            Ok(deadline) => (deadline, None),
+            Ok(deadline) => (deadline, write_id::misplaced(method, headers)),
             Err(status) => (Deadline::Never, Some(status)),
         };
         let timeout = client_timeout(deadline.timeout(), headers);
+        let receipts = write_id::wants_count(headers).then(|| Arc::clone(ctx.handle.glimpse()));
         let state = if malformed.is_some() {
             State::Refused(malformed)
         } else if is_refused {
             State::refused(errors::learner())
         } else if headers.get(&CLIENT_VERSION).is_some_and(|version| !is_text(version)) {
             State::refused(Status::from(Invalid::ApiVersion))
-        } else if is_true(&FAILOVER) && *self.ctx.left_behind.borrow() {
+        } else if is_true(&FAILOVER) && *ctx.lag.borrow() >= Lag::LeftBehind {
             State::refused(errors::left_behind())
+        } else if lag::is_watch(method) && *ctx.lag.borrow() == Lag::Stuck {
+            State::Passed(Serving::Later(Box::pin(async { Ok(lag::refuse_watch().await.into_http()) })))
         } else if is_true(&REQUIRE_LEADER) {
             // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would
             // give up if they were refused.
             if *self.ctx.leaderless.borrow() >= Leaderless::RefusesCalls {
                 State::refused(errors::no_leader())
             } else {
-                let loss = leader::loss(ctx, request.uri().path());
+                let loss = leader::loss(ctx, method);
                 serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
             }
+        } else if lag::is_watch(method) {
+            let loss: Loss = Box::pin(lag::end_of_watch(ctx, false));
+            serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
         } else {
             serve(request).map_or_else(State::refused, State::Passed)
         };
-        Passing { state, timeout, deadline, wording }
+        Passing { state, timeout, deadline, wording, receipts }
     }
 }
 
@@ -142,12 +151,14 @@ pub(super) struct Passing<F> {
     deadline: Deadline,
     timeout: ClientTimeout,
     wording: Wording,
+    /// Set if the response gets the count of receipts.
+    receipts: Option<Arc<Glimpse>>,
 }
 
 enum State<F> {
     Refused(Option<Status>),
     Passed(Serving<F>),
-    /// The response ends when there has been no leader for too long.
+    /// The response ends when this member has not followed a leader for too long.
     Led(Serving<F>, Option<Loss>),
 }
 
@@ -160,8 +171,8 @@ impl<F> State<F> {
 /// A call of the service.
 enum Serving<F> {
     Directly(F),
-    /// Users must log in, so it must be found out who calls.
-    AsUser(Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>),
+    /// The call waits before it is served or refused: for example, to find out who calls.
+    Later(Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>),
 }
 
 impl<F> Future for Serving<F>
@@ -173,7 +184,7 @@ where
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<F::Output> {
         match &mut *self {
             Serving::Directly(call) => Pin::new(call).poll(cx),
-            Serving::AsUser(call) => call.as_mut().poll(cx),
+            Serving::Later(call) => call.as_mut().poll(cx),
         }
     }
 }
@@ -215,9 +226,12 @@ where
                 encoded_body::unpack(response).map(|body| Body::new(WhileLed::new(body, loss)))
             }),
         });
-        let Poll::Ready(Ok(response)) = answered else {
+        let Poll::Ready(Ok(mut response)) = answered else {
             return self.deadline.poll(cx).map(|over| Ok(over.into_http()));
         };
+        if let Some(count) = self.receipts.as_deref().and_then(Glimpse::receipt_count) {
+            response.headers_mut().insert(&write_id::RECEIPT_COUNT, count.into());
+        }
         // If an error ends a call before its first message, the response has its status as an extension.
         let better = response.extensions().get::<Status>().and_then(|status| self.wording.of(status));
         Poll::Ready(Ok(better.map_or_else(|| large::unpack(response), Status::into_http)))
@@ -228,11 +242,12 @@ where
 #[derive(Clone, Copy)]
 pub(super) struct Wording {
     pub(super) is_txn: bool,
+    pub(super) is_starting: bool,
     pub(super) request_bytes_max: usize,
 }
 
 impl Wording {
-    /// etcd's error if tonic could not read a message; `None` if it is the same.
+    /// The error that etcd's clients need, mostly if tonic could not read a message. `None` if it is the same.
     pub(super) fn of(self, status: &Status) -> Option<Status> {
         match status.code() {
             Code::OutOfRange if status.message().contains("decoded message length too large") => {
@@ -248,6 +263,9 @@ impl Wording {
             // etcd limits the depth of a transaction by its number of operations. prost's limit is lower.
             Code::Internal if self.is_txn && status.message().contains("recursion limit reached") => {
                 Some(Invalid::TooManyOps.into())
+            }
+            Code::Unavailable if self.is_starting && status.message() == errors::no_leader().message() => {
+                Some(errors::starting())
             }
             _ => None,
         }

@@ -3,6 +3,7 @@
 //! member cannot follow its leader.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll, ready};
 
 use http_body::{Body as HttpBody, Frame, SizeHint};
@@ -10,35 +11,45 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Bytes, http};
 
-use super::{Context, errors};
+use super::{Context, errors, lag};
 use crate::leaderless::Leaderless;
 
-/// These streams would stay silent on a member that is left behind. Renewals time out by themselves, and often still succeed there.
-const WATCHES: [&str; 3] =
-    ["/etcdserverpb.Watch/Watch", "/tenure.v1.Leases/Watch", "/v3electionpb.Election/Observe"];
+/// etcd's Go client gives its watches or leases up if these fail with `no leader`. They cannot on a member of etcd that is starting,
+/// because it serves nothing before it has a leader.
+const SPARED_AT_START: [&str; 3] =
+    ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", "/etcdserverpb.Auth/Authenticate"];
 
 /// Resolves with the error that ends a response.
 pub(super) type Loss = Pin<Box<dyn Future<Output = Status> + Send>>;
 
+/// Whether the call gets [`errors::starting`] instead of `no leader`.
+pub(super) fn is_spared(ctx: &Context, method: &str) -> bool {
+    ctx.handle.glimpse().is_starting() && SPARED_AT_START.contains(&method)
+}
+
 pub(super) fn loss(ctx: &Context, method: &str) -> Loss {
-    let (mut leaderless, mut left_behind) = (ctx.leaderless.clone(), ctx.left_behind.clone());
-    let (is_watch, request_timeout) = (WATCHES.contains(&method), ctx.limits.request_timeout);
-    let has_no_leader =
-        async move { leaderless.wait_for(|now| *now >= Leaderless::EndsStreams).await.is_ok() };
-    let is_left_behind = async move {
-        // This client may know no other member. So its watch gets time to deliver what a slow disk still persists.
-        if *left_behind.borrow() {
-            tokio::time::sleep(request_timeout).await;
+    let mut leaderless = ctx.leaderless.clone();
+    let spared = is_spared(ctx, method).then(|| Arc::clone(ctx.handle.glimpse()));
+    let has_no_leader = async move {
+        if leaderless.wait_for(|now| *now >= Leaderless::EndsStreams).await.is_err() {
+            // The server is stopping, and the stream ends with the error for that.
+            std::future::pending::<()>().await;
         }
-        left_behind.wait_for(|is_left_behind| *is_left_behind).await.is_ok()
+        if spared.is_some_and(|glimpse| glimpse.is_starting()) {
+            errors::starting()
+        } else {
+            errors::no_leader()
+        }
     };
+    if !lag::is_watch(method) {
+        return Box::pin(has_no_leader);
+    }
+    let lags = lag::end_of_watch(ctx, true);
     Box::pin(async move {
         tokio::select! {
             biased;
-            true = has_no_leader => errors::no_leader(),
-            true = is_left_behind, if is_watch => errors::left_behind(),
-            // The server is stopping, and the stream ends with the error for that.
-            else => std::future::pending().await,
+            status = has_no_leader => status,
+            status = lags => status,
         }
     })
 }

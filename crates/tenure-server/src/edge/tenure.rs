@@ -41,8 +41,10 @@ pub(crate) use self::transactions::Transactions;
 pub(crate) use self::upgrades::Upgrades;
 use crate::audit::{Access, Subject};
 use crate::calls::caller::Caller;
+use crate::edge::admission::Release;
 use crate::edge::large::Weighed;
 use crate::edge::{Context, errors};
+use crate::handle::Handle;
 
 /// Approximate memory for a lease in a response, without its keys.
 const LEASE_BYTES: usize = 300;
@@ -60,19 +62,33 @@ impl Leases {
 
     async fn grant_all(
         &self,
+        writer: &Handle,
         caller: &Caller,
         request: pb::GrantRequest,
         request_bytes: usize,
     ) -> Result<Response<pb::GrantResponse>, Status> {
-        let Context { handle, limits, response_memory, .. } = &self.ctx;
+        let Context { limits, response_memory, .. } = &self.ctx;
+        let lacks_secret: Vec<bool> = request.leases.iter().map(|lease| lease.secret.is_empty()).collect();
         let leases = from_proto::grants(request, request_bytes, limits.max_request_bytes)?;
+        let has_secret =
+            leases.iter().map(|asked| asked.as_ref().is_ok_and(|asked| !asked.secret.is_empty()));
+        if writer.has_write_id() && has_secret.zip(lacks_secret).any(|(has, lacked)| has && lacked) {
+            // No member stores a secret, so a repeat could not return it.
+            return Err(Status::invalid_argument(
+                "tenure: with tenure-write-id, the client must choose the secrets",
+            ));
+        }
         let valid: Vec<_> = leases.iter().flatten().map(|asked| asked.lease.clone()).collect();
         *caller.subject() = subject(caller, &valid);
         let (header, granted) = if valid.is_empty() {
             (self.ctx.barrier().await?, Vec::new())
         } else {
-            handle.grant_all(valid).await.map_err(|failure| self.failure(failure))?
+            writer.grant_all(valid).await.map_err(|failure| self.failure(failure))?
         };
+        if granted.len() != leases.iter().flatten().count() {
+            // This is a repeat, and a member with other limits got the first attempt.
+            return Err(errors::refusal(Refusal::Repeated));
+        }
         self.ctx.granted(caller, granted.iter().flatten().map(|granted| granted.id));
         if caller.is_audited() {
             audit_grants(caller, leases.iter().flatten().map(|asked| &asked.lease).zip(&granted), header);
@@ -226,6 +242,7 @@ fn bytes_of(page: &LeasePage) -> usize {
 #[tonic::async_trait]
 impl leases_server::Leases for Leases {
     async fn grant(&self, request: Request<pb::GrantRequest>) -> Result<Response<pb::GrantResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
         let request_bytes = request.encoded_len();
         self.ctx
@@ -233,7 +250,7 @@ impl leases_server::Leases for Leases {
                 "Leases.Grant",
                 &caller,
                 request_bytes,
-                pin!(self.grant_all(&caller, request, request_bytes)),
+                pin!(self.grant_all(&writer, &caller, request, request_bytes)),
             )
             .await
     }
@@ -266,11 +283,14 @@ impl leases_server::Leases for Leases {
         &self,
         request: Request<pb::RevokeRequest>,
     ) -> Result<Response<pb::RevokeResponse>, Status> {
+        let handle = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
         let work = pin!(async {
             let Revocation { ids, reason, release } = from_proto::revoke(request)?;
             caller.subject().leases.clone_from(&ids);
-            let handle = &self.ctx.handle;
+            self.ctx
+                .admit_release(&caller, || (!ids.is_empty()).then(|| Release::Leases(ids.clone())))
+                .await?;
             let answered = match release.filter(|_| handle.can_release()) {
                 Some(renewal_ids) => handle.release(ids, reason, renewal_ids).await,
                 None => handle.revoke_all(ids, reason).await,

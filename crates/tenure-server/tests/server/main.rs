@@ -9,3 +9,4 @@ mod logged;
 mod reflection;
 mod served;
 mod transactions;
+mod write_ids;

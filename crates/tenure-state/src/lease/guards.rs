@@ -68,6 +68,15 @@ impl LeaseTable {
         self.guards.by_cache_prefix.get(prefix).unwrap_or(&NO_LEASES).iter().copied()
     }
 
+    /// The same, from this ID on.
+    pub(crate) fn caches_from(
+        &self,
+        prefix: &[u8],
+        from: LeaseId,
+    ) -> impl Iterator<Item = LeaseId> + use<'_> {
+        self.guards.by_cache_prefix.get(prefix).unwrap_or(&NO_LEASES).range(from..).copied()
+    }
+
     pub(crate) fn cache_count(&self) -> usize {
         self.guards.by_cache_prefix.values().map(BTreeSet::len).sum()
     }

@@ -90,6 +90,7 @@ impl Rows {
                     let before = self.ended.insert(lease.number, Arc::clone(lease));
                     assert_eq!(before, None, "a number is given once");
                 }
+                Change::Receipt(_) => panic!("no write has an ID"),
                 Change::Archived(_) | Change::ArchivedGone(_) => panic!("no run ends so many leases"),
                 Change::Member(member) => {
                     self.members.insert(member.id, Some(member.clone()));

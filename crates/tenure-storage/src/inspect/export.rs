@@ -209,6 +209,7 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
                 | Row::Installed
                 | Row::LeaseEnded(_)
                 | Row::Archived(_)
+                | Row::Receipt(_)
                 | Row::Token(_),
             )
             | Err(_) => {}

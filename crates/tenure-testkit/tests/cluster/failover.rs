@@ -130,13 +130,14 @@ fn requests_wait_at_a_member_that_is_left_behind_if_their_client_reaches_no_othe
         assert_ne!(one.status().await.unwrap().leader, 0);
         let repair = async {
             sleep(20 * SECOND).await;
-            // The others already have both writes.
-            assert_eq!(cluster.admin().get(Get::key("new")).await?.kvs[0].version, 2);
+            // The member is stuck, so it refuses the writes, and the clients repeat them.
+            assert_eq!(cluster.admin().get(Get::key("new")).await?.count, 0);
             cluster.repair_disk(follower);
             Ok(())
         };
         let put = || Put::new("new", "v");
         tokio::try_join!(one.put(put()), all.put(put()), one.get(Get::key("k")), repair).unwrap();
+        assert_eq!(one.get(Get::key("new")).await.unwrap().kvs[0].version, 2);
     });
 }
 

@@ -138,6 +138,31 @@ fn a_leader_whose_disk_hangs_soon_hands_over_to_a_slow_member() {
 }
 
 #[test]
+fn no_write_at_a_slow_follower_fails_while_a_leader_whose_disk_hangs_hands_over() {
+    for hangs_at in [20, 22, 24] {
+        let (mut cluster, ids) = started(3);
+        slow_down(&mut cluster, &ids[1..], ms(600));
+        let mut waiting = Vec::new();
+        for round in 0..120 {
+            if round == hangs_at {
+                slow_down(&mut cluster, &ids[..1], Nanos::from_secs(600));
+            }
+            waiting.extend(ids[1..].iter().map(|id| (*id, cluster.ask(*id, write(put("k", 0))), round)));
+            cluster.run(ms(100));
+            waiting.retain(|&(id, ticket, sent)| {
+                let answer = answered(&cluster, id, ticket);
+                assert!(
+                    round - sent < 45 && answer.is_none_or(|answer| answer.is_ok()),
+                    "{answer:?} in round {round}, sent in {sent}"
+                );
+                answer.is_none()
+            });
+        }
+        assert_ne!(cluster.leader(), ids[0]);
+    }
+}
+
+#[test]
 fn a_client_in_a_hurry_is_sent_away_only_if_other_disks_are_faster() {
     for (slow, fails_after) in [(2..3, ELECTION), (0..3, ms(7000))] {
         let (mut cluster, ids) = started(3);

@@ -4,7 +4,7 @@ use tenure_replica::effect::{Answer, Failure};
 use tenure_replica::ids::Ticket;
 use tenure_replica::input::Input;
 use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease, Write};
-use tenure_state::ids::{LeaseId, Nanos, Revision};
+use tenure_state::ids::{LeaseId, Nanos, Revision, WriteDigest, WriteId};
 use tenure_state::refusal::Refusal;
 
 use super::member::{Member, delete, put};
@@ -17,10 +17,17 @@ fn ms(ms: u64) -> Nanos {
 
 /// Its renewal ID is the negative of its ID.
 fn add_cache(member: &mut Member, id: i64, prefix: &'static str) {
+    add_caches(member, id..id + 1, prefix);
+}
+
+fn add_caches(member: &mut Member, ids: std::ops::Range<i64>, prefix: &'static str) {
     member.write(Write::AllowCaches { prefix: prefix.into(), is_allowed: true }).expect("it is valid");
-    let cache_prefix = Some(prefix.as_bytes().into());
-    let details = LeaseDetails { renewal_id: LeaseId(-id), cache_prefix, ..LeaseDetails::default() };
-    member.grant_all(vec![NewLease::new(LeaseTerms::new(LeaseId(id), TTL).with(details))]);
+    let cache = |id: i64| {
+        let cache_prefix = Some(prefix.as_bytes().into());
+        let details = LeaseDetails { renewal_id: LeaseId(-id), cache_prefix, ..LeaseDetails::default() };
+        NewLease::new(LeaseTerms::new(LeaseId(id), TTL).with(details))
+    };
+    member.grant_all(ids.map(cache).collect());
 }
 
 /// Lease 1 caches `a/`. The write of revision 2 waits for it.
@@ -175,4 +182,55 @@ fn too_many_waiting_responses_stop_only_writes_to_cached_prefixes() {
     confirm(&mut member, -1, i64::MAX);
     assert_eq!(member.answers.iter().filter(|(_, answer)| answer.is_ok()).count(), 10_000);
     assert!(member.put("a/k", 0).is_ok());
+}
+
+#[test]
+fn the_repeat_of_a_write_waits_like_its_first_attempt() {
+    let mut member = Member::start();
+    add_cache(&mut member, 1, "a/");
+    let id = WriteId { receipt_count: 0, digest: WriteDigest([1; 16]) };
+    let attempts = [member.ticket(), member.ticket()];
+    member
+        .turn(attempts.map(|ticket| Input::WriteOnce { ticket, id, write: Box::new(put("a/k", 0)) }).into());
+    assert_eq!(attempts.map(|write| is_answered(&mut member, write)), [false; 2]);
+    confirm(&mut member, -1, 2);
+    assert!(attempts.iter().all(|write| matches!(member.answer(*write), Some(Ok(_)))));
+}
+
+#[test]
+fn a_cache_that_starts_during_a_wait_delays_later_writes() {
+    let mut member = Member::start();
+    add_cache(&mut member, 2, "a/");
+    let first = member.ask(put("a/k", 0));
+    member.run(ms(5));
+    // Its ID is before the one for which the first write waits.
+    add_cache(&mut member, 1, "a/");
+    let second = member.ask(put("a/k", 0));
+    member.run(ms(5));
+    confirm(&mut member, -2, 3);
+    assert_eq!([first, second].map(|write| is_answered(&mut member, write)), [true, false]);
+}
+
+#[test]
+fn many_writes_share_one_scan_of_the_caches_which_takes_several_turns() {
+    let mut member = Member::start();
+    let prefixes = ["a/", "b/", "c/", "d/", "e/", "f/", "g/", "h/", "i/", "j/"];
+    for (first, prefix) in (1..).step_by(1000).zip(prefixes) {
+        add_caches(&mut member, first..first + 1000, prefix);
+    }
+    let write = |number| Input::Write {
+        ticket: Ticket(1_000_000 + number),
+        write: Write::Revoke { id: LeaseId(-1) },
+    };
+    member.turn((0..900).map(write).collect());
+    member.run(ms(20));
+    let confirm = |id: i64| Input::Confirm {
+        ticket: Ticket(2_000_000 + id as u64),
+        renewal_id: LeaseId(-id),
+        revision: Revision(1),
+    };
+    member.turn((1..=10_000).map(confirm).collect());
+    assert_eq!(member.cache_waits.len(), 0);
+    (0..4).for_each(|_| member.turn(Vec::new()));
+    assert_eq!(member.cache_waits.len(), 900);
 }

@@ -22,6 +22,7 @@ use super::queue::{self, Claim};
 use super::to_proto;
 use crate::audit::Access;
 use crate::calls::caller::Caller;
+use crate::edge::admission::Release;
 use crate::edge::{Context, errors};
 use crate::handle::WatchStream;
 
@@ -46,8 +47,7 @@ impl election_server::Election for Election {
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
         let (caller, pb::CampaignRequest { name, lease, value }) = Caller::and_message(request);
-        let place = Claim::take(&self.ctx, &caller, name.clone(), LeaseId(lease), value).await?;
-        let (place, header) = place.wait().await?;
+        let (place, header) = Claim::acquire(&self.ctx, &caller, name.clone(), LeaseId(lease), value).await?;
         caller.subject().revision = Some(place.token);
         let leader = pb::LeaderKey { name, key: place.key.clone(), rev: place.token.0, lease: place.lease.0 };
         Ok(Response::new(pb::CampaignResponse {
@@ -98,6 +98,7 @@ impl election_server::Election for Election {
     ) -> Result<Response<pb::ResignResponse>, Status> {
         let (caller, request) = Caller::and_message(request);
         let pb::LeaderKey { key, rev, .. } = leader_key(request.leader)?;
+        self.ctx.admit_release(&caller, || Release::of_key(&key)).await?;
         caller.subject().add(Access::Delete, KeyRange::One(key.clone()));
         let header = queue::leave(&self.ctx, &key, Revision(rev)).await?;
         caller.subject().revision = Some(header.revision);

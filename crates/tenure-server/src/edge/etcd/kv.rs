@@ -26,9 +26,10 @@ use crate::calls::ReadOnly;
 use crate::calls::caller::Caller;
 use crate::calls::response_memory::FREE_BYTES;
 use crate::edge::Context;
+use crate::edge::admission::Release;
 use crate::edge::errors::{self, Invalid};
 use crate::edge::large::Weighed;
-use crate::handle::Pages;
+use crate::handle::{Handle, Pages};
 
 /// What etcd's log adds to a request. It counts towards the maximum size of a request.
 const ENVELOPE_BYTES: usize = 20;
@@ -118,6 +119,7 @@ impl Kv {
 
     async fn txn(
         &self,
+        writer: &Handle,
         caller: &Caller,
         request: pb::TxnRequest,
         path: TxnPath,
@@ -134,7 +136,7 @@ impl Kv {
             TxnPath::Read(consistency) => self.read_txn(txn.into_inner(), consistency).await,
             TxnPath::Write => {
                 self.fits(request_bytes)?;
-                let (header, reply) = self.ctx.handle.txn(txn).await.map_err(errors::failure)?;
+                let (header, reply) = writer.txn(txn).await.map_err(errors::failure)?;
                 if let Some(txn) = audited {
                     caller.subject().applied(&txn, &reply);
                 }
@@ -217,6 +219,7 @@ impl kv_server::Kv for Kv {
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
         caller.subject().add(Access::Put, KeyRange::One(request.key.clone()));
         if request.lease != 0 {
@@ -226,7 +229,7 @@ impl kv_server::Kv for Kv {
         let work = pin!(async {
             let put = from_proto::put(request)?;
             self.fits(request_bytes)?;
-            let (header, reply) = self.ctx.handle.put(put).await.map_err(errors::failure)?;
+            let (header, reply) = writer.put(put).await.map_err(errors::failure)?;
             caller.subject().revision = Some(header.revision);
             Ok(to_proto::put(self.ctx.header(header), reply))
         });
@@ -237,13 +240,15 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
+        self.ctx.admit_release(&caller, || Release::of_delete(&request)).await?;
         caller.subject().add(Access::Delete, KeyRange::new(request.key.clone(), request.range_end.clone()));
         let request_bytes = request.encoded_len();
         let work = pin!(async {
             let delete = from_proto::delete_range(request)?;
             self.fits(request_bytes)?;
-            let (header, reply) = self.ctx.handle.delete_range(delete).await.map_err(errors::failure)?;
+            let (header, reply) = writer.delete_range(delete).await.map_err(errors::failure)?;
             caller.subject().deleted(&reply);
             let header = self.ctx.header(header);
             let records = reply.prevs.len();
@@ -255,12 +260,16 @@ impl kv_server::Kv for Kv {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
+        self.ctx.admit_release(&caller, || Release::of_txn(&request)).await?;
         let request_bytes = request.encoded_len();
         let path = from_proto::txn_path(&request);
         let is_read_only = matches!(path, TxnPath::Read(_));
-        let mut response =
-            self.ctx.timed("Txn", &caller, request_bytes, pin!(self.txn(&caller, request, path))).await?;
+        let mut response = self
+            .ctx
+            .timed("Txn", &caller, request_bytes, pin!(self.txn(&writer, &caller, request, path)))
+            .await?;
         if is_read_only {
             response.extensions_mut().insert(ReadOnly);
         }

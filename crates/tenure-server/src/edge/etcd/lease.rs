@@ -18,9 +18,11 @@ use tonic::{Request, Response, Status, Streaming};
 use self::keep_alive::KeepAlive;
 use super::{from_proto, to_proto};
 use crate::calls::caller::Caller;
+use crate::edge::admission::Release;
 use crate::edge::errors::Invalid;
 use crate::edge::large::Weighed;
 use crate::edge::{Context, draw_lease_id, encoded_body, errors};
+use crate::handle::Handle;
 
 /// Approximate memory for a key of a lease in a response.
 const KEY_BYTES: usize = 64;
@@ -38,6 +40,7 @@ impl Lease {
     /// Grants a lease with the requested ID. If there is none, it tries random IDs until one is free.
     async fn grant(
         &self,
+        writer: &Handle,
         caller: &Caller,
         asked: LeaseId,
         ttl: Nanos,
@@ -45,8 +48,8 @@ impl Lease {
         loop {
             let id = if asked.is_none() { draw_lease_id() } else { asked };
             let terms = LeaseTerms::new(id, ttl).validate().map_err(Invalid::from)?;
-            match self.ctx.handle.grant(terms).await {
-                Ok((header, ttl)) => {
+            match writer.grant(terms).await {
+                Ok((header, (id, ttl))) => {
                     caller.subject().leases.push(id);
                     self.ctx.granted(caller, [id]);
                     return Ok(pb::LeaseGrantResponse {
@@ -56,17 +59,23 @@ impl Lease {
                         error: String::new(),
                     });
                 }
-                Err(Failure::Refused(Refusal::LeaseExists)) if asked.is_none() => {}
+                Err(Failure::Refused(Refusal::LeaseExists)) if asked.is_none() && !writer.has_write_id() => {}
                 Err(failure) => return Err(errors::failure(failure)),
             }
         }
     }
 
     /// This API cannot say that the holder releases its lease. It is taken to do so if the same connection has renewed the lease.
-    async fn revoke(&self, id: LeaseId, client: Option<SocketAddr>) -> Result<Header, Failure> {
-        let Context { handle, renewers, .. } = &*self.ctx;
+    async fn revoke(
+        &self,
+        handle: &Handle,
+        id: LeaseId,
+        client: Option<SocketAddr>,
+    ) -> Result<Header, Failure> {
+        // A repeat can come on another connection, and must be the same write.
+        let client = client.filter(|_| !handle.has_write_id());
         let is_holder =
-            client.zip(renewers.of(id)).is_some_and(|(client, renewer)| renewer.address == client);
+            client.zip(self.ctx.renewers.of(id)).is_some_and(|(client, renewer)| renewer.address == client);
         let (header, ()) = if is_holder { handle.release_one(id).await? } else { handle.revoke(id).await? };
         Ok(header)
     }
@@ -78,21 +87,24 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, pb::LeaseGrantRequest { ttl, id }) = Caller::and_message(request);
         caller.subject().keys = Some(Vec::new());
         let ttl = from_proto::ttl(ttl)?;
-        self.ctx.timed("LeaseGrant", &caller, 0, pin!(self.grant(&caller, LeaseId(id), ttl))).await
+        self.ctx.timed("LeaseGrant", &caller, 0, pin!(self.grant(&writer, &caller, LeaseId(id), ttl))).await
     }
 
     async fn lease_revoke(
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
         let id = LeaseId(request.id);
+        self.ctx.admit_release(&caller, || Some(Release::Leases(vec![id]))).await?;
         caller.subject().leases.push(id);
         let work = pin!(async {
-            let header = self.revoke(id, caller.address()).await.map_err(errors::failure)?;
+            let header = self.revoke(&writer, id, caller.address()).await.map_err(errors::failure)?;
             caller.subject().revision = Some(header.revision);
             Ok(pb::LeaseRevokeResponse { header: Some(self.ctx.header(header)) })
         });

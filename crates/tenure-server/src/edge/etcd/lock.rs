@@ -12,6 +12,7 @@ use super::queue::{Claim, failed, uncoded};
 use crate::audit::Access;
 use crate::calls::caller::Caller;
 use crate::edge::Context;
+use crate::edge::admission::Release;
 use crate::edge::errors::Invalid;
 
 pub(crate) struct Lock {
@@ -29,14 +30,14 @@ impl lock_server::Lock for Lock {
     /// Acquires a lock. The call is not timed: a client may wait for a lock as long as it likes.
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (caller, LockRequest { name, lease }) = Caller::and_message(request);
-        let claim = Claim::take(&self.ctx, &caller, name, LeaseId(lease), Bytes::new()).await?;
-        let (claim, header) = claim.wait().await?;
+        let (claim, header) = Claim::acquire(&self.ctx, &caller, name, LeaseId(lease), Bytes::new()).await?;
         caller.subject().revision = Some(claim.token);
         Ok(Response::new(LockResponse { header: Some(self.ctx.header(header)), key: claim.key.clone() }))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
         let (caller, UnlockRequest { key }) = Caller::and_message(request);
+        self.ctx.admit_release(&caller, || Release::of_key(&key)).await?;
         caller.subject().add(Access::Delete, KeyRange::One(key.clone()));
         if key.is_empty() {
             return Err(uncoded(Invalid::EmptyKey.into()));

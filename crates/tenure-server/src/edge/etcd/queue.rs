@@ -2,11 +2,15 @@
 //!
 //! A place in the queue is a key on a lease, as in etcd's clients, so all share one queue. A waiter watches only its own key and the one
 //! ahead of it. So one release wakes one waiter.
+//!
+//! A call that is cancelled removes its key. After a failover, that can happen late, when a retry at another member has *adopted* the key.
+//! So such a retry rewrites the key when it gets the lock, and a holder's key that was rewritten is not removed.
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tenure_replica::Lag;
 use tenure_replica::effect::{Failure, Header, WatchOutput};
 use tenure_replica::input::{Consistency, WatchCreate, WatchInput};
 use tenure_state::applied::{OpReply, TxnReply};
@@ -29,7 +33,7 @@ use crate::handle::{self, Handle};
 /// Pause before a request is repeated that failed because there was no leader.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A place in a queue. If it is dropped before [`Claim::wait`] has returned, it is given up.
+/// A place in a queue. If it is dropped before it is first, it is given up.
 pub(super) struct Claim {
     ctx: Context,
     queue: KeyRange,
@@ -38,13 +42,45 @@ pub(super) struct Claim {
     /// The revision that created the key: the fencing token.
     pub(super) token: Revision,
     undo: Option<Undo>,
+    /// Another call has created the key, and may still remove it.
+    is_adopted: bool,
     is_alone: bool,
     header: Header,
 }
 
 impl Claim {
-    /// Queues for `resource`. A lease that queues already keeps its place, and gets the new value.
-    pub(super) async fn take(
+    /// Queues for `resource`, and returns once nobody is ahead. Fails as soon as the lease has ended, or this member is stuck.
+    pub(super) async fn acquire(
+        ctx: &Context,
+        caller: &Caller,
+        resource: Bytes,
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<(Claim, Header), Status> {
+        let acquired = async {
+            loop {
+                let mut claim = Claim::take(ctx, caller, resource.clone(), lease, value.clone()).await?;
+                if let Some(header) = claim.wait().await? {
+                    return Ok((claim, header));
+                }
+                if !claim.is_adopted
+                    || ctx.handle.time_to_live(lease, false).await.map_err(failed)?.1.is_none()
+                {
+                    return Err(expired());
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            acquired = acquired => return acquired,
+            () = ctx.lags(Lag::Stuck) => {}
+        }
+        sleep(handle::STUCK_PAUSE).await;
+        Err(failed(Failure::Stuck))
+    }
+
+    /// A lease that queues already keeps its place, and gets the new value.
+    async fn take(
         ctx: &Context,
         caller: &Caller,
         resource: Bytes,
@@ -75,36 +111,48 @@ impl Claim {
         };
         let entered = ctx.handle.txn(valid(txn)?).await;
         if is_own && entered.is_err() {
-            tokio::spawn(Undo::Lease(lease).run(ctx.handle.clone()));
+            tokio::spawn(handle::after_call(Undo::Lease(lease).run(ctx.handle.clone())));
         }
         let (header, reply) = entered.map_err(failed)?;
         let is_new = reply.succeeded;
         let (token, known) = if is_new { (reply.revision, None) } else { existing(&reply) };
         let undo = match (is_own, is_new) {
             (true, _) => Some(Undo::Lease(lease)),
-            (false, true) => Some(Undo::Key(delete_if(&key, token)?)),
+            (false, true) => Some(Undo::Key(withdrawal(&key, token, &queue)?)),
             (false, false) => None,
         };
         let is_alone = is_alone(&reply);
-        let place = Claim { ctx, queue, key, lease, token, undo, is_alone, header };
+        let place = Claim { ctx, queue, key, lease, token, undo, is_adopted: !is_new, is_alone, header };
         if known.is_some_and(|known| known != value) {
             put_if(&place.ctx, &place.key, token, lease, value).await?.ok_or_else(expired)?;
         }
         Ok(place)
     }
 
-    /// Returns once nobody is ahead. Fails as soon as the lease has ended.
-    pub(super) async fn wait(mut self) -> Result<(Claim, Header), Status> {
+    /// Returns once nobody is ahead. `None` if the key is gone.
+    async fn wait(&mut self) -> Result<Option<Header>, Status> {
         let header = match self.undo {
-            _ if self.is_alone => self.header,
+            _ if self.is_alone => Some(self.header),
             Some(Undo::Lease(own)) => call_lease::renew_during(&self.ctx.handle, own, self.first()).await?,
             _ => self.first().await?,
         };
+        if header.is_none() {
+            return Ok(None);
+        }
         self.undo = None;
-        Ok((self, header))
+        if self.is_adopted { self.rewrite().await } else { Ok(header) }
     }
 
-    async fn first(&self) -> Result<Header, Status> {
+    /// Protects the key from a [`withdrawal`]. `None` if it is gone.
+    async fn rewrite(&self) -> Result<Option<Header>, Status> {
+        let put = Put { key: self.key.clone(), value: None, lease: PutLease::Set(self.lease), prev: false };
+        let rewrite = unless(rewritten(&self.key), Op::Put(put));
+        let txn = if_created(&self.key, self.token, rewrite)?;
+        let (header, reply) = self.ctx.handle.txn(txn).await.map_err(failed)?;
+        Ok(reply.succeeded.then_some(header))
+    }
+
+    async fn first(&self) -> Result<Option<Header>, Status> {
         let mut stopped = self.ctx.stopped();
         loop {
             let (header, ahead) = match self.ahead().await {
@@ -116,9 +164,9 @@ impl Claim {
                 Err(failure) => return Err(failed(failure)),
             };
             match ahead {
-                Ahead::Nobody => return Ok(header),
+                Ahead::Nobody => return Ok(Some(header)),
                 Ahead::Key(key) => self.changed(header.revision, key, &mut stopped).await?,
-                Ahead::SelfGone => return Err(expired()),
+                Ahead::SelfGone => return Ok(None),
             }
         }
     }
@@ -185,7 +233,7 @@ impl Drop for Claim {
     fn drop(&mut self) {
         // There is no runtime while the process ends.
         if let (Some(undo), Ok(runtime)) = (self.undo.take(), tokio::runtime::Handle::try_current()) {
-            runtime.spawn(undo.run(self.ctx.handle.clone()));
+            runtime.spawn(handle::after_call(undo.run(self.ctx.handle.clone())));
         }
     }
 }
@@ -267,18 +315,42 @@ fn valid(txn: Txn) -> Result<Valid<Txn>, Status> {
     txn.validate(usize::MAX).map_err(|flaw| uncoded(Invalid::from(flaw).into()))
 }
 
-fn delete_if(key: &Bytes, token: Revision) -> Result<Valid<Txn>, Status> {
-    let delete = DeleteRange { range: KeyRange::One(key.clone()), prev: false };
-    valid(Txn {
-        compare: vec![created(key, token)],
-        success: vec![Op::DeleteRange(delete)],
-        failure: Vec::new(),
-    })
+fn rewritten(key: &Bytes) -> Compare {
+    Compare {
+        range: KeyRange::One(key.clone()),
+        result: CompareResult::Greater,
+        target: CompareTarget::Version(1),
+    }
+}
+
+fn delete(key: &Bytes) -> Op {
+    Op::DeleteRange(DeleteRange { range: KeyRange::One(key.clone()), prev: false })
+}
+
+fn unless(compare: Compare, op: Op) -> Op {
+    Op::Txn(Box::new(Txn { compare: vec![compare], success: Vec::new(), failure: vec![op] }))
+}
+
+fn if_created(key: &Bytes, token: Revision, op: Op) -> Result<Valid<Txn>, Status> {
+    valid(Txn { compare: vec![created(key, token)], success: vec![op], failure: Vec::new() })
+}
+
+/// Deletes the key of a call that was cancelled, unless it was rewritten and is first.
+fn withdrawal(key: &Bytes, token: Revision, queue: &KeyRange) -> Result<Valid<Txn>, Status> {
+    let target = CompareTarget::Create(token.before().0);
+    let is_first = Compare { range: queue.clone(), result: CompareResult::Greater, target };
+    // The comparison of the whole queue is nested, because it is costly and rarely needed.
+    let txn = Txn {
+        compare: vec![rewritten(key)],
+        success: vec![unless(is_first, delete(key))],
+        failure: vec![delete(key)],
+    };
+    if_created(key, token, Op::Txn(Box::new(txn)))
 }
 
 /// Deletes a key, but only if it still has this token.
 pub(super) async fn leave(ctx: &Context, key: &Bytes, token: Revision) -> Result<Header, Status> {
-    let (header, _) = ctx.handle.txn(delete_if(key, token)?).await.map_err(failed)?;
+    let (header, _) = ctx.handle.txn(if_created(key, token, delete(key))?).await.map_err(failed)?;
     call_lease::end(&ctx.handle, key).await;
     Ok(header)
 }
@@ -291,8 +363,7 @@ pub(super) async fn put_if(
     lease: LeaseId,
     value: Bytes,
 ) -> Result<Option<Header>, Status> {
-    let compare = vec![created(key, token)];
-    let txn = Txn { compare, success: vec![put(key, lease, value)], failure: Vec::new() };
-    let (header, reply) = ctx.handle.txn(valid(txn)?).await.map_err(failed)?;
+    let (header, reply) =
+        ctx.handle.txn(if_created(key, token, put(key, lease, value))?).await.map_err(failed)?;
     Ok(reply.succeeded.then_some(header))
 }

@@ -176,7 +176,11 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             }
             Poll::Ready(Some(Err(status))) => {
                 self.ctx.stream_failures.received("watch", &status);
-                let wording = Wording { is_txn: false, request_bytes_max: self.ctx.limits.max_request_bytes };
+                let wording = Wording {
+                    is_txn: false,
+                    is_starting: false,
+                    request_bytes_max: self.ctx.limits.max_request_bytes,
+                };
                 Poll::Ready(Err(wording.of(&status).unwrap_or(status)))
             }
             Poll::Ready(None) => {
@@ -215,7 +219,10 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             }
             WatchOutput::Refused { why, revision } => {
                 let (range, _) = self.asked.pop_front().expect("the hub answers what was asked");
-                if let WatchRefusal::Forbidden(why) = why {
+                // Clients ping a stream with an empty range.
+                if let WatchRefusal::Forbidden(why) = why
+                    && !range.is_empty()
+                {
                     self.counted.refused(Some(range), why);
                 }
                 self.message(-1, revision, |message| {

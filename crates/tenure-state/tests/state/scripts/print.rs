@@ -45,6 +45,7 @@ pub fn change(change: &Change) -> Option<String> {
         Change::ArchivedGone(number) => Some(format!("row archived #{number} gone")),
         Change::Member(changed) => Some(format!("row {}", member(changed))),
         Change::MemberGone(id) => Some(format!("row member {id} removed")),
+        Change::Receipt(receipt) => Some(format!("row {receipt:?}")),
         Change::Auth(row) => Some(format!("row {row:?}")),
     }
 }

@@ -122,6 +122,7 @@ impl Session {
                 Change::MemberGone(id) => {
                     self.members.insert(*id, None);
                 }
+                Change::Receipt(_) => panic!("no write has an ID"),
                 Change::Archived(_) | Change::ArchivedGone(_) => panic!("no script ends so many leases"),
                 Change::Auth(_) => panic!("no script changes users or roles"),
             }

@@ -111,8 +111,11 @@ where
                 Poll::Ready(Some(Ok(request))) => self.waiting.push_back(LeaseId(request.id)),
                 Poll::Ready(Some(Err(status))) => {
                     self.ctx.stream_failures.received("lease-keepalive", &status);
-                    let wording =
-                        Wording { is_txn: false, request_bytes_max: self.ctx.limits.max_request_bytes };
+                    let wording = Wording {
+                        is_txn: false,
+                        is_starting: false,
+                        request_bytes_max: self.ctx.limits.max_request_bytes,
+                    };
                     self.ended = Some(wording.of(&status).unwrap_or(status));
                 }
                 Poll::Ready(None) => self.ended = Some(Status::ok("")),

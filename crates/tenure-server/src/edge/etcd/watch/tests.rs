@@ -60,7 +60,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
         forecast: Arc::default(),
         limits,
         stopping,
-        left_behind: tokio::sync::watch::channel(false).1,
+        lag: tokio::sync::watch::channel(tenure_replica::Lag::None).1,
         leaderless: tokio::sync::watch::channel(Default::default()).1,
         storage: None,
         slow_log: Arc::new(LogLimiter::per_second()),
