@@ -12,6 +12,7 @@ from pathlib import Path
 import cluster
 import pytest
 from processes import Processes
+from wiretap import Wiretap
 
 import tenure
 
@@ -87,6 +88,26 @@ class Cluster(cluster.Cluster):
 def server(tmp_path_factory):
     with Cluster(tmp_path_factory.mktemp("server")) as server:
         yield server
+
+
+@pytest.fixture
+def wiretap(monkeypatch):
+    return Wiretap(monkeypatch)
+
+
+@pytest.fixture
+def revoke_leftovers(client):
+    """For tests whose leases outlive their client. Other tests count the leases of the shared server."""
+    yield
+    client._runner.block(client._core.revoke_unheld([lease.id for lease in client.leases()]))
+
+
+@pytest.fixture
+def hasty_streams(monkeypatch):
+    """Quiet streams are checked at once."""
+    monkeypatch.setattr("tenure._net.supervisor.INTERVAL", 0.05)
+    for name in "_net.watch_stream.QUIET_MAX", "_net.watch_stream.PING_AFTER", "_leases.witness.QUIET_MAX":
+        monkeypatch.setattr(f"tenure.{name}", 0.1)
 
 
 @pytest.fixture

@@ -10,11 +10,13 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 import tenure
-from tenure import Cause
+from tenure import Cause, config, services
+from tenure.web_sessions import WebSessions
 
+T = TypeVar("T")
 Reply = dict[str, object] | None
 
 KINDS: dict[str, tuple[type[Exception], ...]] = {
@@ -53,9 +55,80 @@ def background(function: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-class Driver:
+def existing(found: T | None) -> T:
+    if found is None:
+        raise LookupError("the web session has ended")
+    return found
+
+
+class Recipes:
+    """The commands that need no session."""
+
     def __init__(self, client: tenure.Client) -> None:
         self.client = client
+        self.registrations: dict[str, services.Registration] = {}
+        self.followers: dict[str, services.Follower] = {}
+        self.readers: dict[str, config.Reader] = {}
+        self.web = WebSessions(client)
+
+    def get(self, key: str) -> Reply:
+        found = self.client.get(key)
+        return {"value": found.value.decode() if found else None}
+
+    def set(self, key: str, value: str) -> None:
+        self.client.put(key, value)
+
+    def set_expiring(self, key: str, value: str, ttl_ms: int) -> None:
+        self.client.put(key, value, ttl=ttl_ms / 1000)
+
+    def register(self, service: str, id: str) -> None:
+        registration = self.registrations[service] = services.register(self.client, service, "127.0.0.1", 80, id=id)
+        if not registration.wait_registered(30):
+            raise registration.error or tenure.Unavailable("the instance is not listed")
+
+    def report(self, service: str, healthy: bool) -> None:
+        self.registrations[service].report(services.Level.PASSING if healthy else services.Level.CRITICAL)
+
+    def deregister(self, service: str) -> None:
+        self.registrations.pop(service).close()
+
+    def discover(self, service: str) -> Reply:
+        if service not in self.followers:
+            self.followers[service] = services.follow(self.client, service)
+        follower = self.followers[service]
+        return {"age_ms": int(follower.age * 1000), "ids": [instance.id for instance in follower.healthy()]}
+
+    def config(self, set: str) -> Reply:
+        if set not in self.readers:
+            self.readers[set] = config.follow(self.client, set)
+        reader = self.readers[set]
+        return {"age_ms": int(reader.age * 1000), "current": not reader.problem, "items": reader.latest().to_dict()}
+
+    def web_create(self, user: str) -> Reply:
+        return {"token": self.web.create(user, {"count": 0}, idle=30 * 60)[0]}
+
+    def web_get(self, token: str) -> Reply:
+        if not (session := self.web.get(token)):
+            return {"user": None, "count": None}
+        self.web.touch(session)
+        return {"user": session.user, "count": session.data["count"]}
+
+    def web_increment(self, token: str) -> Reply:
+        session = existing(self.web.get(token))
+        changed = self.web.change(session, lambda content: content.data.update(count=content.data["count"] + 1))
+        return {"count": existing(changed).data["count"]}
+
+    def web_rotate(self, token: str) -> Reply:
+        return {"token": existing(self.web.rotate(existing(self.web.get(token))))[0]}
+
+    def web_end(self, token: str) -> None:
+        if session := self.web.get(token):
+            self.web.end(session)
+
+
+class Driver(Recipes):
+    def __init__(self, client: tenure.Client) -> None:
+        super().__init__(client)
         self.leases: dict[int, tenure.Session] = {}
         self.locks: defaultdict[str, list[tenure.Lock]] = defaultdict(list)
         self.leaderships: dict[str, tenure.Leadership] = {}
@@ -185,6 +258,9 @@ class Driver:
     def cached(self, key: str) -> Reply:
         found = self.copy.get(key)
         return {"value": found.value.decode() if found else None}
+
+    def fill(self, key: str, value: str, ttl_ms: int) -> Reply:
+        return {"value": self.copy.get_or_fill(key, lambda: value, ttl=ttl_ms / 1000).decode()}
 
     def work(self, name: str, key: str, ttl_ms: int, holder: str) -> None:
         def forever() -> None:

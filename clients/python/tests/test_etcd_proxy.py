@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from conftest import PATIENCE, Cluster
+from conftest import PATIENCE, Cluster, until
 from ports import free_address
 
 import tenure.aio
@@ -36,3 +36,22 @@ def test_each_watch_gets_its_own_events(proxy):
                 keys.pop(0)
 
     asyncio.run(main())
+
+
+def test_pings_disturb_no_watch(proxy, wiretap, hasty_streams):
+    with tenure.Client(proxy, timeout=PATIENCE) as client:
+        client.get("ready")
+        watches = {b"a": client.watch("a")}
+        wiretap.silence("Watch/Watch")
+        assert client.put("a", "v") == next(watches[b"a"]).kv.mod_revision
+        until(lambda: wiretap.ping_count() > 3)
+        watches |= {key: client.watch(key) for key in (b"b", b"c")}
+        for key, watch in watches.items():
+            client.put(key, "v")
+            assert next(watch).kv.key == key
+
+
+def test_writes_have_no_id(proxy, wiretap):
+    with tenure.Client(proxy, timeout=PATIENCE) as client:
+        client._runner.block(client._core.write(tenure._kv.txn([], [tenure.Put("k", "v")])))
+        assert client.get("k").version == 1 and not wiretap.writes()

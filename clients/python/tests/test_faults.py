@@ -141,10 +141,10 @@ def test_a_child_that_is_granted_after_its_revoke_is_revoked_again(client, monke
     until(lambda: client.leader("a") is None)
 
 
-def test_an_expiring_key_without_an_answer_is_not_written_again(client, monkeypatch):
+def test_an_expiring_key_without_an_answer_is_written_once(client, monkeypatch, revoke_leftovers):
     delay_first_grant(monkeypatch)
-    with pytest.raises(tenure.OutcomeUnknown):
-        client.put("k", "v", ttl=60)
+    client.put("k", "v", ttl=60)
+    assert client.get("k").version == 1
 
 
 def test_cancelled_grants_that_wait_for_their_turn_are_never_sent(client, server):

@@ -82,6 +82,11 @@ class Core:
         response = await self._send(request)
         return kv.result(response, response.header.revision)
 
+    async def write(self, request: etcd.TxnRequest) -> kv.TxnResult:
+        """The write of a recipe. It outlasts a failover, and is applied at most once."""
+        response = await self.cluster.write(request, with_id=True)
+        return kv.result(response, response.header.revision)
+
     async def _send(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
         if kv.only_reads(request):
             return await self.cluster.call(TXN, request, etcd.TxnResponse)

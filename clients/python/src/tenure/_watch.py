@@ -1,17 +1,14 @@
 """Watches. They can share a stream, and each resumes by itself when the stream breaks or moves."""
 
 import asyncio
-import itertools
 from collections import deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
 from ._kv import KeyValue, key_value
-from ._net.cluster import PAUSE
-from ._net.http2 import Code, Status
-from ._net.member import Stream
-from ._net.reasons import StaleLogin
-from ._net.supervisor import Supervisor
+from ._net.race import PAUSE
+from ._net.supervisor import PATIENCE, Supervisor
+from ._net.watch_stream import FIRST_PING, Span, WatchStream
 from ._runtime.clock import now
 from ._runtime.runner import Shared
 from ._wire import etcd
@@ -19,11 +16,6 @@ from .errors import Closed, Compacted, TenureError, Unavailable
 
 # A watch with more unread responses leaves the stream, and resumes when they have been read.
 BACKLOG_MAX = 256
-# How often quiet watches ask how far they have got. Otherwise, they could not resume after a compaction.
-PROGRESS_INTERVAL = 1.0
-
-Span = tuple[bytes, bytes]
-_Receiver = Callable[[etcd.WatchResponse | TenureError], None]
 
 
 @dataclass(frozen=True)
@@ -34,128 +26,34 @@ class Event:
     deleted: bool
 
 
-class _Feed:
-    """A stream with the receivers of its watches. Each gets responses, and at last an error."""
-
-    stream: Stream[etcd.WatchResponse]
-
-    def __init__(self) -> None:
-        self._receivers: dict[int, _Receiver] = {}
-        self._want_progress: set[int] = set()
-        self._ids = itertools.count(1)
-        # etcd's gRPC proxy chooses its own IDs, and confirms in any order. So it gets one request at a time.
-        self._accepts_ids = False
-        self._unsent: dict[int, etcd.WatchCreateRequest] = {}
-        # Servers confirm new watches in order. A refusal has no ID.
-        self._unconfirmed: deque[int] = deque()
-        # The server's ID for each confirmed watch, and the inverse.
-        self._server_ids: dict[int, int] = {}
-        self._own_ids: dict[int, int] = {}
-        self._used_at = self._asked_at = now()
-
-    def add(self, span: Span, start: int, receiver: _Receiver, *, wants_progress: bool) -> int:
-        watch_id = next(self._ids)
-        if not self.stream.is_open:
-            receiver(Unavailable("the stream was closed"))
-            return watch_id
-        self._receivers[watch_id] = receiver
-        if wants_progress:
-            self._want_progress.add(watch_id)
-        request = etcd.WatchCreateRequest(key=span[0], range_end=span[1], start_revision=start, watch_id=watch_id)
-        self._unsent[watch_id] = request
-        self._send_unsent()
-        return watch_id
-
-    def _send_unsent(self) -> None:
-        while self._unsent and (self._accepts_ids or not self._unconfirmed):
-            watch_id = next(iter(self._unsent))
-            self._unconfirmed.append(watch_id)
-            self.stream.send(etcd.WatchRequest(create_request=self._unsent.pop(watch_id)))
-
-    def remove(self, watch_id: int, error: TenureError) -> None:
-        if receiver := self._receivers.pop(watch_id, None):
-            self._want_progress.discard(watch_id)
-            self._used_at = now()
-            self._unsent.pop(watch_id, None)
-            self._send_cancel(watch_id)
-            receiver(error)
-
-    def _send_cancel(self, watch_id: int) -> None:
-        if (server_id := self._server_ids.pop(watch_id, None)) is not None:
-            del self._own_ids[server_id]
-            self.stream.send(etcd.WatchRequest(cancel_request=etcd.WatchCancelRequest(watch_id=server_id)))
-
-    def request_progress(self) -> None:
-        self._asked_at = now()
-        self.stream.send(etcd.WatchRequest(progress_request=etcd.WatchProgressRequest()))
-
-    def tick(self) -> None:
-        if not self._receivers and now() > self._used_at + PROGRESS_INTERVAL:
-            self.stream.close()
-        elif self._want_progress and now() > self._asked_at + PROGRESS_INTERVAL:
-            self.request_progress()
-
-    def receive(self, response: etcd.WatchResponse | TenureError) -> None:
-        if isinstance(response, TenureError):
-            for watch_id in list(self._receivers):
-                self.remove(watch_id, response)
-            return
-        if response.created:
-            targets = [self._confirm(response)] if self._unconfirmed else []
-        elif response.watch_id == -1:
-            targets = list(self._want_progress.intersection(self._server_ids))
-        else:
-            targets = [self._own_ids[response.watch_id]] if response.watch_id in self._own_ids else []
-        for watch_id in targets:
-            if watch_id not in self._receivers:
-                continue
-            if response.canceled or response.compact_revision:
-                self._cancel(watch_id, response)
-            else:
-                self._receivers[watch_id](response)
-
-    def _confirm(self, response: etcd.WatchResponse) -> int:
-        watch_id = self._unconfirmed.popleft()
-        if not response.canceled:
-            self._server_ids[watch_id], self._own_ids[response.watch_id] = response.watch_id, watch_id
-            self._accepts_ids = response.watch_id == watch_id
-            if watch_id not in self._receivers:
-                self._send_cancel(watch_id)
-        self._send_unsent()
-        return watch_id
-
-    def _cancel(self, watch_id: int, response: etcd.WatchResponse) -> None:
-        error = self.stream.error(Status(Code.ABORTED, response.cancel_reason))
-        if revision := response.compact_revision:
-            error = Compacted(f"the history before revision {revision} is compacted. Read the keys and watch again.")
-        if isinstance(error, StaleLogin):
-            self.stream.close(error)
-        self.remove(watch_id, error)
-
-
 class Watches:
     """Opens the shared stream when a watch needs it. It closes soon after the last one."""
 
     def __init__(self, supervisor: Supervisor) -> None:
         self.supervisor = supervisor
         self.cluster = supervisor.cluster
-        self._feed: _Feed | None = None
+        self._feed: WatchStream | None = None
         self._opening = Shared(self.cluster.runner, self._open)
 
     def apart(self) -> "Watches":
         """Another stream. A stream reports no progress while any of its watches starts at a future revision."""
         return Watches(self.supervisor)
 
-    async def feed(self) -> _Feed:
+    async def feed(self) -> WatchStream:
         return self._feed if self._feed and self._feed.stream.is_open else await self._opening.result()
 
-    async def _open(self) -> _Feed:
-        feed = _Feed()
-        feed.stream = await self.supervisor.open(
-            "/etcdserverpb.Watch/Watch", etcd.WatchResponse, feed.receive, feed.tick
-        )
-        self._feed = feed
-        return feed
+    async def _open(self, *, needs_answer: bool = False) -> WatchStream:
+        method, patience = "/etcdserverpb.Watch/Watch", PATIENCE
+        if self._feed and self._feed.has_gone_silent:
+            # A proxy may choose the same member again. Or the server is only slow, and needs more time.
+            needs_answer, patience = True, 2 * self._feed.patience
+        if needs_answer:
+            stream = await self.supervisor.open_answered(method, etcd.WatchResponse, FIRST_PING)
+        else:
+            stream = await self.supervisor.open(method, etcd.WatchResponse)
+        self._feed = WatchStream(stream, patience, has_pinged=needs_answer)
+        self.supervisor.add(self._feed.stream, self._feed.tick)
+        return self._feed
 
     async def changed(self, spans: Sequence[Span], revision: int, keys: Container[bytes] | None = None) -> None:
         """Returns when a key in one of the ranges may have changed after the revision. With `keys`, only they count."""
@@ -183,6 +81,22 @@ class Watches:
             await asyncio.sleep(PAUSE)
 
 
+class PinnedWatches(Watches):
+    """Uses only the stream of the last `connect`. If it answers before and after a read, its server has the same data."""
+
+    async def connect(self) -> None:
+        if not (self._feed and self._feed.stream.is_open):
+            (await self._open(needs_answer=True)).stays_open = True
+
+    async def feed(self) -> WatchStream:
+        assert self._feed, "`connect` comes first"
+        return self._feed
+
+    def close(self) -> None:
+        if self._feed:
+            self._feed.stream.close()
+
+
 class Watch:
     def __init__(self, watches: Watches, span: Span, start: int) -> None:
         # All earlier events have been returned. 0: the watch starts when the server confirms it.
@@ -191,7 +105,9 @@ class Watch:
         self.start_count = 0
         self._watches = watches
         self._span = span
-        self._place: tuple[_Feed, int] | None = None
+        self._place: tuple[WatchStream, int] | None = None
+        # The place whose confirmation the reader has seen.
+        self._started_at: tuple[WatchStream, int] | None = None
         self._inbox: asyncio.Queue[etcd.WatchResponse | TenureError] = asyncio.Queue()
         # The last response in the inbox, if it only reports progress.
         self._progress: etcd.WatchResponse | None = None
@@ -219,6 +135,14 @@ class Watch:
     async def advance(self) -> list[Event]:
         """Waits for the next response, which may have no events. Outlasts outages of any length."""
         return self._note(await self._next_response())
+
+    async def advance_or_end(self) -> list[Event] | None:
+        """Returns None instead of resuming on another stream, where the server may have other data."""
+        try:
+            return self._note(await self._receive())
+        except (Unavailable, Compacted):
+            await asyncio.sleep(PAUSE)
+            return None
 
     async def _next_response(self) -> etcd.WatchResponse:
         while not self._is_stopped:
@@ -250,13 +174,14 @@ class Watch:
             if self._inbox.qsize() > BACKLOG_MAX:
                 self._leave(Unavailable("the watch is read too slowly"))
         elif self._progress:
-            self._progress.CopyFrom(response)
+            self._progress.MergeFrom(response)
         else:
             self._progress = etcd.WatchResponse(header=response.header)
             self._inbox.put_nowait(self._progress)
 
     def _note(self, response: etcd.WatchResponse) -> list[Event]:
-        self.start_count += response.created
+        if response.created:
+            self.start_count, self._started_at = self.start_count + 1, self._place
         if response.events:
             self.next_revision = response.events[-1].kv.mod_revision + 1
         elif not (response.created and self.next_revision):
@@ -268,9 +193,24 @@ class Watch:
             while not self.unread:
                 self.unread.extend(await self.advance())
 
-    def request_progress(self) -> None:
+    def has_reached(self, revision: int, read_at: float) -> bool:
+        """Whether the reader has all events up to the revision of a read that has ended at this time.
+
+        The stream must have answered since. Otherwise, the read may come from a server whose data was replaced.
+        """
+        if self._is_stopped or not self._place or self._place is not self._started_at:
+            return False
+        return self.next_revision > revision and self._place[0].stream.call.heard_at >= read_at
+
+    def request_progress(self, read_at: float) -> None:
+        """Asks for the response that `has_reached` needs."""
         if self._place:
-            self._place[0].request_progress()
+            self._place[0].demand_progress(read_at)
+
+    @property
+    def is_receiving(self) -> bool:
+        """Whether a large response is arriving."""
+        return self._place is not None and self._place[0].stream.call.is_transferring
 
     def _leave(self, error: TenureError) -> None:
         if self._place:

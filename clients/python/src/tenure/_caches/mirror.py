@@ -7,7 +7,7 @@ import math
 from .. import _arguments as arguments
 from .._arguments import Text
 from .._kv import KeyValue, key_value
-from .._net.cluster import PAUSE
+from .._net.race import PAUSE
 from .._runtime import clock
 from .._runtime.runner import Shared, first
 from .._watch import Watch, Watches
@@ -35,6 +35,8 @@ class Mirror:
         self._span = arguments.span(self.prefix, prefix=True)
         self._keys: dict[bytes, KeyValue | None] = {}
         self._cluster_id = self._changed_at = 0
+        # The last start of the watch at which the server had the history of the copy.
+        self._checked_start = 0
         self._moved = asyncio.Event()
         self._opening = Shared(self.cluster.runner, self._open)
         self._task: asyncio.Task[None] | None = None
@@ -116,23 +118,35 @@ class Mirror:
         await self.reach(*await self._ask())
 
     async def _ask(self) -> tuple[float, etcd.ResponseHeader]:
-        sent_at = clock.now()
-        return sent_at, (await self.cluster.read(etcd.RangeRequest(key=self._span[0], count_only=True))).header
+        sent_at, watch, reached = clock.now(), self._watch, self.revision
+        newest = (await self.cluster.read(etcd.RangeRequest(key=self._span[0], count_only=True))).header
+        if newest.cluster_id != self._cluster_id or newest.revision < reached:
+            # The data was replaced. Without its watch, the copy is loaded again.
+            watch.stop()
+        return sent_at, newest
 
     async def reach(self, sent_at: float, newest: etcd.ResponseHeader) -> None:
         """Waits until the copy has got as far as the answer to a linearizable request."""
-        end = clock.now() + self.cluster.timeout
-        while self._cluster_id != newest.cluster_id or self.revision < newest.revision:
+        read_at = clock.now()
+        end = read_at + self.cluster.timeout
+        while not self._has_reached(newest, read_at):
             self._check_open()
             if clock.now() > end:
                 raise Unavailable("the cache is too old, and its watch does not catch up. Check `tenure status`.")
             # The server does not answer this while the watch lags behind, so it is repeated.
-            self._watch.request_progress()
+            self._watch.request_progress(read_at)
             self._moved.clear()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PAUSE):
                     await self._moved.wait()
         self.confirmed_at = max(self.confirmed_at, sent_at)
+
+    def _has_reached(self, newest: etcd.ResponseHeader, read_at: float) -> bool:
+        # A later load or read has confirmed the copy.
+        if self.confirmed_at > read_at:
+            return True
+        is_same_data = self._cluster_id == newest.cluster_id and self._checked_start == self._watch.start_count
+        return is_same_data and self._watch.has_reached(newest.revision, read_at)
 
     async def _load(self) -> None:
         if self._right:
@@ -143,7 +157,7 @@ class Mirror:
         self._cluster_id = response.header.cluster_id
         self.revision = self._changed_at = response.header.revision
         self.confirmed_at = sent_at
-        self._watch = Watch(self._watches, self._span, self.revision + 1)
+        self._watch, self._checked_start = Watch(self._watches, self._span, self.revision + 1), 0
         self._moved.set()
         if self._right:
             self._right.loaded(self._cluster_id, self.revision)
@@ -163,13 +177,12 @@ class Mirror:
 
     async def _follow(self) -> None:
         """Ends if all keys must be read again."""
-        start_count = 0
         while True:
             changes = {event.kv.key: None if event.deleted else event.kv for event in await self._watch.advance()}
-            if self._watch.start_count > start_count:
-                start_count = self._watch.start_count
-                if not self._right and not await self._has_same_history():
+            if self._watch.start_count > self._checked_start:
+                if not await self._has_same_history():
                     return
+                self._checked_start = self._watch.start_count
             # Readers must see whole revisions, so deleted keys are first only marked.
             self._keys.update(changes)
             for key in [key for key, kv in changes.items() if not kv]:
@@ -192,11 +205,12 @@ class Mirror:
         """Asks regularly, so that readers need not wait. Ends if all keys must be read again."""
         while True:
             await asyncio.sleep(min(max(self.max_age / 3, 0.05), 5))
-            reached = self.revision
             try:
                 sent_at, newest = await self._ask()
             except Unavailable:
                 continue
-            if newest.cluster_id != self._cluster_id or newest.revision < reached:  # The data was replaced.
-                return
-            await self.reach(sent_at, newest)
+            try:
+                await self.reach(sent_at, newest)
+            except Unavailable:
+                if not self._watch.is_receiving:
+                    return

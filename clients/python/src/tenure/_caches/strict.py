@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 from .._leases.grants import Leases, Wish
 from .._leases.lease import Lease
-from .._net.cluster import PAUSE
 from .._net.lines import Lines
+from .._net.race import PAUSE
 from .._runtime.log import log
 from .._runtime.runner import first
 from .._wire import leases as wire

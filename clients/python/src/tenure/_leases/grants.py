@@ -4,17 +4,16 @@ import asyncio
 import contextlib
 import math
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from .. import _arguments as arguments
-from .._net.member import Member
-from .._net.reasons import NotSent, of_refusal
-from .._runtime.clock import now
+from .._net.reasons import of_refusal
+from .._net.writes import Write
 from .._runtime.runner import closed, outcome
 from .._watch import Watches
 from .._wire import leases as wire
-from ..errors import Cause, Closed, InvalidArgument, LeaseLost, LeaseNotFound, Loss, Refused, TenureError, Unavailable
+from ..errors import Cause, Closed, InvalidArgument, LeaseLost, LeaseNotFound, Loss, TenureError, Unavailable
 from .lease import Adaptation, Lease, Terms
 from .renewer import BATCH_MAX, Renewer
 from .revoker import Revoker
@@ -34,15 +33,16 @@ class Wish:
     is_watched: bool = False
 
 
-@dataclass
-class _Attempts:
-    """The attempts to send one grant."""
+class _Grant(Write[wire.GrantResponse]):
+    def __init__(self, leases: list[wire.NewLease], is_closed: Callable[[], bool]) -> None:
+        super().__init__(_method(leases), wire.GrantRequest(leases=leases), wire.GrantResponse)
+        # A cancellation needs several turns of the loop to reach an attempt.
+        self.is_withdrawn = False
+        self._is_closed = is_closed
 
-    sent_count: int = 0
-    # A member that hangs may apply these at any time.
-    unanswered_count: int = 0
-    # A cancellation needs several turns of the loop to reach an attempt.
-    is_withdrawn: bool = False
+    def check(self) -> None:
+        if self.is_withdrawn or self._is_closed():
+            raise closed()
 
 
 class Leases:
@@ -72,14 +72,14 @@ class Leases:
             wish.new.secret = self._secret if wish.new.holder_only else ""
         results: list[Lease | TenureError] = []
 
-        async def grant(batch: list[Wish], attempts: _Attempts) -> None:
+        async def grant(batch: list[Wish], attempts: _Grant) -> None:
             try:
                 results.extend(await self._grant(batch, attempts))
             finally:
                 if attempts.unanswered_count:
                     self._expect_late_copies(batch, results)
 
-        async def undo(granting: asyncio.Task[None], batch: list[Wish], attempts: _Attempts) -> None:
+        async def undo(granting: asyncio.Task[None], batch: list[Wish], attempts: _Grant) -> None:
             # A revoke that overtakes the grant would find nothing.
             if not attempts.sent_count:
                 attempts.is_withdrawn = True
@@ -95,7 +95,8 @@ class Leases:
 
         for batch in _batches(wishes):
             self.revoker.unsettled.update(wish.new.id for wish in batch)
-            granting = self.cluster.runner.try_later(grant(batch, attempts := _Attempts()))
+            attempts = _Grant([wish.new for wish in batch], lambda: self._is_closed)
+            granting = self.cluster.runner.try_later(grant(batch, attempts))
             self._granting.add(granting)
             granting.add_done_callback(self._granting.discard)
             try:
@@ -112,10 +113,11 @@ class Leases:
             if wish.parent and not wish.new.ttl_ms:
                 self._strays.add(wish.new.id, wish.parent, held.get(wish.new.id))
 
-    async def _grant(self, batch: list[Wish], attempts: _Attempts) -> list[Lease | TenureError]:
+    async def _grant(self, batch: list[Wish], attempts: _Grant) -> list[Lease | TenureError]:
         ids = [wish.new.id for wish in batch]
+        writes_keys = any(wish.new.keys or wish.new.resource for wish in batch)
         try:
-            sent_at, response = await self._send([wish.new for wish in batch], attempts)
+            sent_at, response = await self.cluster.grant(attempts, with_id=writes_keys)
         except TenureError as error:
             if not isinstance(error, Unavailable | Closed):
                 self.revoker.unsettled.difference_update(ids)
@@ -142,34 +144,15 @@ class Leases:
                 results.append(lease)
         return results
 
-    async def _send(self, leases: list[wire.NewLease], attempts: _Attempts) -> tuple[float, wire.GrantResponse]:
-        method, request = _method(leases), wire.GrantRequest(leases=leases)
-
-        async def attempt(member: Member) -> tuple[float, wire.GrantResponse]:
-            await member.prepare(member.calls)
-            if self._is_closed or attempts.is_withdrawn:
-                raise closed()
-            attempts.sent_count += 1
-            attempts.unanswered_count += 1
-            try:
-                answer = now(), await member.call(method, request, wire.GrantResponse)
-            except (NotSent, Refused, InvalidArgument):
-                attempts.unanswered_count -= 1
-                raise
-            attempts.unanswered_count -= 1
-            return answer
-
-        return await self.cluster.ask(attempt, self.cluster.for_leases)
-
     async def grant_unheld(self, new: wire.NewLease) -> tuple[int, int]:
         """Grants a lease that nobody renews. Returns its ID and the revision."""
         new.id = new.id or _new_id()
         if new.keys:
             # A late copy would write the keys again, after the program has changed or deleted them.
             request = wire.GrantRequest(leases=[new])
-            response = await self.cluster.call_once(_method([new]), request, wire.GrantResponse)
+            response = await self.cluster.call_once(_method([new]), request, wire.GrantResponse, with_id=True)
         else:
-            _, response = await self._send([new], _Attempts())
+            _, response = await self.cluster.grant(_Grant([new], lambda: self._is_closed), with_id=False)
         if response.results[0].HasField("refusal"):
             raise of_refusal(response.results[0].refusal)
         return new.id, response.header.revision

@@ -8,8 +8,9 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import TypeVar
 
-from .._net.cluster import PAUSE, Cluster
+from .._net.cluster import Cluster
 from .._net.lines import Lines
+from .._net.race import PAUSE
 from .._runtime import clock
 from .._runtime.log import log
 from .._wire import leases as wire

@@ -5,8 +5,9 @@ import contextlib
 from collections.abc import Callable
 
 from .._kv import claim_key
-from .._net.cluster import PAUSE, check_cluster
+from .._net.cluster import check_cluster
 from .._net.member import Member
+from .._net.race import PAUSE
 from .._runtime.runner import Shared
 from .._watch import Watches
 from .._wire import leases as wire

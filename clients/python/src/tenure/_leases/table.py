@@ -8,12 +8,14 @@ from dataclasses import dataclass
 
 from .. import _arguments as arguments
 from .._arguments import Text
-from .._net.cluster import PAUSE, Cluster
+from .._net.cluster import Cluster
 from .._net.member import Stream
+from .._net.race import PAUSE
 from .._net.supervisor import Supervisor
 from .._runtime.clock import now
 from .._wire import leases as wire
 from ..errors import Cause, Closed, InvalidArgument, Loss, TenureError, Unavailable
+from .witness import Witness, open_stream
 
 # A watch with more unread responses closes its stream, and resumes when they have been read.
 BACKLOG_MAX = 256
@@ -133,7 +135,11 @@ async def list_all(cluster: Cluster, request: wire.ListRequest) -> list[wire.Lea
 
 
 class LeaseWatch:
-    def __init__(self, supervisor: Supervisor, ids: Iterable[int] | None, key_prefix: Text) -> None:
+    def __init__(
+        self, supervisor: Supervisor, ids: Iterable[int] | None, key_prefix: Text, *, checks_itself: bool = True
+    ) -> None:
+        self._checks_itself = checks_itself
+        self._witness: Witness | None = None
         self._supervisor = supervisor
         self._request = wire.WatchRequest(ids=_ids(ids), key_prefix=arguments.data("key_prefix", key_prefix))
         self._stream: Stream[wire.WatchResponse] | None = None
@@ -166,9 +172,10 @@ class LeaseWatch:
 
     async def _advance(self) -> None:
         if self._stream is None and not self._is_stopped:
-            method = "/tenure.v1.Leases/Watch"
-            self._stream = await self._supervisor.open(method, wire.WatchResponse, self._inbox.put_nowait, self._tick)
-            self._stream.send(self._request, last=True)
+            self._stream = await open_stream(self._supervisor, self._request)
+            self._witness = Witness(self._supervisor, self._stream, self._request) if self._checks_itself else None
+            self._stream.listen(self._take)
+            self._supervisor.add(self._stream, self._tick)
         if self._is_stopped:
             self.stop()
             raise Closed("the watch is closed")
@@ -180,8 +187,13 @@ class LeaseWatch:
             self.unread.append(LeaseChanges(list(map(info, response.leases)), response.history_lost or self._has_gap))
             self._has_gap = False
 
+    def _take(self, response: wire.WatchResponse | TenureError) -> None:
+        self._inbox.put_nowait(response)
+        if self._witness:
+            self._witness.note(response)
+
     def _tick(self) -> None:
-        if self._stream and self._inbox.qsize() > BACKLOG_MAX:
+        if self._stream and (self._inbox.qsize() > BACKLOG_MAX or (self._witness and self._witness.finds_silence())):
             self._stream.close()
 
     def stop(self) -> None:

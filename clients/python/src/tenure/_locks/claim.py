@@ -3,13 +3,15 @@
 import asyncio
 import contextlib
 import logging
+import random
 from collections.abc import AsyncIterator, Sequence
 
 from .. import _kv as kv
 from .._leases.hold import Hold
 from .._leases.lease import Lease
-from .._net.cluster import HEAD_START, PAUSE, TXN, check_cluster
+from .._net.cluster import HEAD_START, TXN, check_cluster
 from .._net.member import Member
+from .._net.race import PAUSE
 from .._net.reasons import NotSent
 from .._runtime.clock import now
 from .._runtime.log import log
@@ -21,6 +23,9 @@ from . import queue
 from .queue import Request
 
 Attempt = asyncio.Task[etcd.TxnResponse]
+
+# A waiter reads its queue at least this often, so that it does not depend on its watch.
+REREAD_INTERVAL = 5.0
 
 
 class PassedOver(Exception):
@@ -112,7 +117,9 @@ class Claim(Hold):
             # One range with the number of permits would need permissions for other names, such as `NAME-2`.
             spans = [queue.below(name), (name, b"")] if self.request.permits else [(keys[0], b""), (self.key, b"")]
             async with timeout_at(self.request, end):
-                await self._watches.changed(spans, revision, {*keys, self.key, name})
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(REREAD_INTERVAL * random.SystemRandom().uniform(0.8, 1)):
+                        await self._watches.changed(spans, revision, {*keys, self.key, name})
         self.bind(self._cluster.runner.spawn(self._watch_key(revision)))
         if has_waited and self.request.permits:
             # Waiters of older versions watch for this write. The permit does not depend on it.
@@ -149,7 +156,8 @@ class Claim(Hold):
         while not self.loss():
             try:
                 await self._watches.changed([(self.key, b"")], revision)
-                revision = (await self._if_there([])).header.revision
+                # Without a read, the transaction would be serializable.
+                revision = (await self._if_there([kv.Get(self.key)._wire])).header.revision
             except TenureError:
                 await asyncio.sleep(PAUSE)
 
@@ -164,7 +172,7 @@ class Claim(Hold):
             if not chosen:
                 raise InvalidArgument(f"no candidate for {self.request.title} has the value {value!r}")
             if chosen == waiting[0].create_revision:
-                await self.txn(kv.txn([], [kv.Delete(queue.key_of_chosen(name))]))
+                await self.txn(kv.txn([], [kv.Delete(queue.key_of_chosen(name))]), with_id=True)
                 return
             if chosen == told:
                 await self._watches.changed([queue.below(name)], response.header.revision)
@@ -172,7 +180,8 @@ class Claim(Hold):
             # The next waiter watches this claim. When it leaves, the one after it reads the choice, and so on.
             touch = kv.Put(self.key, b"", keep_lease=True)
             touch._wire.request_put.ignore_value = True
-            await self.txn(kv.txn([], [kv.Put(queue.key_of_chosen(name), str(chosen), lease=self.lease.id), touch]))
+            choice = kv.Put(queue.key_of_chosen(name), str(chosen), lease=self.lease.id)
+            await self.txn(kv.txn([], [choice, touch]), with_id=True)
             told = chosen
 
     async def break_reason(self) -> str:
@@ -190,12 +199,12 @@ class Claim(Hold):
             raise self._gone()
         return response
 
-    async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
+    async def txn(self, request: etcd.TxnRequest, *, with_id: bool = False) -> kv.TxnResult:
         """Runs a transaction only if this claim still exists."""
         steps = [etcd.RequestOp(request_txn=request)]
         if kv.only_reads(request):
             response = await self._if_there(steps)
-        elif not (response := await self._cluster.write(self._guarded(steps))).succeeded:
+        elif not (response := await self._cluster.write(self._guarded(steps), with_id=with_id)).succeeded:
             raise self._gone()
         return kv.result(response.responses[0].response_txn, response.header.revision)
 

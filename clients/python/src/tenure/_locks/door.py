@@ -6,7 +6,7 @@ is in use, a caller enters with the key of a child lease. If the session gets no
 
 import asyncio
 
-from .._net.cluster import PAUSE
+from .._net.race import PAUSE
 from .._runtime.gate import Gate
 from .._runtime.runner import first
 from .._watch import Watches

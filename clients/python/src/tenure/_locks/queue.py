@@ -9,7 +9,8 @@ from .. import _arguments as arguments
 from .. import _kv as kv
 from .._arguments import Text
 from .._net.cluster import TXN, Cluster
-from .._watch import Span, Watches
+from .._net.watch_stream import Span
+from .._watch import Watches
 from .._wire import etcd
 from ..errors import InvalidArgument, Unavailable
 

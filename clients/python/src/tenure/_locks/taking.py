@@ -15,7 +15,7 @@ from .._leases.grants import Leases, Wish
 from .._leases.hold import Hold, State
 from .._leases.lease import Lease
 from .._leases.table import end_of, list_all
-from .._net.cluster import PAUSE
+from .._net.race import PAUSE
 from .._runtime.clock import now
 from .._runtime.log import log
 from .._runtime.runner import Work
@@ -84,7 +84,9 @@ class Entry(Hold):
         return await self.claim.txn(request)
 
     async def proclaim(self, value: Text) -> None:
-        await self.txn(kv.txn([], [kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)]))
+        put = kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)
+        self.check()
+        await self.claim.txn(kv.txn([], [put]), with_id=True)
 
     async def choose_next(self, value: Text) -> None:
         self.check()

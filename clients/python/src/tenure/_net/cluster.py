@@ -10,21 +10,22 @@ from google.protobuf.message import Message
 from .._runtime.clock import now
 from .._runtime.gate import Gate
 from .._runtime.log import log
-from .._runtime.runner import Runner, Shared, Work, ignore
+from .._runtime.runner import Runner, Shared, Work
 from .._wire import etcd, leases
-from ..errors import OutcomeUnknown, Refused, Unavailable
+from ..errors import LeaseNotFound, OutcomeUnknown, Refused, Unavailable
 from .member import M, Member
+from .pacing import COPY_INTERVAL
+from .race import PAUSE, Race, unanswered
 from .reasons import NotSent
+from .writes import Withdrawn, Write, ask_count, knows_count, unknown
 
 T = TypeVar("T")
 
 TXN = "/etcdserverpb.KV/Txn"
 LEASE_ID_MAX = 2**63 - 1
-# The pause before a request is repeated.
-PAUSE = 0.1
 # How long a member has for an answer before the others are asked too.
 HEAD_START = 0.3
-# A write cannot be repeated. So it only goes to a member that has answered within this time.
+# A write without an ID cannot be repeated. So it only goes to a member that has answered within this time.
 TRUST = 1.0
 # More requests at once would only make each turn of the loop longer, and so delay the renewals.
 REQUESTS_MAX = 64
@@ -42,48 +43,22 @@ class Cluster:
         # Locks and leases do not wait behind a burst of reads and writes.
         self.for_keys, self.for_leases = Gate(REQUESTS_MAX), Gate(REQUESTS_MAX)
         self._trusted_until = 0.0
-        self._reaching = Shared(runner, lambda: self.race(_read_local, HEAD_START, self.timeout))
+        # These two cost a member almost nothing, and precede other requests. So their copies are sent early.
+        self._reaching = Shared(runner, lambda: self.race(Member.read_local, HEAD_START, self.timeout, HEAD_START))
+        self._counting = Shared(
+            runner, lambda: Race(members, ask_count, HEAD_START).run(self.current, self.timeout, HEAD_START)
+        )
         self._probing = Shared(runner, lambda: self.race(_read_current, HEAD_START, self.timeout))
 
-    async def race(self, attempt: Callable[[Member], Work[T]], head_start: float, limit: float) -> T:
-        """Asks the current member, and all others if it fails or is slow. Stays with the one that answers first.
-
-        A member that fails is asked again after a pause, while the attempts on the others go on.
-        """
-        favourite, has_failed = self.current, self.runner.loop.create_future()
-        failures: dict[Member, str] = {}
-
-        async def insist(member: Member) -> T:
-            while True:
-                try:
-                    return await attempt(member)
-                except Unavailable as error:
-                    failures[member] = str(error)
-                    has_failed.cancel()
-                await asyncio.sleep(min(PAUSE, head_start))
-
-        tasks = {asyncio.create_task(insist(favourite)): favourite}
-        end, any_one = now() + limit, asyncio.FIRST_COMPLETED
-        try:
-            await asyncio.wait([*tasks, has_failed], timeout=min(head_start, limit), return_when=any_one)
-            if not any(task.done() for task in tasks):
-                tasks |= {asyncio.create_task(insist(other)): other for other in self.members if other is not favourite}
-            while not any(task.done() for task in tasks) and now() < end:
-                for member in self.members:
-                    member.calls.doubt()
-                    member.renewals.doubt()
-                await asyncio.wait(tasks, timeout=min(head_start, end - now()), return_when=any_one)
-            for task, member in tasks.items():
-                if task.done():
-                    if member is not favourite or member is self.current:
-                        self._trust(member)
-                    return task.result()
-        finally:
-            for task in tasks:
-                task.cancel()
-                task.add_done_callback(ignore)
-        details = "; ".join(failures.get(member, f"{member.endpoint}: no answer") for member in self.members)
-        raise _unanswered(limit, details)
+    async def race(
+        self, attempt: Callable[[Member], Work[T]], head_start: float, limit: float, interval: float = COPY_INTERVAL
+    ) -> T:
+        """Asks the current member, and all others if it fails or is slow. Stays with the one that answers first."""
+        favourite = self.current
+        member, winner = await Race(self.members, attempt, head_start).run(favourite, limit, max(interval, head_start))
+        if member is not favourite or member is self.current:
+            self._trust(member)
+        return winner.result()
 
     def _trust(self, member: Member) -> None:
         if member is not self.current:
@@ -92,14 +67,14 @@ class Cluster:
 
     async def ask(self, attempt: Callable[[Member], Work[T]], gate: Gate, head_start: float = HEAD_START) -> T:
         """A race that waits for its turn."""
+        return await self._in_turn(gate, lambda limit: self._race_in(gate, attempt, limit, head_start))
 
-        def race(limit: float) -> Work[T]:
-            is_burst = gate is self.for_keys and gate.is_full
-            return self.race(
-                attempt, max(head_start, min(limit / 2, BURST_HEAD_START)) if is_burst else head_start, limit
-            )
-
-        return await self._in_turn(gate, race)
+    def _race_in(
+        self, gate: Gate, attempt: Callable[[Member], Work[T]], limit: float, head_start: float = HEAD_START
+    ) -> Work[T]:
+        if gate is self.for_keys and gate.is_full:
+            head_start = max(head_start, min(limit / 2, BURST_HEAD_START))
+        return self.race(attempt, head_start, limit)
 
     async def _in_turn(self, gate: Gate, work: Callable[[float], Work[T]]) -> T:
         """The wait counts towards the timeout only while the requests ahead get no answers."""
@@ -107,7 +82,7 @@ class Cluster:
         async with gate:
             waited = now() - max(began, gate.answered_at)
             if waited >= max(self.timeout, PAUSE):
-                raise _unanswered(self.timeout, ", ".join(member.endpoint for member in self.members))
+                raise self._unanswered()
             has_answer = True
             try:
                 return await work(max(self.timeout - waited, min(self.timeout, PAUSE)))
@@ -117,6 +92,9 @@ class Cluster:
             finally:
                 if has_answer:
                     gate.answered_at = now()
+
+    def _unanswered(self) -> Unavailable:
+        return unanswered(self.timeout, ", ".join(member.endpoint for member in self.members))
 
     async def call(self, method: str, request: Message, kind: type[M], gate: Gate | None = None) -> M:
         """Sends a request that is safe to repeat."""
@@ -133,12 +111,66 @@ class Cluster:
         """Moves to a member that has current data. A single member only has to answer."""
         await (self._probing if len(self.members) > 1 else self._reaching).result()
 
-    async def write(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
-        return await self.call_once(TXN, request, etcd.TxnResponse)
+    def start_probe(self) -> None:
+        if len(self.members) > 1:
+            self._probing.start()
 
-    async def call_once(self, method: str, request: Message, kind: type[M]) -> M:
-        """Sends a request that must not be applied twice."""
-        return await self._in_turn(self.for_keys, lambda limit: self._call_once(method, request, kind, now() + limit))
+    async def write(self, request: etcd.TxnRequest, *, with_id: bool = False) -> etcd.TxnResponse:
+        """Recipes write with an ID. The program's own writes have none."""
+        return await self.call_once(TXN, request, etcd.TxnResponse, with_id=with_id)
+
+    async def call_once(self, method: str, request: Message, kind: type[M], *, with_id: bool) -> M:
+        """Sends a request that must not be applied twice. With an ID, it outlasts a failover if the servers support that."""
+
+        async def work(limit: float) -> M:
+            end = now() + limit
+            if with_id and (answer := await self._call_with_id(Write(method, request, kind), self.for_keys, end)):
+                return answer[1]
+            return await self._call_once(method, request, kind, end)
+
+        return await self._in_turn(self.for_keys, work)
+
+    async def grant(self, write: Write[M], *, with_id: bool) -> tuple[float, M]:
+        """Sends a grant that its caller revokes after `Unavailable`. Returns when its time starts, and the response."""
+
+        async def work(limit: float) -> tuple[float, M]:
+            end = now() + limit
+            try:
+                answer = await self._call_with_id(write, self.for_leases, end) if with_id else None
+            except OutcomeUnknown as error:
+                raise Unavailable(str(error.__context__)) from None
+            return answer or await self.race(write.send, HEAD_START, _left(end))
+
+        return await self._in_turn(self.for_leases, work)
+
+    async def _call_with_id(self, write: Write[M], gate: Gate, end: float) -> tuple[float, M] | None:
+        """Returns None if the endpoint does not support IDs. The write is then not applied."""
+        while (count := await self._receipt_count(end)) is not None:
+            write.identify(count)
+            try:
+                return await self._race_in(gate, write.send_with_id, _left(end))
+            except Withdrawn:
+                self._trusted_until = 0
+                if now() > end:
+                    raise self._unanswered() from None
+                await asyncio.sleep(PAUSE)
+            except (Unavailable, Refused) as error:
+                # A member can refuse a login, a permission or space without looking for a receipt.
+                if write.may_be_applied and not isinstance(error, LeaseNotFound):
+                    raise unknown(error) from None
+                raise
+        return None
+
+    async def _receipt_count(self, end: float) -> int | None:
+        while not knows_count(self.current):
+            counting = self._counting.start()
+            await asyncio.wait([counting], timeout=end + PAUSE - now())
+            if not counting.done():
+                raise self._unanswered()
+            # The request may have begun long before this write.
+            if not counting.exception() or now() + PAUSE > end:
+                return counting.result()[1].result()
+        return self.current.receipt_count
 
     async def _call_once(self, method: str, request: Message, kind: type[M], end: float) -> M:
         while True:
@@ -156,8 +188,7 @@ class Cluster:
             except Unavailable as error:
                 self._trusted_until = 0
                 if not isinstance(error, NotSent):
-                    advice = "Read the keys before you repeat it."
-                    raise OutcomeUnknown(f"the write may or may not be applied ({error}). {advice}") from None
+                    raise unknown(error) from None
                 if now() > end:
                     raise
                 await asyncio.sleep(PAUSE)
@@ -172,22 +203,16 @@ class Cluster:
             member.renewals.close()
 
 
-async def _read_local(member: Member) -> None:
-    """An empty transaction needs no permissions. A member answers it without its disk or a quorum."""
-    await member.call(TXN, etcd.TxnRequest(), etcd.TxnResponse)
-
-
 async def _read_current(member: Member) -> None:
     """A linearizable read that needs no permissions."""
     try:
         await member.call("/tenure.v1.Leases/List", leases.ListRequest(ids=[LEASE_ID_MAX]), leases.ListResponse)
     except Refused:  # etcd lacks this call.
-        await _read_local(member)
+        await member.read_local()
 
 
-def _unanswered(limit: float, details: str) -> Unavailable:
-    advice = "Check the endpoints, the settings for TLS, and `tenure status`."
-    return Unavailable(f"no member answered within {limit:.3g} s. {advice} ({details})")
+def _left(end: float) -> float:
+    return max(end - now(), PAUSE)
 
 
 def check_cluster(member: Member, found: int, expected: int) -> None:

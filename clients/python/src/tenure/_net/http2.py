@@ -10,6 +10,7 @@ import os
 import re
 import socket
 import sys
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import cast
@@ -36,6 +37,10 @@ WINDOW = 4 << 20
 CALLS_MAX = 256
 _FRAME_HEADER, _FRAME_MAX, _GOAWAY = 9, 1 << 14, 7
 _MESSAGE_HEADER = 5
+# On a slow link, a request has one second for this many bytes.
+_BYTES_PER_SECOND_MIN = 64 << 10
+# A response that has begun has this time for each further frame.
+_FRAME_GAP_MAX = 2.0
 
 
 class Code(enum.IntEnum):
@@ -85,10 +90,26 @@ class Call:
         self.id = 0
         self.incoming, self.outgoing = bytearray(), bytearray()
         self.has_last = False
+        self.headers: Headers = ()
+        # When the last bytes of a message have arrived.
+        self.heard_at = 0.0
+        self._sent_by = 0.0
+
+    @property
+    def is_open(self) -> bool:
+        return self.id in self.connection.calls
+
+    @property
+    def is_transferring(self) -> bool:
+        """Whether a large message may still be on its way, in either direction."""
+        return now() < (self.heard_at + _FRAME_GAP_MAX if self.incoming else self._sent_by)
 
     def send(self, message: bytes, *, last: bool = False) -> None:
         self.outgoing += b"\0" + len(message).to_bytes(4) + message
         self.has_last = last
+        # The messages of streams get no extra time, because a renewal must not wait.
+        if last:
+            self._sent_by = now() + len(message) / _BYTES_PER_SECOND_MIN
         self.connection.push(self)
 
     def end(self, status: Status) -> None:
@@ -101,6 +122,10 @@ class Connection(asyncio.Protocol):
         # Done when the server has spoken HTTP/2, or with the reason why it has not.
         self.greeting: asyncio.Future[str | None] = self._loop.create_future()
         self.heard_at = now()
+        # When the last acknowledged settings were sent. All earlier bytes have passed the link, in both directions.
+        self.echoed_at = 0.0
+        # A connection starts with two frames of settings. It gets more only while it has calls that are overdue.
+        self._settings_sent_at = deque([0.0, 0.0])
         self.calls: dict[int, Call] = {}
         self.is_draining = self.is_closed = False
         self._headers = (
@@ -122,6 +147,11 @@ class Connection(asyncio.Protocol):
     def has_room(self) -> bool:
         limit = min(CALLS_MAX, self._h2.remote_settings.max_concurrent_streams)
         return not self.is_draining and len(self.calls) < limit
+
+    @property
+    def is_receiving(self) -> bool:
+        """Whether a large response is arriving."""
+        return any(call.incoming and call.is_transferring for call in self.calls.values())
 
     def start(self, call: Call, method: str, metadata: Headers) -> None:
         if not self.has_room:
@@ -155,6 +185,7 @@ class Connection(asyncio.Protocol):
         """Asks for a sign of life. Empty settings must be acknowledged. etcd would disconnect after a few pings."""
         if not self.is_closed:
             self._h2.update_settings({})
+            self._settings_sent_at.append(now())
             self._flush_soon()
 
     def drain(self) -> None:
@@ -241,15 +272,19 @@ class Connection(asyncio.Protocol):
         call = self.calls.get(getattr(event, "stream_id", 0))
         if isinstance(event, events.RemoteSettingsChanged) and not self.greeting.done():
             self.greeting.set_result(None)
+        elif isinstance(event, events.SettingsAcknowledged) and self._settings_sent_at:
+            self.echoed_at = self._settings_sent_at.popleft()
         elif isinstance(event, events.DataReceived):
             self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
             if call:
                 self._deliver(call, event.data)
         elif call and (status := _status(event)):
             call.end(status)
+        elif call and isinstance(event, events.ResponseReceived):
+            call.headers = event.headers
 
     def _deliver(self, call: Call, data: bytes) -> None:
-        buffer = call.incoming
+        buffer, call.heard_at = call.incoming, self.heard_at
         buffer += data
         while call.id in self.calls and len(buffer) >= (end := _MESSAGE_HEADER + int.from_bytes(buffer[1:5])):
             message = bytes(buffer[_MESSAGE_HEADER:end])

@@ -1,7 +1,7 @@
 """Streams on which each request gets one answer, in order: renewals, and the confirmations of strict caches."""
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
@@ -10,9 +10,10 @@ from .._runtime.clock import now, server_delay
 from .._runtime.runner import ignore
 from .._wire import leases as wire
 from ..errors import TenureError, Unavailable
-from .cluster import Cluster, check_cluster
+from .cluster import HEAD_START, Cluster, check_cluster
 from .http2 import Connection, Headers
 from .member import Member, Stream
+from .pacing import note_request
 
 A = TypeVar("A", wire.KeepAliveResponse, wire.ConfirmResponse)
 
@@ -20,20 +21,25 @@ A = TypeVar("A", wire.KeepAliveResponse, wire.ConfirmResponse)
 class _Line(Generic[A]):
     def __init__(self, member: Member, route: tuple[Connection, Headers], method: str, kind: type[A]) -> None:
         self._waiting: deque[asyncio.Future[A]] = deque()
-        self.stream: Stream[A] = Stream(member, member.renewals, route, method, kind, self._receive)
+        self.stream: Stream[A] = Stream(member, member.renewals, route, method, kind)
+        self.stream.listen(self._receive)
 
     async def ask(self, request: Message) -> A:
         answer: asyncio.Future[A] = asyncio.get_running_loop().create_future()
         answer.add_done_callback(ignore)
         self._waiting.append(answer)
         self.stream.send(request)
+        note_request(self.stream.call)
         try:
             return await answer
         except asyncio.CancelledError:
             # Requests must not pile up on a member that hangs.
-            if all(other.done() for other in self._waiting):
-                self.stream.close()
+            self.close_if_idle()
             raise
+
+    def close_if_idle(self) -> None:
+        if all(answer.done() for answer in self._waiting):
+            self.stream.close()
 
     def _receive(self, response: A | TenureError) -> None:
         if isinstance(response, TenureError):
@@ -45,33 +51,51 @@ class _Line(Generic[A]):
 
 
 class Lines(Generic[A]):
-    """One stream to each member that is asked."""
+    """One stream to each member that is asked. The copy of a request uses another, and the one that answers stays."""
 
     def __init__(self, cluster: Cluster, method: str, kind: type[A]) -> None:
         self._cluster = cluster
         self._method = method
         self._kind: type[A] = kind
-        self._lines: dict[Member, _Line[A]] = {}
+        self._lines: defaultdict[Member, list[_Line[A]]] = defaultdict(list)
 
     async def ask(self, request: Message, cluster_id: int, ttl: float, limit: float) -> tuple[float, A]:
         """Returns when the answered request was sent, and the answer. With a `cluster_id` of 0, any cluster counts."""
+        used: set[_Line[A]] = set()
 
         async def attempt(member: Member) -> tuple[float, A]:
-            line = self._lines.get(member)
-            if not line or not line.stream.is_open:
-                route = await member.prepare(member.renewals)
-                if (line := self._lines.get(member)) is None or not line.stream.is_open:
-                    line = self._lines[member] = _Line(member, route, self._method, self._kind)
+            used.add(line := await self._line(member, used))
             sent_at = now()
             response = await line.ask(request)
+            self._prefer(member, line)
             check_cluster(member, response.header.cluster_id, cluster_id or response.header.cluster_id)
             return sent_at, response
 
         head_start = min(max(ttl / 18, 0.01), 1) + server_delay(ttl)
         try:
-            return await self._cluster.race(attempt, head_start, limit)
+            return await self._cluster.race(attempt, head_start, limit, HEAD_START)
         except Unavailable:
-            for member, line in self._lines.items():
+            for member, lines in self._lines.items():
                 member.renewals.replace()
-                line.stream.close()
+                for line in lines:
+                    line.stream.close()
             raise
+
+    async def _line(self, member: Member, used: set[_Line[A]]) -> _Line[A]:
+        lines = self._lines[member]
+
+        def unused() -> _Line[A] | None:
+            lines[:] = (line for line in lines if line.stream.is_open)
+            return next((line for line in lines if line not in used), None)
+
+        if not (line := unused()):
+            route = await member.prepare(member.renewals)
+            if not (line := unused()):
+                lines.append(line := _Line(member, route, self._method, self._kind))
+        return line
+
+    def _prefer(self, member: Member, line: _Line[A]) -> None:
+        lines = self._lines[member]
+        lines.sort(key=lambda other: other is not line)
+        for other in lines[1:]:
+            other.close_if_idle()

@@ -75,6 +75,6 @@ class Link:
         for connection in suspects:
             if connection.heard_at <= since and not connection.is_closed:
                 log(logging.INFO, "replacing a silent connection to %s", self._endpoint.text)
-                for call in [call for call in connection.calls.values() if not call.once]:
+                for call in [call for call in connection.calls.values() if not call.once and not call.is_transferring]:
                     call.end(Status(Code.CANCELLED, "the connection went silent"))
             connection.drain()

@@ -1,14 +1,17 @@
 """One member: the login, calls and streams."""
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
 from .. import errors
+from .._runtime.clock import now
 from .._runtime.runner import Runner, Shared, fulfil
 from .._wire import etcd
+from . import pacing
 from .endpoint import Endpoint
 from .http2 import Call, Code, Connection, Headers, Status
 from .link import Link
@@ -16,6 +19,8 @@ from .reasons import AuthNotEnabled, NotSent, StaleLogin, of_status
 
 M = TypeVar("M", bound=Message)
 
+# Silence after a large request may only mean a slow link. So a small one first tests a connection that was idle.
+_LARGE_BYTES, _IDLE = 32 << 10, 1.0
 _GARBLED = Status(Code.INTERNAL, "the answer is not a valid message")
 
 
@@ -25,6 +30,9 @@ class Member:
         self.endpoint = endpoint.text
         # Renewals have a connection of their own, so that they never wait behind other bytes.
         self.calls, self.renewals = Link(runner, endpoint), Link(runner, endpoint)
+        # The last count of receipts from this endpoint, and when it arrived. None if it does not support write IDs.
+        self.receipt_count: int | None = None
+        self.counted_at = -math.inf
         self._login = login
         self._timeout = timeout
         self._metadata: Headers | None = None if login else ()
@@ -36,11 +44,8 @@ class Member:
         return await link.connection(), metadata
 
     async def _log_in(self) -> Headers:
-        user, password = self._login or ("", "")
-        request = etcd.AuthenticateRequest(name=user, password=password)
         try:
-            route = await self.calls.connection(), ()
-            answer = await self._send(route, "/etcdserverpb.Auth/Authenticate", request, etcd.AuthenticateResponse)
+            answer = await self._authenticate()
             self._metadata = ((b"token", answer.token.encode()),)
         except errors.Unavailable as error:
             raise NotSent(str(error)) from None
@@ -48,15 +53,52 @@ class Member:
             self._metadata = ()
         return self._metadata
 
-    async def call(self, method: str, request: Message, kind: type[M], *, once: bool = False) -> M:
-        """With `once`, the caller cannot repeat the request."""
+    async def _authenticate(self) -> etcd.AuthenticateResponse:
+        """All calls wait for the same login, so it sends its own copies. The first attempt that ends decides."""
+        pacing.requests.set(None)
+        user, password = self._login or ("", "")
+        method, request = "/etcdserverpb.Auth/Authenticate", etcd.AuthenticateRequest(name=user, password=password)
+
+        async def attempt() -> etcd.AuthenticateResponse:
+            return await self._send((await self.calls.connection(), ()), method, request, etcd.AuthenticateResponse)
+
+        await self.calls.connection()
+        attempts, rounds = [self.runner.try_later(attempt())], pacing.rounds(pacing.COPY_INTERVAL)
         try:
-            return await self._send(await self.prepare(self.calls), method, request, kind, once=once)
+            while True:
+                pause, count = next(rounds)
+                done, _ = await asyncio.wait(attempts, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
+                if done:
+                    return done.pop().result()
+                attempts += (self.runner.try_later(attempt()) for _ in range(count))
+        finally:
+            for task in attempts:
+                task.cancel()
+
+    async def call(
+        self, method: str, request: Message, kind: type[M], *, once: bool = False, receipts: Headers = ()
+    ) -> M:
+        """With `once`, the caller cannot repeat the request. `receipts` is metadata to which servers reply with their count."""
+        if not (once or receipts or self.calls.was_heard(now() - _IDLE)) and request.ByteSize() > _LARGE_BYTES:
+            await self.read_local()
+        try:
+            return await self._send(await self.prepare(self.calls), method, request, kind, once=once, receipts=receipts)
         except StaleLogin:
-            return await self._send(await self.prepare(self.calls), method, request, kind, once=once)
+            return await self._send(await self.prepare(self.calls), method, request, kind, once=once, receipts=receipts)
+
+    async def read_local(self) -> None:
+        """An empty transaction needs no permissions. A member answers it without its disk or a quorum."""
+        await self.call("/etcdserverpb.KV/Txn", etcd.TxnRequest(), etcd.TxnResponse)
 
     async def _send(
-        self, route: tuple[Connection, Headers], method: str, request: Message, kind: type[M], *, once: bool = False
+        self,
+        route: tuple[Connection, Headers],
+        method: str,
+        request: Message,
+        kind: type[M],
+        *,
+        once: bool = False,
+        receipts: Headers = (),
     ) -> M:
         """A cancellation does not reset the call. Servers disconnect clients that reset many."""
         (connection, metadata), loop = route, self.runner.loop
@@ -73,10 +115,14 @@ class Member:
         call = Call(connection, receive, once=once)
         timer = loop.call_later(self._timeout, call.end, Status(Code.DEADLINE_EXCEEDED, "no answer"))
         timeout = b"%dm" % min(self._timeout * 1000, 99_999_999)
-        connection.start(call, method, (*metadata, (b"grpc-timeout", timeout)))
+        connection.start(call, method, (*metadata, *receipts, (b"grpc-timeout", timeout)))
         call.send(request.SerializeToString(), last=True)
+        pacing.note_request(call)
         if not isinstance(result := await done, bytes):
             raise result
+        if receipts:
+            count = dict(call.headers).get(b"tenure-receipt-count", b"")
+            self.receipt_count, self.counted_at = int(count) if count.isdigit() else None, now()
         try:
             return kind.FromString(result)
         except DecodeError:
@@ -94,29 +140,52 @@ class Member:
 
 
 class Stream(Generic[M]):
-    """A stream in both directions. `receive` gets each response, and at last an error.
+    """A stream in both directions.
 
     Each request has a renewal or a watch that waits for its answer, which limits the requests that are not yet sent.
     """
 
     def __init__(
-        self,
-        member: Member,
-        link: Link,
-        route: tuple[Connection, Headers],
-        method: str,
-        kind: type[M],
-        receive: Callable[[M | errors.TenureError], None],
+        self, member: Member, link: Link, route: tuple[Connection, Headers], method: str, kind: type[M]
     ) -> None:
         self.is_open = True
         self.member = member
         self.connection, self._metadata = route
-        self._link, self._kind, self._receive = link, kind, receive
-        self._call = Call(self.connection, self._take, once=False)
-        self.connection.start(self._call, method, (*self._metadata, (b"hasleader", b"true")))
+        self._link, self._kind = link, kind
+        # What arrives in the few turns of the loop before `listen`.
+        self._early: list[M | errors.TenureError] = []
+        self._has_early = asyncio.Event()
+        self._receive: Callable[[M | errors.TenureError], None] = self._keep
+        self.call = Call(self.connection, self._take, once=False)
+        self.connection.start(self.call, method, (*self._metadata, (b"hasleader", b"true")))
+
+    def _keep(self, response: M | errors.TenureError) -> None:
+        self._early.append(response)
+        self._has_early.set()
+
+    async def answered(self) -> None:
+        """Waits for the first response, and leaves it for `listen`."""
+        pacing.note_request(self.call)
+        await self._has_early.wait()
+        if isinstance(self._early[0], errors.TenureError):
+            raise self._early[0]
+
+    def listen(self, receive: Callable[[M | errors.TenureError], None]) -> None:
+        """`receive` gets each response, and at last an error."""
+        self._receive = receive
+        while self._early:
+            receive(self._early.pop(0))
+
+    def is_silent(self, expected_since: float, patience: float) -> bool:
+        """Whether a response is overdue, and is not waiting behind other bytes on a slow link. Call it regularly."""
+        since = max(expected_since, self.call.heard_at)
+        if self.connection.echoed_at < since + patience / 2 <= now():
+            self.connection.nudge()
+            return False
+        return now() >= since + patience
 
     def send(self, request: Message, *, last: bool = False) -> None:
-        self._call.send(request.SerializeToString(), last=last)
+        self.call.send(request.SerializeToString(), last=last)
 
     def error(self, status: Status) -> errors.TenureError:
         return self.member.error(status, self._link, self._metadata)
@@ -124,7 +193,7 @@ class Stream(Generic[M]):
     def close(self, error: errors.TenureError | None = None) -> None:
         if self.is_open:
             self.is_open = False
-            self._call.end(Status(Code.CANCELLED, ""))
+            self.call.end(Status(Code.CANCELLED, ""))
             self._receive(error or errors.Unavailable(f"{self.member.endpoint}: the stream was closed"))
 
     def _take(self, answer: bytes | Status) -> None:

@@ -27,6 +27,10 @@ class StaleLogin(NotSent):
     """The member wants a new login."""
 
 
+class StaleWriteId(errors.Refused):
+    """This attempt did nothing. The cluster cannot tell whether it has applied another one with the same ID."""
+
+
 class AuthNotEnabled(errors.Refused):
     """The cluster needs no login."""
 
@@ -42,7 +46,9 @@ def of_status(endpoint: str, status: Status, *, has_login: bool) -> errors.Tenur
         return StaleLogin(f"{endpoint}: {message}")
     if "authentication is not enabled" in message:
         return AuthNotEnabled(message)
-    if status.is_unsent or re.search("too many requests|for learner", message):
+    if message == "tenure: the write ID is out of date":
+        return StaleWriteId(message)
+    if status.is_unsent or re.search("too many requests|for learner|^there is no connection available$", message):
         return NotSent(f"{endpoint}: {message}")
     for words, kind, advice in _ADVICE:
         if words in message:

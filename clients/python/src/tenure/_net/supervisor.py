@@ -1,20 +1,24 @@
 """Keeps long streams on a member and a connection that work. A member that hangs does not close them."""
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import Any
 
+from google.protobuf.message import Message
+
 from .._runtime.clock import now
 from .._runtime.runner import Shared
-from ..errors import TenureError
-from .cluster import Cluster
-from .member import M, Stream
+from .cluster import HEAD_START, Cluster
+from .member import M, Member, Stream
 
 # How often the member of the streams must prove that it works, if there are others.
 INTERVAL = 0.5
 # After this time, a connection must show a sign of life.
 SILENCE_MAX = 2.0
+# After this time without a message, a stream is checked. Behind a gRPC proxy, it can be dead on a connection that works.
+QUIET_MAX = 5.0
+# How long a stream has for a response that every server sends at once.
+PATIENCE = 2.0
 
 
 class Supervisor:
@@ -23,25 +27,42 @@ class Supervisor:
         self._ticks: dict[Stream[Any], Callable[[], None]] = {}
         self._supervising = Shared(cluster.runner, self._supervise)
 
-    async def open(
-        self, method: str, kind: type[M], receive: Callable[[M | TenureError], None], tick: Callable[[], None]
-    ) -> Stream[M]:
-        """`tick` is called after each interval. The stream is closed if its member is no longer the current one."""
+    async def open(self, method: str, kind: type[M]) -> Stream[M]:
         await self.cluster.reach()
         member = self.cluster.current
-        stream = Stream(member, member.calls, await member.prepare(member.calls), method, kind, receive)
+        return Stream(member, member.calls, await member.prepare(member.calls), method, kind)
+
+    async def open_answered(self, method: str, kind: type[M], request: Message, *, last: bool = False) -> Stream[M]:
+        """Sends the request on new streams until one of them answers."""
+        streams: list[Stream[M]] = []
+
+        async def attempt(member: Member) -> Stream[M]:
+            streams.append(stream := Stream(member, member.calls, await member.prepare(member.calls), method, kind))
+            stream.send(request, last=last)
+            await stream.answered()
+            return stream
+
+        try:
+            streams.remove(winner := await self.cluster.race(attempt, HEAD_START, self.cluster.timeout, HEAD_START))
+            return winner
+        finally:
+            for stream in streams:
+                stream.close()
+
+    def add(self, stream: Stream[M], tick: Callable[[], None]) -> None:
+        """`tick` is called after each interval. The stream is closed if its member is no longer the current one."""
         self._ticks[stream] = tick
         self._supervising.start()
-        return stream
 
     async def _supervise(self) -> None:
         while self._ticks:
             await asyncio.sleep(INTERVAL)
-            if len(self.cluster.members) > 1 and any(stream.member is self.cluster.current for stream in self._ticks):
-                with contextlib.suppress(TenureError):
-                    await self.cluster.probe()
+            connections = {stream.connection for stream in self._ticks if stream.member is self.cluster.current}
+            # On a slow link, the probe would wait behind a large response.
+            if connections and not any(connection.is_receiving for connection in connections):
+                self.cluster.start_probe()
             for stream, tick in list(self._ticks.items()):
-                if stream.member is not self.cluster.current:
+                if stream.member is not self.cluster.current and not stream.connection.is_receiving:
                     stream.close()
                 if not stream.is_open:
                     del self._ticks[stream]

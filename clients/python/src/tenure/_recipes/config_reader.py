@@ -14,6 +14,7 @@ from .._net.cluster import TXN
 from .._runtime.clock import now
 from .._runtime.log import log
 from .._runtime.runner import first
+from .._watch import Watch
 from .._wire import etcd
 from ..errors import InvalidArgument, PermissionDenied, TenureError
 from . import config_file, documents
@@ -193,6 +194,13 @@ def _combine(layers: list[_Layer]) -> Items:
     return items
 
 
+async def _until_changed(watch: Watch) -> None:
+    while await watch.advance_or_end() == []:
+        pass
+    # The copy lacks these events, so the watch must not confirm it.
+    watch.stop()
+
+
 class ConfigFeed(Feed[Config]):
     def __init__(self, core: Core, name: str, file: Path | None) -> None:
         super().__init__(core, f"the configuration set {name}")
@@ -209,17 +217,19 @@ class ConfigFeed(Feed[Config]):
         self._config = parent._config
 
     async def _follow(self) -> None:
+        sent_at = now()
         config, self._names, header = await read(self.core, self._names)
         is_new = not self.version or not documents.is_same(config._items, self._config._items)
         # The file comes first, so that the program never restarts with an older version than it has used.
         if self._file and (is_new or not self._is_saved):
             self._is_saved = await self._save(self._file, config._items)
         self._config = config
-        self._publish(is_new=is_new)
+        self._publish(is_new=is_new, confirmed_at=sent_at)
         spans = []
         for key, prefix in map(_keys, self._names):
             spans += [arguments.span(key, prefix=False), arguments.span(prefix, prefix=True)]
-        await first(self.core.watches.changed(spans, header.revision), self._until_replaced(spans[0][0], header))
+        with self._watching(spans, header.revision) as watches:
+            await first(*map(_until_changed, watches), self._keep_confirmed(spans[0][0], header, watches))
 
     async def _save(self, file: Path, items: Items) -> bool:
         try:

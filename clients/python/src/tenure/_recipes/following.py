@@ -3,16 +3,19 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, Generic, Self, TypeVar
 
 from .. import aio
 from .._core import Core
 from .._handles import ClientBase
+from .._net.race import PAUSE
+from .._net.watch_stream import Span
 from .._runtime.clock import now
 from .._runtime.log import log
+from .._watch import PinnedWatches, Watch
 from .._wire import etcd
-from ..errors import Closed, TenureError
+from ..errors import Closed, TenureError, Unavailable
 from .names import check_client
 
 T = TypeVar("T")
@@ -20,6 +23,8 @@ T = TypeVar("T")
 _RETRY_PAUSE = 1.0
 # A watch is silent during an outage, and after the data was replaced by a backup. So the cluster is asked this often.
 CHECK_PAUSE = 2.0
+# If the watches do not catch up with such a read in this time, all is read again.
+_LAG_MAX = 4.0
 
 
 class Feed(Generic[T]):
@@ -36,6 +41,7 @@ class Feed(Generic[T]):
         self.is_ready = False
         self.is_closed = False
         self._what = what
+        self._watches = PinnedWatches(core.watches.supervisor)
         self._task: asyncio.Task[None] | None = None
         self._moved = asyncio.Event()
 
@@ -77,6 +83,7 @@ class Feed(Generic[T]):
         self.is_closed = True
         if self._task:
             self._task.cancel()
+        self._watches.close()
         self._wake()
 
     async def close(self) -> None:
@@ -86,16 +93,17 @@ class Feed(Generic[T]):
         self._moved.set()
         self._moved = asyncio.Event()
 
-    def _publish(self, *, is_new: bool) -> None:
+    def _publish(self, *, is_new: bool, confirmed_at: float) -> None:
         if self.problem:
             log(logging.INFO, "%s is up to date again", self._what)
         self.version += is_new
-        self.problem, self.is_ready, self.confirmed_at = None, True, now()
+        self.problem, self.is_ready, self.confirmed_at = None, True, confirmed_at
         self._wake()
 
     async def _run(self) -> None:
         while True:
             try:
+                await self._watches.connect()
                 await self._follow()
             except TenureError as error:
                 await self._fail(error)
@@ -107,15 +115,47 @@ class Feed(Generic[T]):
         self.problem, self.is_ready = error, True
         self._wake()
 
-    async def _until_replaced(self, key: bytes, known: etcd.ResponseHeader) -> None:
-        """Returns if the cluster continues with other data, and raises if it is unreachable."""
+    @contextlib.contextmanager
+    def _watching(self, spans: Sequence[Span], revision: int) -> Iterator[list[Watch]]:
+        watches = [Watch(self._watches, span, revision + 1) for span in spans]
+        try:
+            yield watches
+        finally:
+            for watch in watches:
+                watch.stop()
+
+    async def _keep_confirmed(self, key: bytes, known: etcd.ResponseHeader, watches: Sequence[Watch]) -> None:
+        """Returns if the cluster continues with other data, or the copy stays behind. Raises if it is unreachable."""
         while True:
             await asyncio.sleep(CHECK_PAUSE)
             sent_at = now()
-            header = (await self.core.cluster.read(etcd.RangeRequest(key=key, count_only=True))).header
+            try:
+                header = (await self.core.cluster.read(etcd.RangeRequest(key=key, count_only=True))).header
+            except Unavailable:
+                # On a slow link, the response waits behind a large event.
+                if watches[0].is_receiving:
+                    continue
+                raise
             if header.cluster_id != known.cluster_id or header.revision < known.revision:
                 return
+            if not await _catch_up(watches, header.revision) or not await self._is_rest_current():
+                return
             known, self.confirmed_at = header, max(self.confirmed_at, sent_at)
+
+    async def _is_rest_current(self) -> bool:
+        """Checks the parts of the copy that do not come from keys."""
+        return True
+
+
+async def _catch_up(watches: Sequence[Watch], revision: int) -> bool:
+    """The watches share one stream."""
+    read_at = now()
+    while not all(watch.has_reached(revision, read_at) for watch in watches):
+        if now() > read_at + _LAG_MAX and not watches[0].is_receiving:
+            return False
+        watches[0].request_progress(read_at)
+        await asyncio.sleep(min(PAUSE + now() - read_at, _RETRY_PAUSE))
+    return True
 
 
 class _Handle(Generic[T]):

@@ -1,5 +1,6 @@
 """Lists the instances of services, and keeps such a list up to date."""
 
+import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Self
@@ -9,6 +10,7 @@ from .. import _kv as kv
 from .._core import Core
 from .._leases.table import LeaseInfo, LeaseState, LeaseWatch
 from .._net.cluster import TXN
+from .._runtime.clock import now
 from .._runtime.runner import first
 from .._watch import Watch
 from .._wire import etcd
@@ -18,6 +20,9 @@ from .following import Feed
 from .instances import INSTANCES, MAINTENANCE, Instance, State
 
 _Name = tuple[str, str]
+
+# How much later than a read the watch of leases may report a change.
+_LEASE_LAG_MAX = 0.5
 
 
 class Listing(Feed[list[Instance]]):
@@ -49,43 +54,56 @@ class Listing(Feed[list[Instance]]):
 
     async def load(self) -> etcd.ResponseHeader:
         # The leases come first, because a late lease that ended in between would look healthy.
-        leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
+        sent_at, late = now(), await self._read_late()
         reads = kv.txn([], [kv.Get(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)])
         response = await self.core.cluster.call(TXN, reads, etcd.TxnResponse)
         stored, maintenance = kv.result(response, response.header.revision).reads
-        self._late = {lease.id for lease in leases if lease.state == wire.LATE}
+        self._late = late
         self._stored, self._names_by_lease, self._maintenance = {}, {}, {}
         for note, keys in (self._note_instance, stored), (self._note_maintenance, maintenance):
             for key in keys:
                 if name := instances.name_of(key.key):
                     note(name, key)
         old, self._instances = self._instances, {name: self._combine(name) for name in self._stored}
-        self._publish(is_new=not self.version or old != self._instances)
+        self._publish(is_new=not self.version or old != self._instances, confirmed_at=sent_at)
         return response.header
 
+    async def _read_late(self) -> set[int]:
+        leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
+        return {lease.id for lease in leases if lease.state == wire.LATE}
+
+    async def _is_rest_current(self) -> bool:
+        """A lease becomes late without a new revision, and the watch of leases cannot report its progress."""
+        if not self._names_by_lease:
+            return True
+        before = set(self._late)
+        late = await self._read_late()
+        if not (differing := (late ^ before) & (late ^ self._late)):
+            return True
+        await asyncio.sleep(_LEASE_LAG_MAX)
+        return not any(lease in self._names_by_lease for lease in differing & (late ^ self._late))
+
     async def _follow(self) -> None:
-        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix).open()
+        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix, checks_itself=False).open()
         try:
             header = await self.load()
-            await first(
-                self._follow_keys(self._prefix, header.revision, self._note_instance),
-                self._follow_keys(self._maintenance_prefix, header.revision, self._note_maintenance),
-                self._follow_leases(leases),
-                self._until_replaced(self._prefix.encode(), header),
-            )
+            spans = [arguments.span(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)]
+            with self._watching(spans, header.revision) as watches:
+                await first(
+                    self._follow_keys(watches[0], self._note_instance),
+                    self._follow_keys(watches[1], self._note_maintenance),
+                    self._follow_leases(leases),
+                    self._keep_confirmed(self._prefix.encode(), header, watches),
+                )
         finally:
             leases.stop()
 
-    async def _follow_keys(self, prefix: str, revision: int, note: Callable[[_Name, kv.KeyValue | None], None]) -> None:
-        watch = Watch(self.core.watches, arguments.span(prefix, prefix=True), revision + 1)
-        try:
-            while True:
-                events = [(name, event) for event in await watch.advance() if (name := instances.name_of(event.kv.key))]
-                for name, event in events:
-                    note(name, None if event.deleted else event.kv)
-                self._update(name for name, _ in events)
-        finally:
-            watch.stop()
+    async def _follow_keys(self, watch: Watch, note: Callable[[_Name, kv.KeyValue | None], None]) -> None:
+        while (events := await watch.advance_or_end()) is not None:
+            named = [(name, event) for event in events if (name := instances.name_of(event.kv.key))]
+            for name, event in named:
+                note(name, None if event.deleted else event.kv)
+            self._update(name for name, _ in named)
 
     async def _follow_leases(self, watch: LeaseWatch) -> None:
         while True:
@@ -131,7 +149,7 @@ class Listing(Feed[list[Instance]]):
             elif (instance := self._combine(name)) != self._instances.get(name):
                 self._instances[name], is_new = instance, True
         if is_new:
-            self._publish(is_new=True)
+            self._publish(is_new=True, confirmed_at=self.confirmed_at)
 
     def _combine(self, name: _Name) -> Instance:
         (instance, lease), reason = self._stored[name], self._maintenance.get(name)

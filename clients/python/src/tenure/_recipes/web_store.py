@@ -81,7 +81,7 @@ class Store:
         steps += (kv.Put(key, value, lease=lease) for key, value in after.items() if moves or before.get(key) != value)
         is_unchanged = kv.Compare.mod_revision(SESSIONS + old.id, "==", stored.revision)
         try:
-            succeeded = (await self.core.txn(kv.txn([is_unchanged], steps))).succeeded
+            succeeded = (await self.core.write(kv.txn([is_unchanged], steps))).succeeded
         except LeaseNotFound:
             return None
         if moves:
@@ -144,7 +144,7 @@ class Store:
         # Another request may have ended a session that a strict cache still has. Only the response to a write waits
         # for the caches. This one changes nothing. A user who may not send it cannot end any session.
         with contextlib.suppress(PermissionDenied):
-            await self.core.txn(kv.txn([], [kv.Delete(SESSIONS)]))
+            await self.core.write(kv.txn([], [kv.Delete(SESSIONS)]))
         return len(keys)
 
     async def _get(self, key: str, *, prefix: bool = False) -> list[kv.KeyValue]:
