@@ -365,7 +365,6 @@ impl leases_server::Leases for Leases {
         &self,
         request: Request<pb::WatchRequest>,
     ) -> Result<Response<BoxStream<pb::WatchResponse>>, Status> {
-        let responses = watch::responses(self.ctx.clone(), request.into_inner())?;
-        Ok(Response::new(self.ctx.until_stopped(responses)))
+        watch::respond(&self.ctx, request)
     }
 }

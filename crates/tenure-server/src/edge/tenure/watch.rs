@@ -2,19 +2,27 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, stream};
 use tenure_proto::leases as pb;
 use tenure_replica::effect::{LeaseChanges, LeasePage};
 use tenure_replica::input::{LeaseCursor, LeaseQuery};
 use tenure_state::applied::EndedLease;
 use tenure_state::ids::LeaseId;
-use tonic::Status;
+use tokio::time::timeout;
+use tonic::codegen::BoxStream;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status};
 
 use super::to_proto::{Describer, fitting_count};
 use super::{from_proto, read};
 use crate::edge::{Context, errors};
+
+/// With this metadata, a client asks for heartbeats, and the server confirms them. The client cannot send a ping on this stream.
+const HEARTBEATS: &str = "tenure-heartbeats";
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An open stream. Empty conditions match all leases.
 struct Watch {
@@ -27,7 +35,39 @@ struct Watch {
     ready: VecDeque<pb::WatchResponse>,
 }
 
-pub(super) fn responses(
+pub(super) fn respond(
+    ctx: &Context,
+    request: Request<pb::WatchRequest>,
+) -> Result<Response<BoxStream<pb::WatchResponse>>, Status> {
+    let wants_heartbeats = request.metadata().get(HEARTBEATS).is_some_and(|value| value == "true");
+    let responses = ctx.until_stopped(responses(ctx.clone(), request.into_inner())?);
+    if !wants_heartbeats {
+        return Ok(Response::new(responses));
+    }
+    let mut response = Response::new(with_heartbeats(responses));
+    response.metadata_mut().insert(HEARTBEATS, MetadataValue::from_static("true"));
+    Ok(response)
+}
+
+/// A heartbeat has only the header and the position of the last response. So none precedes the first response.
+fn with_heartbeats(responses: BoxStream<pb::WatchResponse>) -> BoxStream<pb::WatchResponse> {
+    Box::pin(stream::unfold((responses, None), |(mut responses, heartbeat)| async move {
+        let next = match heartbeat {
+            Some(heartbeat) => {
+                timeout(HEARTBEAT_INTERVAL, responses.next()).await.unwrap_or(Some(Ok(heartbeat)))?
+            }
+            None => responses.next().await?,
+        };
+        let heartbeat = next.as_ref().ok().map(|last| pb::WatchResponse {
+            header: last.header,
+            position: last.position,
+            ..Default::default()
+        });
+        Some((next, (responses, heartbeat)))
+    }))
+}
+
+fn responses(
     ctx: Context,
     request: pb::WatchRequest,
 ) -> Result<impl Stream<Item = Result<pb::WatchResponse, Status>>, Status> {
