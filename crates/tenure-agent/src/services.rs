@@ -198,6 +198,7 @@ impl Service {
 
 impl Services {
     pub fn new(client: Client) -> Services {
+        let client = client.with_write_ids();
         let group = client.lease_group().wait_after_stall(STALL_WAIT);
         let audit = Audit::new(client.clone());
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));

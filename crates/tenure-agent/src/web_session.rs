@@ -122,7 +122,7 @@ pub struct WebSessions {
 impl WebSessions {
     pub fn new(client: Client) -> WebSessions {
         let touches = Arc::new(Touches::new(client.clone()));
-        WebSessions { client, touches }
+        WebSessions { client: client.with_write_ids(), touches }
     }
 
     /// Creates a session. It ends after `lifetime` even if it is in use.

@@ -230,6 +230,8 @@ struct Copy {
     asked_at: Moment,
     /// When the read of all keys was sent.
     loaded_at: Moment,
+    /// When the watch last showed that it works.
+    heard_at: Moment,
     right: Right,
     journal: Journal,
     /// Whether this copy belongs to a [`PartialCache`].
@@ -247,6 +249,7 @@ impl Copy {
             changed: 0,
             asked_at: Moment::FIRST,
             loaded_at: Moment::FIRST,
+            heard_at: Moment::FIRST,
             right: Right::default(),
             journal: Journal::default(),
             is_partial,
@@ -362,6 +365,7 @@ impl Mirror {
                 changed,
                 asked_at,
                 loaded_at,
+                heard_at: asked_at,
                 right,
                 journal,
                 is_partial,
@@ -380,15 +384,18 @@ impl Mirror {
         Ok((sent_at, response.header.unwrap_or_default()))
     }
 
-    /// Waits until the copy has reached the revision of a response.
+    /// Waits until the copy has reached the revision of a response. The watch must also have answered since the request: while it is
+    /// silent, the revision may belong to data that has replaced ours. A strict cache would lose its lease then.
     async fn reach(&self, sent_at: Moment, newest: &ResponseHeader) -> Result<(), ClientError> {
         let after = self.client.options().request_timeout;
+        let is_proven =
+            |copy: &Copy| copy.has_reached(newest) && (self.is_strict || copy.heard_at >= sent_at);
         let reached = async {
             let mut copy = self.copy.subscribe();
-            while !copy.borrow().has_reached(newest) {
+            while !is_proven(&copy.borrow()) {
                 // There is no answer while the watch lags behind, so this is repeated.
                 self.is_asked.notify_one();
-                let _ = time::timeout(PROGRESS_PAUSE, copy.wait_for(|copy| copy.has_reached(newest))).await;
+                let _ = time::timeout(PROGRESS_PAUSE, copy.wait_for(is_proven)).await;
             }
         };
         time::timeout(after, reached).await.map_err(|_| self.client.nobody_within(after))?;
@@ -421,13 +428,13 @@ impl Mirror {
         let mut start_count = 0;
         loop {
             let events = tokio::select! {
-                notice = watcher.next() => match notice {
-                    Ok(Notice::Events { events, .. }) => events,
-                    Ok(Notice::Created { .. } | Notice::Progress { .. }) => Vec::new(),
+                notice = watcher.next_answer() => match notice {
+                    Ok(Some(Notice::Events { events, .. })) => events,
+                    Ok(_) => Vec::new(),
                     Err(error) => return error,
                 },
                 () = self.is_asked.notified() => {
-                    watcher.request_progress();
+                    watcher.demand_answer();
                     continue;
                 }
             };
@@ -441,6 +448,7 @@ impl Mirror {
             self.copy.send_modify(|copy| {
                 events.into_iter().for_each(|event| copy.apply(event));
                 copy.revision = watcher.next_revision() - 1;
+                copy.heard_at = Moment::now();
                 copy.settle();
             });
             if has_events {

@@ -5,35 +5,47 @@
 //! endpoints, a connection counts only after the member has answered a request. If a member is silent during a request, the client checks
 //! whether it still answers at all. A slow member that answers is waited for. Renewals and watches cannot wait that long, and ask other
 //! members meanwhile (`failover`). Many streams need further connections to the same endpoint (`lanes`).
+//!
+//! An endpoint can be a proxy that sends each call to another member. So calls (`hedge`) and streams (`liveness`) are also judged one by one.
 
+mod activity;
+mod call_channel;
 mod client_channel;
 pub(crate) mod cluster_check;
 mod endpoint;
 mod environment;
 mod failover;
+mod hedge;
 mod lanes;
 mod link;
+mod liveness;
 mod login;
 mod patience;
 mod recent;
 pub(crate) mod renewal_stream;
+mod retries;
 pub(crate) mod subscription;
+mod unary;
+mod write_id;
 
 use std::{
     fmt,
     future::Future,
-    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
-use tokio::{sync::Mutex as AsyncMutex, task::JoinSet, time};
-use tonic::{Code, Request, Response, Status, metadata::MetadataValue, transport::Channel};
+use tokio::{
+    sync::{Mutex as AsyncMutex, Semaphore},
+    task::JoinSet,
+    time,
+};
+use tonic::{Request, metadata::MetadataValue, transport::Channel};
 
 use self::endpoint::Endpoint;
 use crate::{
     doubtful_children::DoubtfulChildren,
-    error::{ClientError, Failure, Outcome, Reason},
+    error::ClientError,
     tls::{Certificates, Tls},
 };
 
@@ -41,18 +53,17 @@ pub use client_channel::ClientChannel;
 pub use environment::default_endpoints;
 pub use login::Login;
 
+pub(crate) use call_channel::CallChannel;
 pub(crate) use failover::Probe;
 pub(crate) use link::Link;
+pub(crate) use retries::{Repeat, Rules};
 
 use client_channel::Token;
 use lanes::Lane;
 use link::Connection;
 use login::Account;
 use recent::Recent;
-
-/// The pause before a read is retried. It starts with the minimum and doubles up to the maximum.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
+use write_id::KnownSupport;
 
 /// If an endpoint has not answered after this time, the next one is tried in parallel. The first that answers is used.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -81,6 +92,8 @@ pub struct Client {
     account: Option<Account>,
     /// See [`Client::with_lease_secret`].
     pub(crate) lease_secret: Option<Arc<str>>,
+    /// See [`Client::with_write_ids`].
+    pub(crate) has_write_ids: bool,
     /// Shared by the clients with the same endpoints and login.
     pub(crate) doubtful_children: Arc<DoubtfulChildren>,
 }
@@ -95,6 +108,9 @@ struct Shared {
     /// For each endpoint, the connection on which it is asked while the current member is silent.
     spares: Vec<AsyncMutex<Weak<Connection>>>,
     recent: Vec<Recent>,
+    write_id_support: Vec<KnownSupport>,
+    /// A permit for each call that has copies.
+    hedged: Semaphore,
 }
 
 struct Slot {
@@ -102,21 +118,6 @@ struct Slot {
     next: usize,
     current: Option<Link>,
 }
-
-/// Whether a request can be retried if the outcome of the first attempt is unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
-    /// The request changes nothing that matters.
-    Harmless,
-    /// The request is a write, and a second attempt finds what the first one did.
-    Idempotent,
-    Never,
-}
-
-/// Sends a request once, and keeps its response.
-type Attempt<'a> = dyn Fn(ClientChannel) -> Boxed<'a, Status> + Sync + 'a;
-
-type Boxed<'a, E> = Pin<Box<dyn Future<Output = Result<(), E>> + Send + 'a>>;
 
 /// With this header, a member that loses its leader ends the stream instead of staying silent. Then the client can try another
 /// member.
@@ -196,6 +197,21 @@ impl Client {
         Client { account: None, doubtful_children: Arc::default(), ..self.clone() }
     }
 
+    /// The same client, whose puts, deletes, transactions, grants and revokes survive the failure of a member. Each gets an ID, by which
+    /// the cluster applies it at most once. So the client retries it like a read. The recipes do this by themselves.
+    ///
+    /// The outcome can still be [unknown](ClientError::is_unknown), for example after the request timeout. A write after a pause of more
+    /// than a second needs one more round trip. With etcd and older versions of Tenure, writes have no IDs.
+    #[must_use]
+    pub fn with_write_ids(&self) -> Client {
+        Client { has_write_ids: true, ..self.clone() }
+    }
+
+    /// The rules for a write that must not be applied twice.
+    pub(crate) fn at_most_once(&self) -> Rules {
+        Repeat::Never.with_id_if(self.has_write_ids)
+    }
+
     /// Whether it has a login or a certificate of its own.
     pub fn has_credentials(&self) -> bool {
         self.account.is_some() || self.shared.tls.as_ref().is_some_and(Tls::has_identity)
@@ -230,11 +246,23 @@ impl Client {
         let slot = Mutex::new(Slot { next: 0, current: None });
         let spares = endpoints.iter().map(|_| AsyncMutex::default()).collect();
         let recent = endpoints.iter().map(|_| Recent::default()).collect();
-        let shared = Shared { endpoints, options, tls, slot, connecting: Arc::default(), spares, recent };
+        let write_id_support = endpoints.iter().map(|_| KnownSupport::default()).collect();
+        let shared = Shared {
+            endpoints,
+            options,
+            tls,
+            slot,
+            connecting: Arc::default(),
+            spares,
+            recent,
+            write_id_support,
+            hedged: Semaphore::new(hedge::HEDGED_COUNT_MAX),
+        };
         Ok(Client {
             shared: Arc::new(shared),
             account: None,
             lease_secret: None,
+            has_write_ids: false,
             doubtful_children: Arc::default(),
         })
     }
@@ -369,14 +397,14 @@ impl Client {
     }
 
     /// A connection with room for a stream, with the endpoint and the login of the link.
-    async fn lane(&self, link: &Link) -> Result<(ClientChannel, Lane), ClientError> {
+    async fn lane(&self, link: &Link) -> Result<(CallChannel, Lane), ClientError> {
         let Connection { lanes, index, .. } = &*link.connection;
         let dial = async { Ok(self.dial(*index).await?.connection.lanes.first().clone()) };
         let lane = lanes
             .take(dial)
             .await
             .map_err(|why| ClientError::Connect { tried: vec![(link.endpoint.clone(), why)] })?;
-        let mut channel = ClientChannel::new(Channel::clone(&lane));
+        let mut channel = CallChannel::clone(&lane);
         channel.token.clone_from(&link.channel.token);
         Ok((channel, lane))
     }
@@ -409,125 +437,6 @@ impl Client {
         }
     }
 
-    /// Sends a request until the request timeout. It is retried if that is harmless, or if the first attempt was certainly not
-    /// executed.
-    pub(crate) async fn unary<T: Send, F>(
-        &self,
-        repeat: Repeat,
-        call: impl Fn(ClientChannel) -> F + Sync,
-    ) -> Result<T, ClientError>
-    where
-        F: Future<Output = Result<Response<T>, Status>> + Send,
-    {
-        let response = Mutex::new(None);
-        let attempt = |channel| -> Boxed<'_, Status> {
-            let (answer, response) = (call(channel), &response);
-            Box::pin(async move {
-                let answer = answer.await?.into_inner();
-                *response.lock().unwrap_or_else(PoisonError::into_inner) = Some(answer);
-                Ok(())
-            })
-        };
-        self.send_logged_in(repeat, &attempt).await?;
-        let response = response.lock().unwrap_or_else(PoisonError::into_inner).take();
-        Ok(response.expect("an attempt has succeeded"))
-    }
-
-    /// Neither generic nor `async`, so that the retries are compiled once, not for each method in each crate that calls it.
-    fn send_logged_in<'a>(&'a self, repeat: Repeat, call: &'a Attempt<'a>) -> Boxed<'a, ClientError> {
-        Box::pin(async move {
-            let until = time::Instant::now() + self.shared.options.request_timeout;
-            match self.send(until, repeat, call).await {
-                Err(error) if self.logs_in_again(&error) => self.send(until, repeat, call).await,
-                answer => answer,
-            }
-        })
-    }
-
-    async fn send<'a>(
-        &self,
-        until: time::Instant,
-        repeat: Repeat,
-        call: &'a Attempt<'a>,
-    ) -> Result<(), ClientError> {
-        let after = self.shared.options.request_timeout;
-        let of = match repeat {
-            Repeat::Harmless => Outcome::NothingChanged,
-            Repeat::Idempotent | Repeat::Never => Outcome::Unknown,
-        };
-        let mut pause = RETRY_PAUSE_MIN;
-        let mut last = None;
-        // Afterwards, a member that is left behind is better than none.
-        let mut failovers_left = self.shared.endpoints.len() - 1;
-        loop {
-            let Ok(link) = time::timeout_at(until, self.link()).await else {
-                return Err(last.unwrap_or_else(|| self.nobody_within(after)));
-            };
-            let link = link?;
-            let asked_at = time::Instant::now();
-            // Reads are retried instead.
-            let waits = if repeat == Repeat::Harmless { Duration::ZERO } else { until - asked_at };
-            let mut channel = link.channel.clone().waiting_for(waits);
-            channel.fails_over = failovers_left > 0;
-            let mut answer = call(channel);
-            let answered = match time::timeout_at(until, self.patiently(&link, answer.as_mut())).await {
-                Ok(Some(answered)) => Some(answered),
-                // Others need not find out, too; but whether a write was done only this one can say, should it come back.
-                Ok(None) if repeat == Repeat::Never => {
-                    self.give_up(&link);
-                    time::timeout_at(until, answer).await.ok()
-                }
-                Ok(None) | Err(_) => None,
-            };
-            let (error, again) = match answered {
-                Some(Ok(())) => {
-                    link.answered();
-                    return Ok(());
-                }
-                Some(Err(status)) => {
-                    let failure = Failure::of(&status);
-                    let unavailable = failure != Failure::Answered || status.code() == Code::Unavailable;
-                    let reason = Reason::of_message(status.message());
-                    // A learner refuses most requests without executing anything. A voter accepts them.
-                    let learns = reason == Some(Reason::NeedsVoter) && self.shared.endpoints.len() > 1;
-                    if unavailable || learns {
-                        self.give_up(&link);
-                    }
-                    if reason == Some(Reason::LeftBehind) {
-                        failovers_left = failovers_left.saturating_sub(1);
-                    }
-                    let is_refused =
-                        unavailable && matches!(reason, Some(Reason::NoLeader | Reason::LeftBehind));
-                    // The client has exceeded a limit, such as its request rate. The pauses slow it down.
-                    let is_limited =
-                        status.code() == Code::ResourceExhausted && reason == Some(Reason::TooManyRequests);
-                    let untouched = failure == Failure::NotSent || is_refused || learns || is_limited;
-                    (link.error(&status, of), untouched || (unavailable && repeat != Repeat::Never))
-                }
-                None => {
-                    // Also with a single endpoint: a new connection may work, for example through a load balancer.
-                    self.give_up(&link);
-                    let is_all_of_it = last.is_none() && time::Instant::now() >= until;
-                    let after = if is_all_of_it { after } else { in_ms(asked_at.elapsed()) };
-                    let error = ClientError::Timeout { endpoint: link.endpoint.clone(), after, of };
-                    (error, repeat != Repeat::Never)
-                }
-            };
-            // The only endpoint is a port for something else, and will remain one.
-            let is_wrong = matches!(error, ClientError::NotGrpc { .. }) && self.shared.endpoints.len() == 1;
-            if is_wrong {
-                return Err(error);
-            }
-            // What went wrong before says more than that time is up.
-            if !again || time::Instant::now() >= until {
-                return Err(last.filter(|_| again).unwrap_or(error));
-            }
-            last = Some(error);
-            time::sleep_until(until.min(time::Instant::now() + pause)).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
-        }
-    }
-
     /// The error for a timeout before any endpoint has answered, or during a login. Nothing was sent.
     pub(crate) fn nobody_within(&self, after: Duration) -> ClientError {
         if let Some(trouble) = self.account.as_ref().and_then(Account::trouble) {
@@ -536,11 +445,6 @@ impl Client {
         let why = format!("no answer within {after:?}");
         ClientError::Connect { tried: self.endpoints().map(|name| (name.to_owned(), why.clone())).collect() }
     }
-}
-
-/// Rounded to milliseconds, for messages.
-fn in_ms(took: Duration) -> Duration {
-    Duration::from_millis(u64::try_from(took.as_millis()).unwrap_or(u64::MAX))
 }
 
 impl fmt::Debug for Client {

@@ -10,7 +10,7 @@ use tenure_proto::leases::{
 use tonic::Streaming;
 
 use crate::{
-    channel::{Client, Link, MESSAGE_BYTES_MAX, Repeat},
+    channel::{Client, Link, MESSAGE_BYTES_MAX, Repeat, Rules},
     error::{ClientError, Outcome},
 };
 
@@ -158,7 +158,7 @@ impl Client {
 
     /// The hash of the keys as of a revision, at the connected member. 0 means the latest revision.
     pub async fn hash_kv(&self, revision: i64) -> Result<pb::HashKvResponse, ClientError> {
-        self.unary(Repeat::Harmless, |channel| async move {
+        self.unary(Rules::LONG_READ, |channel| async move {
             MaintenanceClient::new(channel).hash_kv(pb::HashKvRequest { revision }).await
         })
         .await

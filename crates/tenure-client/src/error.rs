@@ -8,7 +8,7 @@ use std::{fmt, time::Duration};
 
 use tonic::{Code, Status};
 
-use self::reason::{is_timeout, is_unsupported, root_cause, speaks_no_grpc};
+use self::reason::{is_cut_off, is_timeout, is_unsupported, root_cause, speaks_no_grpc};
 use crate::lease_id::LeaseId;
 
 pub use self::denial::last_missing_permission;
@@ -236,7 +236,9 @@ pub(crate) enum Failure {
 impl Failure {
     pub(crate) fn of(status: &Status) -> Failure {
         // A status from the server has no source. One that tonic made from a local failure has.
-        let Some(first) = std::error::Error::source(status) else { return Failure::Answered };
+        let Some(first) = std::error::Error::source(status) else {
+            return if is_cut_off(status) { Failure::Broken } else { Failure::Answered };
+        };
         let mut source = Some(first);
         while let Some(error) = source {
             if error.is::<tonic::ConnectError>() {

@@ -1,7 +1,10 @@
 //! Requests about keys. Each request is a value: the same `Put` can be sent alone or as part of a transaction, and can be tested without a
 //! server.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use tenure_proto::etcdserverpb::{
@@ -11,7 +14,7 @@ use tenure_proto::etcdserverpb::{
 use tenure_proto::mvccpb::KeyValue;
 
 use crate::{
-    channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat},
+    channel::{CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules},
     clock::Deadline,
     error::{ClientError, Reason},
     lease::LeaseId,
@@ -353,13 +356,13 @@ operation!(Get, pb::RangeRequest, RequestRange);
 operation!(Delete, pb::DeleteRangeRequest, RequestDeleteRange);
 operation!(Txn, pb::TxnRequest, RequestTxn);
 
-fn kv(channel: ClientChannel) -> KvClient<ClientChannel> {
+fn kv(channel: CallChannel) -> KvClient<CallChannel> {
     KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 impl Client {
     pub async fn put(&self, put: Put) -> Result<pb::PutResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| {
+        self.unary(self.at_most_once(), |channel| {
             let put = put.0.clone();
             async move { kv(channel).put(put).await }
         })
@@ -392,7 +395,7 @@ impl Client {
     }
 
     pub async fn delete(&self, delete: Delete) -> Result<pb::DeleteRangeResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| {
+        self.unary(self.at_most_once(), |channel| {
             let delete = delete.0.clone();
             async move { kv(channel).delete_range(delete).await }
         })
@@ -406,12 +409,28 @@ impl Client {
         {
             return Err(ClientError::TooLate { remaining, at_least });
         }
-        let repeat = if Txn::is_read_only(&txn.0) { Repeat::Harmless } else { Repeat::Never };
-        self.unary(repeat, |channel| {
+        self.txn_by(self.at_most_once(), txn).await
+    }
+
+    /// The rules apply if the transaction writes.
+    pub(crate) async fn txn_by(&self, rules: Rules, txn: Txn) -> Result<pb::TxnResponse, ClientError> {
+        let rules = if Txn::is_read_only(&txn.0) { Repeat::Harmless.into() } else { rules };
+        self.unary(rules, |channel| {
             let txn = txn.0.clone();
             async move { kv(channel).txn(txn).await }
         })
         .await
+    }
+
+    /// Sends a transaction that may be applied several times. Also returns whether another attempt may have been applied, or may be later.
+    pub(crate) async fn hedged_txn(&self, txn: Txn) -> (Result<pb::TxnResponse, ClientError>, bool) {
+        let is_repeated = AtomicBool::new(false);
+        let response = self.unary(Rules::HEDGED_WRITE, |channel| {
+            is_repeated.fetch_or(channel.is_repeat, Ordering::Relaxed);
+            let txn = txn.0.clone();
+            async move { kv(channel).txn(txn).await }
+        });
+        (response.await, is_repeated.into_inner())
     }
 
     /// Deletes the history before this revision. `physical` waits until the space is free.

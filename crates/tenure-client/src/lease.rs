@@ -7,7 +7,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    channel::{Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat, renewal_stream::Renewal},
+    channel::{CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules, renewal_stream::Renewal},
     clock::{Deadline, Moment},
     error::{ClientError, denial},
 };
@@ -38,7 +38,7 @@ pub(crate) struct Renewed {
     pub(crate) remaining: Duration,
 }
 
-pub(crate) fn lease(channel: ClientChannel) -> LeaseClient<ClientChannel> {
+pub(crate) fn lease(channel: CallChannel) -> LeaseClient<CallChannel> {
     LeaseClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
@@ -51,7 +51,7 @@ impl Renewal for pb::LeaseKeepAliveRequest {
     type Answer = pb::LeaseKeepAliveResponse;
 
     async fn stream(
-        channel: ClientChannel,
+        channel: CallChannel,
         requests: Request<ReceiverStream<Self>>,
     ) -> Result<Response<Streaming<pb::LeaseKeepAliveResponse>>, Status> {
         lease(channel).lease_keep_alive(requests).await
@@ -72,9 +72,8 @@ impl Client {
     pub async fn grant_as(&self, id: LeaseId, ttl: Duration) -> Result<Grant, ClientError> {
         let request = pb::LeaseGrantRequest { ttl: whole_seconds(ttl), id: id.0 };
         let (sent_at, response) = self
-            .unary(Repeat::Never, |channel| {
-                // Read for every attempt: only the last one made the lease.
-                let sent_at = Moment::now();
+            .unary(self.at_most_once(), |channel| {
+                let sent_at = channel.sent_at();
                 async move {
                     let response = lease(channel).lease_grant(request).await?;
                     Ok(response.map(|response| (sent_at, response)))
@@ -93,17 +92,17 @@ impl Client {
 
     /// Revokes the lease and deletes its keys.
     pub async fn revoke(&self, id: LeaseId) -> Result<pb::LeaseRevokeResponse, ClientError> {
-        self.send_revoke(id, Repeat::Never).await
+        self.send_revoke(id, self.at_most_once()).await
     }
 
     /// A caller that does not care whether the lease existed can let the request be repeated.
     pub(crate) async fn send_revoke(
         &self,
         id: LeaseId,
-        repeat: Repeat,
+        rules: Rules,
     ) -> Result<pb::LeaseRevokeResponse, ClientError> {
         self.doubtful_children.give_up([id]);
-        self.unary(repeat, |channel| async move {
+        self.unary(rules, |channel| async move {
             lease(channel).lease_revoke(pb::LeaseRevokeRequest { id: id.0 }).await
         })
         .await

@@ -6,16 +6,19 @@ use tenure_proto::{
     etcdserverpb::ResponseHeader,
     leases::{Lease, WatchRequest, WatchResponse},
 };
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use crate::{
     channel::{
-        Client, ClientChannel, require_leader,
+        CallChannel, Client, require_leader,
         subscription::{Position, Subscription},
     },
     error::ClientError,
     leases::leases,
 };
+
+/// With this metadata, a quiet stream gets an empty response every 5 s. A server that does so sends the metadata back.
+const HEARTBEATS: &str = "tenure-heartbeats";
 
 /// Leases whose state has changed.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,13 +74,35 @@ impl LeaseWatcher {
 impl Position for LeasePosition {
     type Answer = WatchResponse;
     type Notice = LeaseChanges;
-    type Requests = ();
+    type Request = WatchRequest;
+    /// Whether the server sends heartbeats.
+    type Requests = bool;
 
-    async fn open(&mut self, channel: ClientChannel) -> Result<((), Streaming<WatchResponse>), Status> {
-        self.reconnected = self.has_begun;
-        let mut request = Request::new(self.request.clone());
+    fn request(&self) -> WatchRequest {
+        self.request.clone()
+    }
+
+    async fn open(
+        request: WatchRequest,
+        channel: CallChannel,
+    ) -> Result<(bool, Streaming<WatchResponse>), Status> {
+        let mut request = Request::new(request);
         require_leader(&mut request);
-        Ok(((), leases(channel).watch(request).await?.into_inner()))
+        request.metadata_mut().insert(HEARTBEATS, MetadataValue::from_static("true"));
+        let response = leases(channel).watch(request).await?;
+        Ok((response.metadata().contains_key(HEARTBEATS), response.into_inner()))
+    }
+
+    fn shows_life(has_heartbeats: &bool) -> bool {
+        *has_heartbeats
+    }
+
+    fn is_sign_of_life(answer: &WatchResponse) -> bool {
+        answer.leases.is_empty() && !answer.history_lost
+    }
+
+    fn restart(&mut self) {
+        self.reconnected = self.has_begun;
     }
 
     fn header(answer: &WatchResponse) -> Option<&ResponseHeader> {

@@ -33,7 +33,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use self::abandoned::{ReleaseOnDrop, lifespan};
 use crate::{
     channel::{
-        Client, ClientChannel, MESSAGE_BYTES_MAX, Repeat,
+        CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules,
         cluster_check::ClusterCheck,
         renewal_stream::{Renewal, RenewalStream},
     },
@@ -80,7 +80,7 @@ impl Granted {
     }
 }
 
-pub(crate) fn leases(channel: ClientChannel) -> LeasesClient<ClientChannel> {
+pub(crate) fn leases(channel: CallChannel) -> LeasesClient<CallChannel> {
     LeasesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
@@ -110,7 +110,8 @@ impl Client {
 
     /// Grants a lease. If its ID is 0, this client chooses one, so that an attempt without an answer can be repeated.
     ///
-    /// A grant with `keys` is not repeated, like other writes: a member that hangs could apply the first attempt after the lease has ended.
+    /// A grant with `keys` or a `resource` has a [write ID](Client::with_write_ids). On older servers, a grant with `keys` is not
+    /// repeated: a member that hangs could apply the first attempt after the lease has ended.
     pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
         result.expect("there is one result per lease").map_err(|Refusal { code, message, .. }| {
@@ -187,11 +188,17 @@ impl Client {
         let has_secrets = leases.iter().any(needs_secret);
         let reserves = leases.iter().any(|lease| lease.reserved);
         let writes_keys = leases.iter().any(|lease| !lease.keys.is_empty());
+        let rules = if writes_keys || leases.iter().any(|lease| !lease.resource.is_empty()) {
+            let repeat = if writes_keys { Repeat::Never } else { Repeat::Idempotent };
+            repeat.with_id_if(true)
+        } else {
+            Rules::HEDGED_WRITE
+        };
         let request = pb::GrantRequest { leases };
         let (sent_at, response) = self
-            .unary(if writes_keys { Repeat::Never } else { Repeat::Idempotent }, |channel| {
+            .unary(rules, |channel| {
                 attempt_count.fetch_add(1, Ordering::Relaxed);
-                let (sent_at, request) = (Moment::now(), request.clone());
+                let (sent_at, request) = (channel.sent_at(), request.clone());
                 async move {
                     let mut service = self::leases(channel);
                     let response = if has_secrets {
@@ -267,7 +274,7 @@ impl Client {
     pub async fn revoke_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
         let request =
             pb::RevokeRequest { ids: wire_ids(ids), reason: reason.to_owned(), ..Default::default() };
-        self.send_revocation(request, Repeat::Never).await
+        self.send_revocation(request, self.at_most_once()).await
     }
 
     /// Like [`Client::revoke_all`], for the holder of the leases. The history shows that they were released. The request is repeated if
@@ -275,16 +282,16 @@ impl Client {
     pub async fn release_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
         let (ids, reason) = (wire_ids(ids), reason.to_owned());
         let request = pb::RevokeRequest { ids, reason, release: true, secret: self.secret() };
-        self.send_revocation(request, Repeat::Idempotent).await
+        self.send_revocation(request, Rules::HEDGED_WRITE).await
     }
 
     async fn send_revocation(
         &self,
         request: pb::RevokeRequest,
-        repeat: Repeat,
+        rules: Rules,
     ) -> Result<RevokeResponse, ClientError> {
         self.doubtful_children.give_up(request.ids.iter().copied().map(LeaseId));
-        self.unary(repeat, |channel| {
+        self.unary(rules, |channel| {
             let request = request.clone();
             async move { leases(channel).revoke(request).await }
         })
@@ -422,7 +429,7 @@ impl Renewal for pb::KeepAliveRequest {
     type Answer = pb::KeepAliveResponse;
 
     async fn stream(
-        channel: ClientChannel,
+        channel: CallChannel,
         requests: Request<ReceiverStream<Self>>,
     ) -> Result<Response<Streaming<pb::KeepAliveResponse>>, Status> {
         leases(channel).keep_alive(requests).await

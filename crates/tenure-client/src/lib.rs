@@ -24,7 +24,7 @@
 //! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
 //!
 //! * A client takes several endpoints, such as the [`default_endpoints`]. If a member fails, it connects to the next one. It retries reads,
-//!   but never a write that may have been sent.
+//!   and the writes of recipes. It repeats your own writes only [with write IDs](Client::with_write_ids).
 //! * Watches continue after a lost connection. If the revisions in between have been compacted, they fail ([`Watcher`]).
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).
 //! * Endpoints with `https:` use TLS. [`Tls`] has the settings for other CAs and client certificates.

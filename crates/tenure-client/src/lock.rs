@@ -22,6 +22,7 @@ use self::{
     session::{Session, SessionState},
 };
 use crate::{
+    channel::Rules,
     claim_key::claim_key,
     clock::Deadline,
     error::{ClientError, Reason},
@@ -195,7 +196,7 @@ impl LockRequest {
         {
             return Err(LockError::NotHeld);
         }
-        claim.if_there(Txn::new()).await.map_err(|failure| failed(failure, &self.session))?;
+        claim.confirm().await.map_err(|failure| failed(failure, &self.session))?;
         self.check_reentry(claim.mode).await?;
         Ok(Lock(Arc::clone(claim)))
     }
@@ -317,7 +318,7 @@ impl LockRequest {
                 .when(Compare::create_revision(key.clone()).equal(0))
                 .then(Put::new(key.clone(), asked.to_string()))
                 .otherwise(Get::key(key.clone()));
-            let response = self.session.client().txn(txn).await?;
+            let response = self.session.client().txn_by(Rules::WRITE_WITH_ID, txn).await?;
             match records(&response, 0).first().map(|kv| number(kv).unwrap_or_default()) {
                 Some(permits) if permits != asked => return Err(LockError::OtherPermits { permits, asked }),
                 _ => {}
@@ -339,7 +340,7 @@ fn failed(failure: Failure, session: &Session) -> LockError {
 impl Session {
     /// Changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them.
     pub async fn resize(&self, semaphore: impl Into<Bytes>, permits: usize) -> Result<(), ClientError> {
-        self.client().put(Put::new(semaphore, permits.max(1).to_string())).await.map(drop)
+        self.client().with_write_ids().put(Put::new(semaphore, permits.max(1).to_string())).await.map(drop)
     }
 }
 

@@ -19,15 +19,18 @@ use tonic::{Request, Status, Streaming};
 
 use crate::{
     channel::{
-        Client, ClientChannel, MESSAGE_BYTES_MAX, require_leader,
+        CallChannel, Client, MESSAGE_BYTES_MAX, require_leader,
         subscription::{self, Subscription},
     },
     error::{ClientError, denial, reason::message_of_cancellation},
     kv::KeyRange,
 };
 
-/// Size of the queue of requests: the creation of the watch, and a progress request.
-const REQUEST_QUEUE_LEN_MAX: usize = 2;
+/// Size of the queue of requests: the creation of the watch, a progress request, and a ping.
+const REQUEST_QUEUE_LEN_MAX: usize = 3;
+
+/// The start and the end of the range of a ping. Every server refuses to watch an empty range, and keeps the stream open.
+const PING: Bytes = Bytes::from_static(b"ping");
 
 /// The watch ID in the answer to a progress request.
 const ALL_WATCHES: i64 = -1;
@@ -123,6 +126,8 @@ pub(crate) struct Position {
     start_count: u64,
     /// Whether the program has requested the progress. If not, it does not get the answers to the client's own requests.
     wants_progress: AtomicBool,
+    /// Whether the current stream has answered a progress request.
+    reports_progress: bool,
     pub(crate) ready: VecDeque<Notice>,
 }
 
@@ -146,6 +151,16 @@ impl Watcher {
     /// The first revision that has not been returned yet. A new watch can continue there.
     pub fn next_revision(&self) -> i64 {
         self.0.position.next_revision
+    }
+
+    /// Like [`Watcher::next`], but `None` for an answer that only shows that the watch works, or has resumed.
+    pub(crate) async fn next_answer(&mut self) -> Result<Option<Notice>, ClientError> {
+        self.0.next_answer().await
+    }
+
+    /// Makes [`Watcher::next_answer`] return soon, with the progress if the server reports it.
+    pub(crate) fn demand_answer(&mut self) {
+        self.0.demand_answer(!self.0.position.reports_progress);
     }
 
     pub(crate) fn start_count(&self) -> u64 {
@@ -178,9 +193,17 @@ impl Position {
             next_revision,
             start_count: 0,
             wants_progress: AtomicBool::new(false),
+            reports_progress: false,
             ready: VecDeque::new(),
         }
     }
+}
+
+impl subscription::Position for Position {
+    type Request = pb::WatchCreateRequest;
+    type Answer = pb::WatchResponse;
+    type Notice = Notice;
+    type Requests = mpsc::Sender<pb::WatchRequest>;
 
     fn request(&self) -> pb::WatchCreateRequest {
         pb::WatchCreateRequest {
@@ -193,19 +216,13 @@ impl Position {
             ..Default::default()
         }
     }
-}
-
-impl subscription::Position for Position {
-    type Answer = pb::WatchResponse;
-    type Notice = Notice;
-    type Requests = mpsc::Sender<pb::WatchRequest>;
 
     async fn open(
-        &mut self,
-        channel: ClientChannel,
+        request: pb::WatchCreateRequest,
+        channel: CallChannel,
     ) -> Result<(mpsc::Sender<pb::WatchRequest>, Streaming<pb::WatchResponse>), Status> {
         let (requests, queue) = mpsc::channel(REQUEST_QUEUE_LEN_MAX);
-        let union = RequestUnion::CreateRequest(self.request());
+        let union = RequestUnion::CreateRequest(request);
         requests
             .try_send(pb::WatchRequest { request_union: Some(union) })
             .expect("the queue is new and has room");
@@ -219,6 +236,21 @@ impl subscription::Position for Position {
         let union = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
         // If the queue is full, it has such a request already.
         let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
+    }
+
+    fn ping(requests: &mpsc::Sender<pb::WatchRequest>) {
+        let create = pb::WatchCreateRequest { key: PING, range_end: PING, ..Default::default() };
+        // If the queue is full, the stream is stuck.
+        let _ =
+            requests.try_send(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    }
+
+    fn is_sign_of_life(answer: &pb::WatchResponse) -> bool {
+        answer.created && answer.canceled
+    }
+
+    fn restart(&mut self) {
+        self.reports_progress = false;
     }
 
     fn header(answer: &pb::WatchResponse) -> Option<&pb::ResponseHeader> {
@@ -252,6 +284,7 @@ impl subscription::Position for Position {
             }
         } else if !response.canceled {
             self.next_revision = self.next_revision.max(revision.saturating_add(1));
+            self.reports_progress |= response.watch_id == ALL_WATCHES;
             if response.watch_id != ALL_WATCHES || *self.wants_progress.get_mut() {
                 self.ready.push_back(Notice::Progress { revision });
             }

@@ -1,7 +1,7 @@
 //! Follows a configuration set, for programs that use it. While the cluster is unreachable, they continue with the last copy.
 
 use std::{
-    fs, io,
+    fs, io, mem,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime},
@@ -69,7 +69,7 @@ impl Latest {
         parsed.map(Some).map_err(failed)
     }
 
-    /// For how long the cluster may have had a newer version. Zero while the connection works.
+    /// For how long the cluster may have had a newer version. Zero while the watches respond, which is checked every 5 s.
     pub fn age(&self) -> Duration {
         self.behind.as_ref().and_then(|(since, _)| since.elapsed().ok()).unwrap_or_default()
     }
@@ -145,6 +145,7 @@ impl ConfigSet {
             copy: copy.map(Path::to_owned),
             latest: tell,
             is_mirror,
+            confirmed_at: SystemTime::now(),
         };
         Reader { latest: told, task: tokio::spawn(async move { follower.run().await }) }
     }
@@ -172,6 +173,8 @@ struct Follower {
     latest: watch::Sender<Latest>,
     /// See [`ConfigSet::mirror`].
     is_mirror: bool,
+    /// The age counts from here, because a silent watch is noticed only after seconds.
+    confirmed_at: SystemTime,
 }
 
 struct Followed {
@@ -179,11 +182,17 @@ struct Followed {
     outage: watch::Receiver<Option<String>>,
 }
 
+enum News {
+    Change(KeyValue),
+    Outage(String),
+    Resumed,
+}
+
 impl Follower {
     async fn run(&mut self) {
         loop {
             if let Err(error) = self.update().await {
-                self.is_behind(Some(error.to_string()));
+                self.is_behind(error.to_string());
                 self.watches.clear();
                 sleep(RETRY_PAUSE).await;
             }
@@ -192,6 +201,7 @@ impl Follower {
 
     /// Reads the set, and returns when it must be read again.
     async fn update(&mut self) -> Result<(), ConfigError> {
+        let mut checked_at = SystemTime::now();
         let mut complete = match Complete::read(&self.set.client, self.names.clone()).await {
             Err(ConfigError::NoSet(_)) if self.is_mirror => return self.while_missing().await,
             complete => complete?,
@@ -202,6 +212,8 @@ impl Follower {
             self.watches = self.watch(read_revision + 1).await?;
         }
         loop {
+            // Other data can have the same revisions. So a check counts only once the watches have lasted until the next one.
+            self.confirmed_at = mem::replace(&mut checked_at, SystemTime::now());
             self.tell(Latest::from(&complete)).await;
             let client = self.set.client.clone();
             let check = async {
@@ -210,12 +222,12 @@ impl Follower {
             };
             tokio::select! {
                 changed = self.changed_after(read_revision) => {
-                    if !complete.take_in(&changed?) {
+                    if !changed?.is_some_and(|changed| complete.take_in(&changed)) {
                         return Ok(());
                     }
                 }
                 is_current = check => {
-                    if !is_current? {
+                    if !is_current? || self.latest.borrow().behind.is_some() {
                         self.watches.clear();
                         return Ok(());
                     }
@@ -231,6 +243,7 @@ impl Follower {
             let revision = found.header.unwrap_or_default().revision;
             self.names.truncate(1);
             self.watches = self.watch(revision + 1).await?;
+            self.confirmed_at = SystemTime::now();
             self.tell(Latest::missing(revision)).await;
             timeout(CHECK_PAUSE, self.changed_after(revision)).await.ok().transpose()?;
         }
@@ -264,24 +277,28 @@ impl Follower {
         Ok(watches)
     }
 
-    async fn changed_after(&mut self, revision: i64) -> Result<KeyValue, ConfigError> {
+    /// Returns `None` after an outage. Then only a read can show that the copy is current, because the data may have been replaced.
+    async fn changed_after(&mut self, revision: i64) -> Result<Option<KeyValue>, ConfigError> {
         loop {
             let next = self.watches.iter_mut().map(|followed| Box::pin(followed.next()));
-            if let Some(changed) = select_all(next).await.0?
-                && changed.mod_revision > revision
-            {
-                return Ok(changed);
+            let news = select_all(next).await.0?;
+            match news {
+                News::Change(changed) if changed.mod_revision > revision => return Ok(Some(changed)),
+                News::Change(_) => {}
+                News::Outage(why) => self.is_behind(why),
+                News::Resumed => {
+                    self.watches.clear();
+                    return Ok(None);
+                }
             }
-            let outage = self.watches.iter().find_map(|followed| followed.outage.borrow().clone());
-            self.is_behind(outage);
         }
     }
 
-    fn is_behind(&self, why: Option<String>) {
+    fn is_behind(&self, why: String) {
         self.latest.send_if_modified(|latest| {
-            let is_other = latest.behind.is_some() != why.is_some();
-            let since = latest.behind.take().map_or_else(SystemTime::now, |(since, _)| since);
-            latest.behind = why.map(|why| (since, why));
+            let is_other = latest.behind.is_none();
+            let since = latest.behind.take().map_or(self.confirmed_at, |(since, _)| since);
+            latest.behind = Some((since, why));
             is_other
         });
     }
@@ -297,15 +314,20 @@ impl Follower {
 }
 
 impl Followed {
-    /// Waits for a change and returns the new value, or until the connection is lost or back.
-    async fn next(&mut self) -> Result<Option<KeyValue>, ConfigError> {
-        tokio::select! {
-            biased;
-            Ok(()) = self.outage.changed() => Ok(None),
-            notice = self.watcher.next() => match notice? {
-                Notice::Events { mut events, .. } => Ok(events.pop().and_then(|event| event.kv)),
-                Notice::Created { .. } | Notice::Progress { .. } => Ok(None),
-            },
+    async fn next(&mut self) -> Result<News, ConfigError> {
+        loop {
+            let notice = tokio::select! {
+                biased;
+                Ok(()) = self.outage.changed() => {
+                    return Ok(self.outage.borrow().clone().map_or(News::Resumed, News::Outage));
+                }
+                notice = self.watcher.next() => notice?,
+            };
+            if let Notice::Events { mut events, .. } = notice
+                && let Some(changed) = events.pop().and_then(|event| event.kv)
+            {
+                return Ok(News::Change(changed));
+            }
         }
     }
 }

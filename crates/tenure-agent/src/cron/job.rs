@@ -87,7 +87,7 @@ impl Job {
         };
         let reporter = Reporter::new();
         let mut job = Job {
-            client: client.clone(),
+            client: client.with_write_ids(),
             name: name.to_owned(),
             schedule,
             missed,

@@ -99,7 +99,7 @@ impl Local {
         let (gauge_queue, queued_gauges) = mpsc::unbounded_channel();
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
-            client: client.clone(),
+            client: client.with_write_ids(),
             services,
             dir: Arc::new(dir),
             files: settings.service_files.clone(),

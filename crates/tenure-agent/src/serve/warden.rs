@@ -97,7 +97,7 @@ async fn sweep(agent: &Context) -> Result<Infallible> {
 
 async fn end(agent: &Context, leases: &[LeaseId], reason: &str) -> Result<()> {
     for some in leases.chunks(LEASES_PER_REQUEST_MAX) {
-        agent.client.revoke_all(some, reason).await?;
+        agent.client.with_write_ids().revoke_all(some, reason).await?;
     }
     Ok(())
 }

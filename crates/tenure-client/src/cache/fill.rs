@@ -10,6 +10,7 @@ use tokio::time;
 
 use super::{Answer, Cache, one_key};
 use crate::{
+    channel::Rules,
     clock::Moment,
     error::ClientError,
     kv::{Compare, Put, Txn},
@@ -91,7 +92,7 @@ impl Cache {
         E: From<ClientError>,
         F: Future<Output = Result<V, E>>,
     {
-        let client = &self.0.mirror.client;
+        let client = self.0.mirror.client.with_write_ids();
         // Dropping the session deletes the mark, unless the result has replaced it.
         let session = client.session("cache").ttl(FILLER_TTL).forget().open().await?;
         let mark = Txn::new()
@@ -119,7 +120,7 @@ impl Cache {
     async fn write(&self, txn: Txn) -> Result<Option<i64>, ClientError> {
         let mirror = &self.0.mirror;
         let sent_at = Moment::now();
-        let response = mirror.client.txn(txn).await?;
+        let response = mirror.client.txn_by(Rules::WRITE_WITH_ID, txn).await?;
         let header = response.header.unwrap_or_default();
         mirror.reach(sent_at, &header).await?;
         Ok(response.succeeded.then_some(header.revision))

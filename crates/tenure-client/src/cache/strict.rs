@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{Cache, CacheOptions, Copy, Mirror};
 use crate::{
     channel::{
-        ClientChannel,
+        CallChannel,
         cluster_check::ClusterCheck,
         renewal_stream::{Renewal, RenewalStream},
     },
@@ -270,7 +270,7 @@ impl Renewal for ConfirmRequest {
     type Answer = ConfirmResponse;
 
     async fn stream(
-        channel: ClientChannel,
+        channel: CallChannel,
         requests: Request<ReceiverStream<Self>>,
     ) -> Result<Response<Streaming<ConfirmResponse>>, Status> {
         CachesClient::new(channel).confirm(requests).await

@@ -6,7 +6,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
-    time::Duration,
 };
 
 use tonic::{
@@ -46,6 +45,10 @@ impl Token {
         Token { value: self.value.clone(), is_refused: AtomicBool::new(false) }
     }
 
+    pub fn add_to(&self, request: &mut Request<Body>) {
+        request.headers_mut().insert("token", self.value.clone());
+    }
+
     pub fn refuse(&self) {
         self.is_refused.store(true, Ordering::Relaxed);
     }
@@ -61,25 +64,11 @@ impl Token {
 pub struct ClientChannel {
     channel: Channel,
     pub(super) token: Option<Arc<Token>>,
-    /// The value of `grpc-timeout`.
-    timeout_seconds: Option<u64>,
-    /// Asks a member whose disk does not keep up to refuse the request, so that another member gets it.
-    pub(super) fails_over: bool,
 }
 
 impl ClientChannel {
     pub(super) fn new(channel: Channel) -> ClientChannel {
-        ClientChannel { channel, token: None, timeout_seconds: None, fails_over: false }
-    }
-
-    /// Tells the server that the client waits for this long, unless it is 0. It adds over a second, so that the client's own timer ends
-    /// the request.
-    pub(super) fn waiting_for(mut self, timeout: Duration) -> ClientChannel {
-        /// The header has at most eight digits.
-        const SECONDS_MAX: u64 = 99_999_999;
-        self.timeout_seconds =
-            (!timeout.is_zero()).then(|| timeout.as_secs().saturating_add(2).min(SECONDS_MAX));
-        self
+        ClientChannel { channel, token: None }
     }
 }
 
@@ -94,14 +83,7 @@ impl Service<Request<Body>> for ClientChannel {
 
     fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
         if let Some(token) = &self.token {
-            request.headers_mut().insert("token", token.value.clone());
-        }
-        if let Some(seconds) = self.timeout_seconds {
-            let value = format!("{seconds}S").try_into().expect("digits and a letter");
-            request.headers_mut().insert("grpc-timeout", value);
-        }
-        if self.fails_over {
-            request.headers_mut().insert("tenure-failover", HeaderValue::from_static("true"));
+            token.add_to(&mut request);
         }
         self.channel.call(request)
     }

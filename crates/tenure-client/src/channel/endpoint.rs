@@ -15,7 +15,8 @@ const DEFAULT_PORT: u16 = 2379;
 /// If a connection is silent for this long during a request, it is probed with a ping. It is closed if the ping is not answered.
 /// etcd closes connections that send pings more often than every 5 s.
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The ping can wait behind the largest request, on a link of 100 kB/s. Watches and repeatable calls notice silence sooner.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// h2 counts small frames with up to 256 bytes against half of this window while they are unread, and for good if their call was
 /// cancelled. With hyper's default of 5 MiB, it would close the connection after about 10,000. The window of each call limits the memory.

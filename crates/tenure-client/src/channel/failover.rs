@@ -12,7 +12,7 @@ use std::{
 
 use tokio::{sync::watch, task::JoinSet, time};
 
-use super::{Client, link::Link};
+use super::{Client, activity::Activity, link::Link};
 
 /// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -102,6 +102,25 @@ impl Client {
         let link = self.reach(index).await.ok()?;
         *spare = Arc::downgrade(&link.connection);
         Some(link)
+    }
+
+    /// Returns once nothing arrives on this connection, while a new one to its endpoint works. Later requests use the new one.
+    pub(super) async fn replace_if_silent(&self, link: &Link, activity: &Activity) {
+        let is_silent = || link.channel.idle() >= REDIAL_HEAD_START_MIN / 2;
+        loop {
+            activity.silence(REDIAL_HEAD_START_MIN).await;
+            // Boxed, because most calls do not need this large future.
+            if is_silent()
+                && let Some(new) = Box::pin(self.spare(link.connection.index, Some(link))).await
+                && !Arc::ptr_eq(&new.connection, &link.connection)
+            {
+                match time::timeout(self.shared.options.dial_timeout, new.greet()).await {
+                    Ok(Ok(_)) if is_silent() => return self.prefer(&new),
+                    Ok(Ok(_)) => {}
+                    _ => new.connection.give_up(),
+                }
+            }
+        }
     }
 
     pub(crate) fn probe(&self, link: &Link) -> Probe {

@@ -3,34 +3,34 @@
 
 use std::sync::{Arc, Weak};
 
-use tonic::transport::Channel;
+use super::call_channel::CallChannel;
 
 /// The rest is for other requests.
 const STREAMS_PER_LANE_MAX: usize = 80;
 
 /// A stream's share of a connection. It must be kept as long as the stream. A further connection is closed with its last share.
-pub(super) type Lane = Arc<Channel>;
+pub(super) type Lane = Arc<CallChannel>;
 
 /// The connection of a link, and the further ones to its endpoint.
 #[derive(Debug)]
 pub(super) struct Lanes {
     first: Lane,
-    further: tokio::sync::Mutex<Vec<Weak<Channel>>>,
+    further: tokio::sync::Mutex<Vec<Weak<CallChannel>>>,
 }
 
 impl Lanes {
-    pub(super) fn new(first: Channel) -> Lanes {
+    pub(super) fn new(first: CallChannel) -> Lanes {
         Lanes { first: Arc::new(first), further: tokio::sync::Mutex::default() }
     }
 
-    pub(super) fn first(&self) -> &Channel {
+    pub(super) fn first(&self) -> &CallChannel {
         &self.first
     }
 
     /// A connection with room for a stream. It awaits `dial` only if all are full.
     pub(super) async fn take(
         &self,
-        dial: impl Future<Output = Result<Channel, String>>,
+        dial: impl Future<Output = Result<CallChannel, String>>,
     ) -> Result<Lane, String> {
         let mut further = self.further.lock().await;
         further.retain(|lane| lane.strong_count() > 0);

@@ -1,27 +1,33 @@
 //! A connection to one member, and what the client has learned about it.
 
-use std::sync::{
-    Arc, Mutex, Weak,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
 use tenure_proto::{
-    etcdserverpb::{StatusRequest, maintenance_client::MaintenanceClient},
+    etcdserverpb::{StatusRequest, StatusResponse, maintenance_client::MaintenanceClient},
     health::{HealthCheckRequest, health_client::HealthClient},
 };
-use tokio::sync::watch;
-use tonic::{Status, transport::Channel};
+use tokio::{sync::watch, time};
+use tonic::{Response, Status, transport::Channel};
 
-use super::{client_channel::ClientChannel, endpoint::Endpoint, lanes::Lanes};
+use super::{call_channel::CallChannel, endpoint::Endpoint, lanes::Lanes};
 use crate::error::{
     ClientError, Failure, Outcome, Reason,
     reason::{is_timeout, words},
 };
 
+/// A member answers a request for its status by itself. If that takes longer, a proxy may have sent it to a failed member.
+const STATUS_HEAD_START: Duration = Duration::from_millis(400);
+
 /// A connection with the login of one client.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
-    pub(crate) channel: ClientChannel,
+    pub(crate) channel: CallChannel,
     pub(crate) endpoint: String,
     pub(super) connection: Arc<Connection>,
 }
@@ -40,6 +46,8 @@ pub(super) struct Connection {
     is_given_up: AtomicBool,
     /// Probes then no longer ask for the status, because the member would log the refusals.
     refuses_status: AtomicBool,
+    /// Held by the call that asks for the status before a write.
+    pub(super) asking: tokio::sync::Mutex<()>,
     /// The result of the probes, while a watch needs it.
     pub(super) has_failed: Mutex<Weak<watch::Receiver<bool>>>,
 }
@@ -76,19 +84,20 @@ impl Link {
 
     pub(super) fn new(channel: Channel, endpoint: &Endpoint, index: usize) -> Link {
         Link::on(Arc::new(Connection {
-            lanes: Lanes::new(channel),
+            lanes: Lanes::new(CallChannel::new(channel)),
             endpoint: endpoint.name.clone(),
             index,
             spoke: AtomicBool::new(false),
             is_in_doubt: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             refuses_status: AtomicBool::new(false),
+            asking: tokio::sync::Mutex::default(),
             has_failed: Mutex::default(),
         }))
     }
 
     pub(super) fn on(connection: Arc<Connection>) -> Link {
-        let channel = ClientChannel::new(connection.lanes.first().clone());
+        let channel = connection.lanes.first().clone();
         Link { channel, endpoint: connection.endpoint.clone(), connection }
     }
 
@@ -102,11 +111,10 @@ impl Link {
 
     /// Whether the member answers and has a leader. Without a valid login, only the former is known.
     pub(super) async fn serves(&self) -> bool {
-        let channel = self.channel.clone();
         let answer = if self.connection.refuses_status.load(Ordering::Relaxed) {
-            HealthClient::new(channel).check(HealthCheckRequest::default()).await.map(|_| true)
+            HealthClient::new(self.channel.clone()).check(HealthCheckRequest::default()).await.map(|_| true)
         } else {
-            let status = MaintenanceClient::new(channel).status(StatusRequest {}).await;
+            let status = self.status().await;
             let lacks_leader = |error: &String| Reason::of_message(error) == Some(Reason::NoLeader);
             status.map(|status| !status.get_ref().errors.iter().any(lacks_leader))
         };
@@ -118,6 +126,24 @@ impl Link {
         })
     }
 
+    /// If the response is late, it sends a pair of copies; see `hedge`.
+    async fn status(&self) -> Result<Response<StatusResponse>, Status> {
+        let ask = || {
+            let mut maintenance = MaintenanceClient::new(self.channel.clone());
+            Box::pin(async move { maintenance.status(StatusRequest {}).await })
+        };
+        let mut first = ask();
+        if let Ok(answer) = time::timeout(STATUS_HEAD_START, &mut first).await {
+            return answer;
+        }
+        tokio::select! {
+            biased;
+            answer = first => answer,
+            answer = ask() => answer,
+            answer = ask() => answer,
+        }
+    }
+
     pub(crate) fn answered(&self) {
         self.connection.spoke.store(true, Ordering::Relaxed);
         self.connection.is_in_doubt.store(false, Ordering::Relaxed);
@@ -126,8 +152,8 @@ impl Link {
     /// Sends a request that the member answers by itself. Any answer shows that it does not hang. Returns its applied index if it
     /// has committed entries that it has not applied.
     pub(super) async fn greet(&self) -> Result<Option<u64>, ClientError> {
-        let told = MaintenanceClient::new(self.channel.clone()).status(StatusRequest {}).await;
-        let behind = told.as_ref().ok().map(tonic::Response::get_ref).and_then(|status| {
+        let told = self.status().await;
+        let behind = told.as_ref().ok().map(Response::get_ref).and_then(|status| {
             // Before 3.4, etcd reports no applied index.
             (1..status.raft_index).contains(&status.raft_applied_index).then_some(status.raft_applied_index)
         });

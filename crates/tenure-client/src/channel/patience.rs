@@ -4,7 +4,7 @@ use std::{mem, pin::pin, sync::atomic::Ordering, time::Duration};
 
 use tokio::{runtime, time};
 
-use super::{Client, link::Link};
+use super::{Client, activity::Activity, link::Link};
 
 /// How long a member may be silent during a request, and then during the check whether it still answers. Within these limits, it is
 /// a fraction of the request timeout, so that enough time is left for the other members.
@@ -25,18 +25,45 @@ impl Client {
 
     /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.
     pub(crate) async fn patiently<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
+        self.patiently_with(link, &Activity::default(), answer).await
+    }
+
+    /// Like [`Client::patiently`], but it also gives up a silent connection to the only endpoint, if a new one works.
+    pub(super) async fn while_connected<T>(
+        &self,
+        link: &Link,
+        activity: &Activity,
+        answer: impl Future<Output = T>,
+    ) -> Option<T> {
+        let answer = pin!(answer);
+        tokio::select! {
+            biased;
+            answer = self.patiently_with(link, activity, answer) => answer,
+            () = self.replace_if_silent(link, activity), if self.silence().is_none() => None,
+        }
+    }
+
+    /// Like [`Client::patiently`]. It does not check the member while a large message is on its way, which would delay the check.
+    pub(super) async fn patiently_with<T>(
+        &self,
+        link: &Link,
+        activity: &Activity,
+        answer: impl Future<Output = T>,
+    ) -> Option<T> {
         let Some(silence) = self.silence() else { return Some(answer.await) };
         let unanswered = Unanswered::new(self, Some(link));
         let mut answer = pin!(answer);
         let mut behind = None;
         let answer = loop {
-            if let Ok(answer) = time::timeout(silence, &mut answer).await {
-                break Some(answer);
-            }
+            let hangs = async {
+                activity.silence(silence).await;
+                let received_at = activity.received_at();
+                hangs(link, silence, &mut behind).await && activity.received_at() == received_at
+            };
             tokio::select! {
                 biased;
                 answer = &mut answer => break Some(answer),
-                hangs = hangs(link, silence, &mut behind) => if hangs {
+                hangs = hangs => if hangs {
                     break None;
                 }
             }

@@ -9,8 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Client, ClientChannel, Link, cluster_check::ClusterCheck, lanes::Lane, patience::Unanswered,
-    require_leader,
+    CallChannel, Client, Link, cluster_check::ClusterCheck, lanes::Lane, patience::Unanswered, require_leader,
 };
 use crate::{
     clock::Moment,
@@ -22,6 +21,9 @@ use crate::{
 const HEAD_STARTS_PER_PATIENCE: u32 = 6;
 const HEAD_START_MIN: Duration = Duration::from_millis(10);
 const HEAD_START_MAX: Duration = Duration::from_secs(1);
+
+/// If nobody has answered this long after the head start, the endpoints may be proxies that have sent all attempts to a failed member.
+const PAIR_DELAY: Duration = Duration::from_secs(1);
 
 /// The server may delay a renewal, so that it shares a log entry with others: for a tenth of the time since the last answer on its stream,
 /// for 2 % of the TTL, and at most this long. That does not show that a member or the network is slow.
@@ -46,7 +48,7 @@ pub(crate) trait Renewal: Clone + Send + Sync + 'static {
     type Answer: Debug + Send;
 
     fn stream(
-        channel: ClientChannel,
+        channel: CallChannel,
         requests: Request<ReceiverStream<Self>>,
     ) -> impl Future<Output = Result<Response<Streaming<Self::Answer>>, Status>> + Send;
 
@@ -113,7 +115,8 @@ impl<R: Renewal> RenewalStream<R> {
         let answered = tokio::select! {
             biased;
             answered = ask_first(&self.client, open, &mut asked, renewal) => answered,
-            answered = self.client.ask_others(first.as_ref(), head_start, copy) => Ok(answered),
+            answered = self.client.ask_others(first.as_ref(), head_start, copy.clone()) => Ok(answered),
+            Some(answered) = ask_twice(&self.client, head_start + PAIR_DELAY, copy) => Ok(answered),
             () = time::sleep(patience) => Err(timed_out(&self.client, asked.as_ref(), patience)),
         };
         unanswered.settle();
@@ -182,6 +185,23 @@ async fn ask_first<R: Renewal>(
         asked.insert(client.link().await?).clone()
     };
     ask_with_login(client, link, renewal).await
+}
+
+/// Sends a pair of copies on the current connection after a delay; see `hedge`.
+async fn ask_twice<T, F: Future<Output = Option<T>>>(
+    client: &Client,
+    delay: Duration,
+    ask: impl Fn(Link) -> F,
+) -> Option<T> {
+    time::sleep(delay).await;
+    let _permit = client.shared.hedged.acquire().await;
+    let link = client.current()?;
+    tokio::select! {
+        biased;
+        Some(answer) = Box::pin(ask(link.clone())) => Some(answer),
+        Some(answer) = Box::pin(ask(link)) => Some(answer),
+        else => None,
+    }
 }
 
 /// Errors do not count here, because the first member may still answer.

@@ -1,36 +1,60 @@
 //! A stream of changes that survives a lost connection. It remembers its position, and continues from there on the next connection.
 
-use std::{fmt::Debug, time::Duration};
+use std::{
+    fmt::Debug,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use tenure_proto::etcdserverpb::ResponseHeader;
-use tokio::{sync::watch, time};
+use tokio::{sync::watch, task::JoinSet, time};
 use tonic::{Code, Status, Streaming};
 
-use super::{Client, ClientChannel, Link, Probe, cluster_check::ClusterCheck, lanes::Lane};
+use super::{
+    CallChannel, Client, Link, Probe,
+    activity::Activity,
+    cluster_check::ClusterCheck,
+    lanes::Lane,
+    liveness::{Liveness, Step},
+};
 use crate::error::{ClientError, Outcome, Reason};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// A stream without messages is asked for its progress this often. Otherwise, a compaction could pass its position.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-
 /// What to subscribe to, and how far the subscription has got: all that it needs to continue on another connection.
-pub(crate) trait Position: Send {
+pub(crate) trait Position: Send + 'static {
+    type Request: Clone + Send + Sync;
     type Answer: Debug + Send;
     type Notice;
     /// Must be kept as long as the stream.
     type Requests: Debug + Send;
 
-    /// Opens a stream that continues here.
+    /// The request for a stream that continues here.
+    fn request(&self) -> Self::Request;
+
     fn open(
-        &mut self,
-        channel: ClientChannel,
+        request: Self::Request,
+        channel: CallChannel,
     ) -> impl Future<Output = Result<(Self::Requests, Streaming<Self::Answer>), Status>> + Send;
 
     /// Asks for an answer that moves the position, if the stream can do that.
     fn request_progress(_requests: &Self::Requests) {}
+
+    /// Asks for a sign of life, unless the stream sends them by itself.
+    fn ping(_requests: &Self::Requests) {}
+
+    /// Whether the stream gives signs of life. If not, silence means nothing.
+    fn shows_life(_requests: &Self::Requests) -> bool {
+        true
+    }
+
+    /// Whether an answer is only a sign of life. This does not apply to the first one on a stream.
+    fn is_sign_of_life(answer: &Self::Answer) -> bool;
+
+    /// The next answer is the first one on a stream.
+    fn restart(&mut self) {}
 
     fn header(answer: &Self::Answer) -> Option<&ResponseHeader>;
 
@@ -49,7 +73,13 @@ pub(crate) struct Subscription<P: Position> {
     client: Client,
     pub(crate) position: P,
     cluster: ClusterCheck,
-    stream: Option<Stream<P>>,
+    stream: Option<Box<Stream<P>>>,
+    /// Opens the next stream. It is a task, so that it gets there even if the program drops each call of `next` early.
+    opening: JoinSet<Opened<P>>,
+    /// The first endpoint that has accepted a stream, for errors.
+    accepted_by: Arc<OnceLock<String>>,
+    liveness: Liveness,
+    /// The pause before the next stream is opened.
     retry_pause: Duration,
     /// The stream has begun at least once. After that, it reconnects forever. Before, a failure is returned.
     began_once: bool,
@@ -65,10 +95,11 @@ struct Stream<P: Position> {
     probe: Probe,
     requests: P::Requests,
     answers: Streaming<P::Answer>,
-    has_begun: bool,
-    /// Ticks while there are no answers.
-    quiet: time::Interval,
+    activity: Arc<Activity>,
 }
+
+/// A stream with its first answer.
+type Opened<P> = Result<(Box<Stream<P>>, <P as Position>::Answer), ClientError>;
 
 impl<P: Position> Subscription<P> {
     /// Returns when the stream has begun, so no later change is missed. An invalid request or an unreachable cluster is an error.
@@ -78,7 +109,10 @@ impl<P: Position> Subscription<P> {
             position,
             cluster: ClusterCheck::default(),
             stream: None,
-            retry_pause: RETRY_PAUSE_MIN,
+            opening: JoinSet::new(),
+            accepted_by: Arc::default(),
+            liveness: Liveness::new(),
+            retry_pause: Duration::ZERO,
             began_once: false,
             last_error: None,
             outage: watch::Sender::new(None),
@@ -94,10 +128,8 @@ impl<P: Position> Subscription<P> {
             Ok(begun) => begun?,
             // What went wrong the last time says more than that time is up.
             Err(_) => {
-                let timeout = match subscription.stream.take() {
-                    Some(Stream { link, .. }) => {
-                        ClientError::Timeout { endpoint: link.endpoint, after, of: Outcome::NothingChanged }
-                    }
+                let timeout = match subscription.accepted_by.get().cloned() {
+                    Some(endpoint) => ClientError::Timeout { endpoint, after, of: Outcome::NothingChanged },
                     None => client.nobody_within(after),
                 };
                 return Err(subscription.last_error.take().unwrap_or(timeout));
@@ -116,6 +148,24 @@ impl<P: Position> Subscription<P> {
         }
     }
 
+    /// Like [`Subscription::next`], but it also returns after an answer without a message, such as a sign of life or a restart.
+    pub(crate) async fn next_answer(&mut self) -> Result<Option<P::Notice>, ClientError> {
+        if let Some(notice) = self.position.next() {
+            return Ok(Some(notice));
+        }
+        while !self.step().await? {}
+        Ok(self.position.next())
+    }
+
+    /// Requests the progress, and opens the stream again if it stays silent. With `pings`, the ping does not wait for its turn.
+    pub(crate) fn demand_answer(&mut self, pings: bool) {
+        let Some(stream) = &self.stream else { return };
+        P::request_progress(&stream.requests);
+        if self.liveness.requested_early() && pings {
+            P::ping(&stream.requests);
+        }
+    }
+
     /// The reason while the connection is lost; `None` while it works.
     pub(crate) fn outage(&self) -> watch::Receiver<Option<String>> {
         self.outage.subscribe()
@@ -126,98 +176,104 @@ impl<P: Position> Subscription<P> {
         self.stream.as_ref().map(|stream| &stream.requests)
     }
 
-    /// Waits for a message and processes it, or opens the stream if there is none.
-    async fn step(&mut self) -> Result<(), ClientError> {
-        let Some(stream) = &mut self.stream else {
-            return match self.open().await {
-                Ok(stream) => {
-                    self.stream = Some(stream);
-                    Ok(())
+    /// Waits for an answer and processes it, or opens the stream if there is none. Returns whether there was a valid answer.
+    async fn step(&mut self) -> Result<bool, ClientError> {
+        let Some(stream) = &mut self.stream else { return self.reopen().await };
+        let answer = tokio::select! {
+            biased;
+            answer = receive(&stream.link, &mut stream.answers) => answer,
+            () = stream.probe.failed() => Err(stream.link.hangs()),
+            () = time::sleep_until(self.liveness.due()), if P::shows_life(&stream.requests) => {
+                match self.liveness.step(stream.activity.received_at()) {
+                    None => {}
+                    Some(Step::RequestProgress) => P::request_progress(&stream.requests),
+                    Some(Step::Ping) => P::ping(&stream.requests),
+                    Some(Step::GiveUp) => {
+                        let error = stream.link.hangs();
+                        return self.failed(error);
+                    }
                 }
-                Err(error) => self.failed(error).await,
+                return Ok(false);
+            }
+        };
+        match answer {
+            Ok(answer) if P::is_sign_of_life(&answer) => {
+                self.liveness.heard();
+                Ok(true)
+            }
+            Ok(answer) => self.take_in(answer),
+            Err(error) => self.failed(error),
+        }
+    }
+
+    async fn reopen(&mut self) -> Result<bool, ClientError> {
+        if self.opening.is_empty() {
+            self.start_opening();
+        }
+        match self.opening.join_next().await.and_then(Result::ok).ok_or(ClientError::SHUT_DOWN)? {
+            Ok((stream, answer)) => {
+                self.stream = Some(stream);
+                self.position.restart();
+                self.take_in(answer)
+            }
+            Err(error) => self.failed(error),
+        }
+    }
+
+    fn start_opening(&mut self) {
+        let (client, request, pause) = (self.client.clone(), self.position.request(), self.retry_pause);
+        let accepted_by = Arc::clone(&self.accepted_by);
+        self.opening.spawn(async move {
+            if !pause.is_zero() {
+                time::sleep(pause).await;
+            }
+            let (link, activity) = (client.link().await?, Arc::<Activity>::default());
+            let attempt = || Stream::<P>::open(&client, &link, request.clone(), &activity, &accepted_by);
+            let is_overloaded = |opened: &Opened<P>| {
+                opened.as_ref().is_err_and(|error| error.reason() == Some(Reason::TooManyRequests))
             };
-        };
-        let link = stream.link.clone();
-        let answer = stream.answers.message();
-        // Nothing comes as long as nothing happens, and then the member is probed. A new stream is answered at once.
-        let answer = match stream.has_begun {
-            true => tokio::select! {
-                biased;
-                answer = answer => Some(answer),
-                () = stream.probe.failed() => None,
-                _ = stream.quiet.tick() => {
-                    P::request_progress(&stream.requests);
-                    stream.quiet.reset();
-                    return Ok(());
-                }
-            },
-            false => self.client.patiently(&link, answer).await,
-        };
-        let error = match answer {
-            Some(Ok(Some(answer))) => {
-                if let Err(stranger) = self.cluster.check(P::header(&answer), &stream.link.endpoint) {
-                    self.stream = None;
-                    self.client.give_up(&link);
-                    let is_nowhere = self.cluster.is_nowhere(self.client.endpoints().count());
-                    return if is_nowhere { Err(stranger) } else { self.failed(stranger).await };
-                }
-                stream.quiet.reset();
-                let begins = P::begins(&answer);
-                stream.has_begun |= begins;
-                match self.position.take_in(answer) {
-                    Ok(()) => {
-                        self.began_once |= begins;
-                        self.retry_pause = RETRY_PAUSE_MIN;
-                        self.outage.send_if_modified(|outage| outage.take().is_some());
-                        return Ok(());
-                    }
-                    // etcd opens the stream with any token, and checks it when it creates the watch.
-                    Err(ClientError::WatchEnded { reason })
-                        if Reason::of_message(&reason).is_some_and(Reason::refuses_token) =>
-                    {
-                        link.error(&Status::unauthenticated(reason), Outcome::NothingChanged)
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            // A member that shuts down ends its streams without an error.
-            Some(Ok(None)) => {
-                link.error(&Status::unavailable("the server closed the watch"), Outcome::NothingChanged)
-            }
-            Some(Err(status)) => link.error(&status, Outcome::NothingChanged),
-            None => link.hangs(),
-        };
-        self.stream = None;
-        self.client.give_up(&link);
-        self.failed(error).await
+            let opened = client.hedged(&link, &activity, attempt, is_overloaded).await;
+            opened.unwrap_or_else(|| Err(link.hangs())).inspect_err(|_| client.give_up(&link))
+        });
     }
 
-    async fn open(&mut self) -> Result<Stream<P>, ClientError> {
-        let link = self.client.link().await?;
-        let (channel, lane) = self.client.lane(&link).await.inspect_err(|_| self.client.give_up(&link))?;
-        let opened = self.position.open(channel);
-        let error = match self.client.patiently(&link, opened).await {
-            Some(Ok((requests, answers))) => {
-                link.answered();
-                let probe = self.client.probe(&link);
-                let quiet = time::interval(PROGRESS_INTERVAL);
-                return Ok(Stream { link, _lane: lane, probe, requests, answers, has_begun: false, quiet });
+    fn take_in(&mut self, answer: P::Answer) -> Result<bool, ClientError> {
+        let link = &self.stream.as_ref().expect("the answer came from it").link;
+        if let Err(stranger) = self.cluster.check(P::header(&answer), &link.endpoint) {
+            return self.failed(stranger);
+        }
+        self.liveness.heard();
+        let begins = P::begins(&answer);
+        match self.position.take_in(answer) {
+            Ok(()) => {
+                self.began_once |= begins;
+                self.retry_pause = Duration::ZERO;
+                self.outage.send_if_modified(|outage| outage.take().is_some());
+                Ok(true)
             }
-            Some(Err(status)) => link.error(&status, Outcome::NothingChanged),
-            None => link.hangs(),
-        };
-        self.client.give_up(&link);
-        Err(error)
+            // etcd opens the stream with any token, and checks it when it creates the watch.
+            Err(ClientError::WatchEnded { reason })
+                if Reason::of_message(&reason).is_some_and(Reason::refuses_token) =>
+            {
+                let error = link.error(&Status::unauthenticated(reason), Outcome::NothingChanged);
+                self.failed(error)
+            }
+            Err(error) => Err(error),
+        }
     }
 
-    /// Waits before the next attempt, or fails if another attempt is useless.
-    async fn failed(&mut self, error: ClientError) -> Result<(), ClientError> {
+    /// Closes the stream. Fails if another attempt is useless, and returns false otherwise.
+    fn failed(&mut self, error: ClientError) -> Result<bool, ClientError> {
+        if let Some(stream) = self.stream.take() {
+            self.client.give_up(&stream.link);
+        }
         let never_reached = matches!(error, ClientError::Connect { .. }) && !self.began_once;
         // Broken connections, and the codes on which etcd's own clients go on. And what no gRPC server answered in the middle of
         // a watch, something in between did.
         let is_transient = error.is_transient()
             || error.code() == Some(Code::Internal)
-            || matches!(error, ClientError::OtherCluster { .. })
+            || (matches!(error, ClientError::OtherCluster { .. })
+                && !self.cluster.is_nowhere(self.client.endpoints().count()))
             || (error.reason() == Some(Reason::NeedsVoter) && self.client.endpoints().count() > 1)
             || self.client.logs_in_again(&error)
             || (self.began_once && matches!(error, ClientError::NotGrpc { .. }));
@@ -233,9 +289,38 @@ impl<P: Position> Subscription<P> {
         }
         tracing::debug!(%error, "the watch continues on a new connection");
         self.last_error = Some(error);
-        let pause = self.retry_pause;
-        self.retry_pause = (pause * 2).min(RETRY_PAUSE_MAX);
-        time::sleep(pause).await;
-        Ok(())
+        self.retry_pause = (self.retry_pause * 2).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+        Ok(false)
     }
+}
+
+impl<P: Position> Stream<P> {
+    async fn open(
+        client: &Client,
+        link: &Link,
+        request: P::Request,
+        activity: &Arc<Activity>,
+        accepted_by: &OnceLock<String>,
+    ) -> Opened<P> {
+        let (mut channel, lane) = client.lane(link).await?;
+        channel.activity = Some(Arc::clone(activity));
+        let opened = P::open(request, channel).await;
+        let (requests, mut answers) =
+            opened.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
+        link.answered();
+        accepted_by.get_or_init(|| link.endpoint.clone());
+        let first = receive(link, &mut answers).await?;
+        let (probe, activity) = (client.probe(link), Arc::clone(activity));
+        Ok((Box::new(Stream { link: link.clone(), _lane: lane, probe, requests, answers, activity }), first))
+    }
+}
+
+async fn receive<A>(link: &Link, answers: &mut Streaming<A>) -> Result<A, ClientError> {
+    let status = match answers.message().await {
+        Ok(Some(answer)) => return Ok(answer),
+        // A member that shuts down ends its streams without an error.
+        Ok(None) => Status::unavailable("the server closed the watch"),
+        Err(status) => status,
+    };
+    Err(link.error(&status, Outcome::NothingChanged))
 }

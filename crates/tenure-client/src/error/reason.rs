@@ -102,6 +102,7 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("too many requests", Reason::TooManyRequests),
     ("no leader", Reason::NoLeader),
     ("tenure: the disk of this member does not keep up with the cluster", Reason::LeftBehind),
+    ("there is no connection available", Reason::LeftBehind),
     ("unhealthy cluster", Reason::UnhealthyCluster),
     ("re-configuration failed due to not enough started members", Reason::NotEnoughStarted),
     ("rpc not supported for learner", Reason::NeedsVoter),
@@ -285,6 +286,18 @@ pub(super) fn is_unsupported(status: &Status) -> bool {
     let text = status.message();
     status.code() == Code::Unimplemented
         && (text.is_empty() || text.starts_with("unknown service") || text.starts_with("unknown method"))
+}
+
+/// Whether the cluster did not execute a write, because it cannot tell from its ID whether it has done so before.
+pub(crate) fn is_outdated_write_id(status: &Status) -> bool {
+    status.code() == Code::FailedPrecondition && status.message() == "tenure: the write ID is out of date"
+}
+
+/// Recognizes tonic's errors for a response that a proxy has reset after its headers.
+pub(super) fn is_cut_off(status: &Status) -> bool {
+    ["protocol error: missing grpc-status", "Unexpected EOF decoding stream"]
+        .iter()
+        .any(|text| status.message().starts_with(text))
 }
 
 /// Whether the message of a server or of the system reports a timeout.

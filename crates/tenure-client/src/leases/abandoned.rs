@@ -6,7 +6,7 @@ use std::{mem, time::Duration};
 use tokio::{runtime, time};
 
 use crate::{
-    channel::{Client, Repeat},
+    channel::{Client, Rules},
     clock::Moment,
     error::ClientError,
     lease::LeaseId,
@@ -87,7 +87,7 @@ async fn release(client: &Client, ids: &[LeaseId], reason: &str) -> Result<(), C
         released => return released.map(drop),
     }
     for &id in ids {
-        match client.send_revoke(id, Repeat::Idempotent).await {
+        match client.send_revoke(id, Rules::HEDGED_WRITE).await {
             Ok(_) | Err(ClientError::LeaseNotFound { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -1,7 +1,8 @@
 //! Places in queues for locks. Each is a key on a session or its child, ordered by create revision. etcd's clients use the same keys, so
-//! all clients share one queue. A waiter reads the queue again only when its own key changes, or one that it waits for.
+//! all clients share one queue. A waiter reads the queue again when its own key changes, or one that it waits for, and every
+//! few seconds.
 
-use std::{collections::HashSet, mem, time::Duration};
+use std::{collections::HashSet, mem, ops::Range, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::{
@@ -18,7 +19,7 @@ use super::{
     session::Session,
 };
 use crate::{
-    channel::Client,
+    channel::{Client, Rules},
     claim_key::{claim_key, deletion},
     error::ClientError,
     kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
@@ -29,6 +30,9 @@ use crate::{
 
 /// Pause before retrying a request that no member could answer.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+
+/// How often a waiter reads its queue without an event. One that missed its turn would block the lock for all others.
+const READ_PAUSE_MS: Range<u64> = 4000..5000;
 
 /// Places in the queues for one or more names. One transaction creates all of them, so claims have the same order in all queues and never
 /// wait for each other. Dropping this value gives them up.
@@ -130,9 +134,8 @@ impl Claim {
             if entered.as_ref().is_err_and(ClientError::is_permission_denied) {
                 crate::error::denial::remember_for_locks(&self.names);
             }
-            // A late request cannot use a child that was revoked.
-            if entered.as_ref().is_err_and(ClientError::is_transient) && self.lease() == self.session.id() {
-                self.session.expect_strays(&self.names);
+            if entered.as_ref().is_err_and(ClientError::is_transient) {
+                self.expect_strays();
             }
             match entered {
                 Ok(Attempt::Entered { token }) => {
@@ -147,6 +150,13 @@ impl Claim {
                 }
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    fn expect_strays(&self) {
+        // A late request cannot use a child that was revoked.
+        if self.lease() == self.session.id() {
+            self.session.expect_strays(&self.names);
         }
     }
 
@@ -168,7 +178,11 @@ impl Claim {
                 txn = txn.when(Compare::create_revision(key).equal(0).up_to(range_end)).otherwise(latest);
             }
         }
-        let response = client.txn(txn).await?;
+        let (response, is_repeated) = client.hedged_txn(txn).await;
+        if is_repeated {
+            self.expect_strays();
+        }
+        let response = response?;
         if response.succeeded {
             self.session.used_tokens().created(revision(&response));
             return Ok(Attempt::Entered { token: revision(&response) });
@@ -193,11 +207,11 @@ impl Claim {
             let update = self.keys().fold(Txn::new(), |txn, key| {
                 txn.when(Compare::create_revision(key.clone()).equal(token)).then(put(key))
             });
-            let is_kept = client.txn(update).await?.succeeded;
+            let is_kept = client.txn_by(Rules::WRITE_WITH_ID, update).await?.succeeded;
             return Ok(if is_kept { Attempt::Entered { token } } else { Attempt::Again });
         }
         let deletions = existing.iter().map(|kv| deletion(kv.key.clone(), kv.create_revision));
-        client.txn(deletions.fold(Txn::new(), Txn::then)).await?;
+        client.hedged_txn(deletions.fold(Txn::new(), Txn::then)).await.0?;
         Ok(Attempt::Again)
     }
 
@@ -314,6 +328,19 @@ impl Claim {
             changed = self.own_key_changed(revision) => changed,
             // The number of permits. One range with the claims would need permissions for other names, such as `NAME-2`.
             changed = self.any_changed(self.names.to_vec(), revision), if self.mode == Mode::Permits => changed,
+            () = Box::pin(self.read_until_other(&keys)) => Ok(()),
+        }
+    }
+
+    /// Returns once a read does not show that this claim still waits for these keys.
+    async fn read_until_other(&self, keys: &HashSet<Bytes>) {
+        loop {
+            time::sleep(Duration::from_millis(rand::random_range(READ_PAUSE_MS))).await;
+            match self.obstacle().await {
+                Ok(Some(obstacle)) if obstacle.keys == *keys && !obstacle.is_passed_over => {}
+                Err(Failure::Client(error)) if error.is_transient() => {}
+                _ => return,
+            }
         }
     }
 
@@ -345,9 +372,15 @@ impl Claim {
         self.if_there(self.keys().fold(Txn::new(), |txn, key| txn.then(put(key)))).await.map(drop)
     }
 
+    /// Fails unless this claim exists now. A transaction without a read would be serializable, so its result could be out of date.
+    pub(crate) async fn confirm(&self) -> Result<TxnResponse, Failure> {
+        let own = Get::key(claim_key(&self.names[0], self.lease())).count_only();
+        self.if_there(Txn::new().then(own)).await
+    }
+
     /// Executes a transaction if this claim exists.
-    pub(crate) async fn if_there(&self, txn: Txn) -> Result<TxnResponse, Failure> {
-        let response = self.session.client().txn(self.while_there(txn)).await?;
+    async fn if_there(&self, txn: Txn) -> Result<TxnResponse, Failure> {
+        let response = self.session.client().txn_by(Rules::WRITE_WITH_ID, self.while_there(txn)).await?;
         if response.succeeded { Ok(response) } else { Err(Failure::Gone) }
     }
 
@@ -407,7 +440,7 @@ impl Claim {
 
     async fn gone(&self) {
         loop {
-            let watched = match self.if_there(Txn::new()).await {
+            let watched = match self.confirm().await {
                 Ok(response) => self.own_key_changed(revision(&response)).await.is_ok(),
                 Err(Failure::Gone) => return,
                 Err(_) => false,
@@ -428,10 +461,14 @@ impl Claim {
         if self.is_inherited() {
             return Ok(true);
         }
-        // A transaction is never sent twice, so an earlier attempt cannot have deleted the keys.
-        let deletions = self.session.client().txn(self.deletion()).await?.responses;
+        let (response, is_repeated) = self.session.client().hedged_txn(self.deletion()).await;
+        let deletions = response?.responses;
         if let Seat::Session(turns) = &mut self.seat {
             turns.clear();
+        }
+        // Another attempt may have deleted the keys.
+        if is_repeated && !self.session.remaining().is_zero() {
+            return Ok(true);
         }
         Ok(deletions
             .iter()
@@ -451,7 +488,7 @@ impl Drop for Claim {
             let (session, names, deletion) = (self.session.clone(), self.names.clone(), self.deletion());
             runtime.spawn(async move {
                 while !session.remaining().is_zero()
-                    && let Err(error) = session.client().txn(deletion.clone()).await
+                    && let Err(error) = session.client().hedged_txn(deletion.clone()).await.0
                 {
                     if !error.is_transient() {
                         // The permission may come back. Until then, the next lock call must fail, and not wait for its turn.

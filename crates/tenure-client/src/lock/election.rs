@@ -141,8 +141,10 @@ impl Observer {
     /// Waits until the holder may be different.
     async fn changed(&mut self, holder: Option<&KeyValue>) -> Result<(), ClientError> {
         while let Some(watcher) = &mut self.watcher {
-            match watcher.next().await {
-                Ok(Notice::Events { events, .. }) => {
+            match watcher.next_answer().await {
+                // The data may have been replaced while the watch was away.
+                Ok(_) if watcher.start_count() > 1 => self.watcher = None,
+                Ok(Some(Notice::Events { events, .. })) => {
                     if events
                         .into_iter()
                         .filter_map(|event| event.kv)

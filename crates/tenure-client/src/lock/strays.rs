@@ -80,6 +80,6 @@ impl Owner {
         // A task that has used this claim is done, and from now on no other can take it up.
         self.used_tokens.adopt(names, token);
         drop(turn);
-        self.client.txn(deletion(key, token)).await.map(drop)
+        self.client.hedged_txn(deletion(key, token)).await.0.map(drop)
     }
 }

@@ -120,9 +120,9 @@ fn server_sends_each_message(repository: &Repository) -> Complaints {
         repository.text(REASON).and_then(|text| text.split_once("const OF_SERVERS")?.1.split_once("];"));
     let Some((table, _)) = table else { return vec![format!("{REASON} has no table OF_SERVERS")] };
     let is_sent = |message: &str| {
-        // Tenure's own messages keep their prefix in the table.
-        let starts: &[_] =
-            if message.starts_with("tenure: ") { &["\""] } else { &["etcdserver: ", "mvcc: "] };
+        // Tenure's own messages keep their prefix in the table. The one from grpc-go has none.
+        let is_whole = message.starts_with("tenure: ") || message == "there is no connection available";
+        let starts: &[_] = if is_whole { &["\""] } else { &["etcdserver: ", "mvcc: "] };
         starts.iter().any(|start| server.contains(&format!("{start}{message}\"")))
     };
     let messages = table.split('"').skip(1).step_by(2);

@@ -72,8 +72,16 @@ impl Changes {
             }
             Topic::Prefix(prefix) => {
                 let mut watcher = self.client.watch(Watch::prefix(prefix.clone())).await?;
-                Watching::until(async move {
+                let mut outage = watcher.outage();
+                let event = async move {
                     while let Ok(Notice::Created { .. } | Notice::Progress { .. }) = watcher.next().await {}
+                };
+                Watching::until(async move {
+                    tokio::select! {
+                        () = event => {}
+                        // The watch may resume on data that has been replaced.
+                        _ = outage.changed() => {}
+                    }
                 })
             }
         })

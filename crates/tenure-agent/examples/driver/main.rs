@@ -1,12 +1,14 @@
 //! Lets the scenarios that test all client libraries drive this one. `clients/scenarios/README.md` has the protocol.
 
+mod recipes;
+
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
 use serde_json::{Value, json};
 use tenure_client::{
     AnyGrant, Cache, Client, ClientError, Get, Lock, LockError, LockRequest, Login, Loss, Notice, Options,
     Pem, Put, Reason, Session, Tls, Txn, Watch, Watcher,
-    leases::{Cause, ListRequest, NewLease},
+    leases::{Cause, KeyValue, ListRequest, NewLease},
 };
 use tokio::{
     sync::mpsc,
@@ -15,10 +17,14 @@ use tokio::{
 };
 use tonic::Code;
 
+use self::recipes::Recipes;
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ClientError> {
+    let client = connect()?;
     let driver = Driver {
-        client: connect()?,
+        recipes: Recipes::new(&client),
+        client,
         session: None,
         locks: Locks::default(),
         leases: HashMap::new(),
@@ -107,6 +113,7 @@ struct Driver {
     locks: Locks,
     leases: HashMap<i64, AnyGrant>,
     cache: Option<Cache>,
+    recipes: Recipes,
 }
 
 impl Driver {
@@ -188,7 +195,23 @@ impl Driver {
             "work" => {
                 tokio::spawn(work(self.client.clone(), name, text("key"), text("holder"), time("ttl_ms")));
             }
-            op => return Err(Failure("other", format!("unknown op {op:?}"))),
+            "get" => {
+                let found = self.client.get(Get::key(text("key"))).await?.kvs.pop();
+                return Ok(json!({"value": found.map(|kv| String::from_utf8_lossy(&kv.value).into_owned())}));
+            }
+            "set" => drop(self.client.put(Put::new(text("key"), text("value"))).await?),
+            "set_expiring" => {
+                let keys = vec![KeyValue { key: text("key").into(), value: text("value").into() }];
+                let ttl_ms = command["ttl_ms"].as_u64().unwrap_or_default();
+                self.client.grant_lease(NewLease { ttl_ms, keys, ..NewLease::default() }).await?;
+            }
+            "fill" => {
+                let cache = self.cache.as_ref().expect("it was opened");
+                let fill = || async { Ok::<_, ClientError>(text("value")) };
+                let filled = cache.get_or_fill(text("key"), time("ttl_ms"), fill).await?;
+                return Ok(json!({"value": String::from_utf8_lossy(&filled.value)}));
+            }
+            _ => return self.recipes.run(command).await,
         }
         Ok(json!({}))
     }

@@ -1,0 +1,148 @@
+//! The commands for services, configuration and web sessions.
+
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    time::Duration,
+};
+
+use serde_json::{Value, json};
+use tenure_agent::{
+    config::{ConfigError, ConfigSet, Reader},
+    services::{Check, Follower, Kind, Registration, Service, ServiceError, Services, Status},
+    web_session::{Content, SessionId, Token, WebSessionError, WebSessions},
+};
+use tenure_client::Client;
+use tokio::time::timeout;
+
+use super::Failure;
+
+const REGISTER_TIME_MAX: Duration = Duration::from_secs(30);
+/// Longer than any scenario.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3600);
+
+pub struct Recipes {
+    client: Client,
+    services: Services,
+    sessions: WebSessions,
+    registrations: HashMap<String, Registration>,
+    lists: HashMap<String, Follower>,
+    readers: HashMap<String, Reader>,
+}
+
+impl Recipes {
+    pub fn new(client: &Client) -> Recipes {
+        Recipes {
+            client: client.clone(),
+            services: Services::new(client.clone()),
+            sessions: WebSessions::new(client.clone()),
+            registrations: HashMap::new(),
+            lists: HashMap::new(),
+            readers: HashMap::new(),
+        }
+    }
+
+    pub async fn run(&mut self, command: &Value) -> Result<Value, Failure> {
+        let text = |field: &str| command[field].as_str().unwrap_or_default();
+        let (service, session) = (text("service"), || text("token").parse::<Token>().expect("a token").id());
+        match text("op") {
+            "register" => self.register(service, text("id")).await?,
+            "report" => {
+                self.registrations[service].report(if command["healthy"] == true { Ok("") } else { Err("") })
+            }
+            "deregister" => self.registrations.remove(service).expect("it was registered").deregister().await,
+            "discover" => return self.discover(service).await,
+            "config" => return self.config(text("set")).await,
+            "web_create" => return self.create(text("user")).await,
+            "web_get" => return self.get(session()).await,
+            "web_increment" => return self.increment(session()).await,
+            "web_rotate" => return self.rotate(session()).await,
+            "web_end" => _ = self.sessions.end(session()).await?,
+            op => return Err(Failure("other", format!("unknown op {op:?}"))),
+        }
+        Ok(json!({}))
+    }
+
+    async fn register(&mut self, name: &str, id: &str) -> Result<(), Failure> {
+        let checks = vec![Check { timeout: REPORT_TIMEOUT, fail: 1, pass: 1, ..Check::new(Kind::Report) }];
+        let service =
+            Service { id: Some(id.to_owned()), port: Some(80), checks, ..Service::new(name, "127.0.0.1") };
+        let registration = self.services.register(service)?;
+        registration.report(Ok(""));
+        let mut status = registration.status();
+        self.registrations.insert(name.to_owned(), registration);
+        let listed = status.wait_for(|status| matches!(status, Status::Registered { .. }));
+        if timeout(REGISTER_TIME_MAX, listed).await.is_ok_and(|listed| listed.is_ok()) {
+            return Ok(());
+        }
+        Err(Failure("timeout", format!("{:?}", *status.borrow())))
+    }
+
+    async fn discover(&mut self, service: &str) -> Result<Value, Failure> {
+        let list = match self.lists.entry(service.to_owned()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(self.services.follow(Some(service)).await?),
+        };
+        let healthy = list.healthy().await;
+        let ids: Vec<_> = healthy.value.iter().map(|instance| &instance.id).collect();
+        Ok(json!({"ids": ids, "age_ms": healthy.age.as_millis()}))
+    }
+
+    async fn config(&mut self, set: &str) -> Result<Value, Failure> {
+        let latest = match self.readers.entry(set.to_owned()) {
+            Entry::Occupied(known) => known.get().latest(),
+            Entry::Vacant(new) => new.insert(ConfigSet::new(&self.client, set)?.follow(None).await?).latest(),
+        };
+        Ok(
+            json!({"items": *latest.items, "age_ms": latest.age().as_millis(), "current": latest.problem().is_none()}),
+        )
+    }
+
+    async fn create(&self, user: &str) -> Result<Value, Failure> {
+        let mut content = Content { user: user.to_owned(), ..Content::default() };
+        content.data.insert("count".to_owned(), 0.into());
+        let (token, _) = self.sessions.create(content, None).await?;
+        Ok(json!({"token": token.to_string()}))
+    }
+
+    async fn get(&self, id: SessionId) -> Result<Value, Failure> {
+        let Some(session) = self.sessions.get(id).await? else {
+            return Ok(json!({"user": null, "count": null}));
+        };
+        self.sessions.touch(&session).await?;
+        Ok(json!({"user": session.content.user, "count": session.content.data["count"]}))
+    }
+
+    async fn increment(&self, id: SessionId) -> Result<Value, Failure> {
+        let session = self.sessions.get(id).await?.ok_or_else(ended)?;
+        let add = |content: &mut Content| {
+            content.data["count"] = (content.data["count"].as_u64().expect("it is a number") + 1).into();
+        };
+        let changed = self.sessions.change(session, add).await?.ok_or_else(ended)?;
+        Ok(json!({"count": changed.content.data["count"]}))
+    }
+
+    async fn rotate(&self, id: SessionId) -> Result<Value, Failure> {
+        let session = self.sessions.get(id).await?.ok_or_else(ended)?;
+        let (token, _) = self.sessions.rotate(session).await?.ok_or_else(ended)?;
+        Ok(json!({"token": token.to_string()}))
+    }
+}
+
+fn ended() -> Failure {
+    Failure("lost", "the web session has ended".to_owned())
+}
+
+macro_rules! failure_from {
+    ($($error:ident),*) => {$(
+        impl From<$error> for Failure {
+            fn from(error: $error) -> Failure {
+                match error {
+                    $error::Client(error) => error.into(),
+                    error => Failure("other", error.to_string()),
+                }
+            }
+        }
+    )*};
+}
+
+failure_from!(ConfigError, ServiceError, WebSessionError);

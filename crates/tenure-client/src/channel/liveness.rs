@@ -1,0 +1,81 @@
+//! Decides when a quiet stream is probed, and when it counts as silent. Each step is timed from the one before, so time in which the
+//! program does not read the stream cannot end it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A stream without messages is asked for its progress this often. That also keeps a compaction from passing its position.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Then it gets a ping. Servers report no progress for a watch that starts at a future revision, and etcd's proxy never does.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The limits of the time for a ping. It grows on a slow link.
+const PING_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const PING_TIMEOUT_MAX: Duration = Duration::from_secs(16);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    RequestProgress,
+    Ping,
+    GiveUp,
+}
+
+#[derive(Debug)]
+pub(super) struct Liveness {
+    next: Step,
+    /// When the last step was taken, or something arrived.
+    since: Instant,
+    ping_timeout: Duration,
+}
+
+impl Liveness {
+    pub(super) fn new() -> Liveness {
+        Liveness { next: Step::RequestProgress, since: Instant::now(), ping_timeout: PING_TIMEOUT_MIN }
+    }
+
+    pub(super) fn due(&self) -> Instant {
+        self.since
+            + match self.next {
+                Step::RequestProgress => PROGRESS_INTERVAL,
+                Step::Ping => PROGRESS_TIMEOUT,
+                Step::GiveUp => self.ping_timeout,
+            }
+    }
+
+    pub(super) fn heard(&mut self) {
+        match self.next {
+            Step::RequestProgress => {}
+            Step::Ping => self.ping_timeout = PING_TIMEOUT_MIN,
+            Step::GiveUp => {
+                self.ping_timeout = (2 * self.since.elapsed()).clamp(PING_TIMEOUT_MIN, PING_TIMEOUT_MAX)
+            }
+        }
+        (self.next, self.since) = (Step::RequestProgress, Instant::now());
+    }
+
+    /// The progress was requested before it was due. Returns false if an earlier request is still unanswered.
+    pub(super) fn requested_early(&mut self) -> bool {
+        self.next == Step::RequestProgress && self.step(None).is_some()
+    }
+
+    /// The step that is due. There is none if a part of a message has arrived meanwhile.
+    pub(super) fn step(&mut self, received_at: Option<Instant>) -> Option<Step> {
+        if let Some(at) = received_at.filter(|at| *at > self.since) {
+            (self.next, self.since) = (Step::RequestProgress, at);
+            return None;
+        }
+        let step = self.next;
+        self.since = Instant::now();
+        self.next = match step {
+            Step::RequestProgress => Step::Ping,
+            Step::Ping => Step::GiveUp,
+            Step::GiveUp => {
+                self.ping_timeout = (2 * self.ping_timeout).min(PING_TIMEOUT_MAX);
+                Step::RequestProgress
+            }
+        };
+        Some(step)
+    }
+}

@@ -1,0 +1,78 @@
+//! Which calls may be sent again, and what a failed attempt says about that.
+
+use tonic::{Code, Status};
+
+use crate::error::{Failure, Reason, reason::is_outdated_write_id};
+
+/// Whether a request can be retried if the outcome of the first attempt is unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Repeat {
+    /// The request changes nothing that matters.
+    Harmless,
+    /// The request is a write, and a second attempt finds what the first one did.
+    Idempotent,
+    Never,
+}
+
+/// How a call is sent. By default, only harmless calls are hedged, and none has an ID.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rules {
+    pub(super) repeat: Repeat,
+    /// Copies are sent while there is no response.
+    pub(super) is_hedged: bool,
+    /// With an ID, a write is retried and hedged. The other fields apply where IDs are not supported.
+    pub(super) wants_id: bool,
+}
+
+impl From<Repeat> for Rules {
+    fn from(repeat: Repeat) -> Rules {
+        Rules { repeat, is_hedged: repeat == Repeat::Harmless, wants_id: false }
+    }
+}
+
+impl Rules {
+    /// For a write whose caller tolerates that a copy is applied late.
+    pub(crate) const HEDGED_WRITE: Rules =
+        Rules { repeat: Repeat::Idempotent, is_hedged: true, wants_id: false };
+    /// For a read that takes long on a healthy member.
+    pub(crate) const LONG_READ: Rules = Rules { repeat: Repeat::Harmless, is_hedged: false, wants_id: false };
+    pub(crate) const WRITE_WITH_ID: Rules = Repeat::Never.with_id_if(true);
+}
+
+impl Repeat {
+    pub(crate) const fn with_id_if(self, wants_id: bool) -> Rules {
+        Rules { repeat: self, is_hedged: false, wants_id }
+    }
+}
+
+/// What an error means for the next attempt.
+pub(super) struct Verdict {
+    /// Another member may do better.
+    pub(super) leaves_member: bool,
+    /// The attempt had no effect, and another one can succeed.
+    pub(super) is_untouched: bool,
+}
+
+impl Verdict {
+    pub(super) fn of(status: &Status, has_other_endpoints: bool) -> Verdict {
+        let failure = Failure::of(status);
+        let is_unavailable = failure != Failure::Answered || status.code() == Code::Unavailable;
+        let is_refused = match Reason::of_message(status.message()) {
+            Some(Reason::NoLeader | Reason::LeftBehind) => is_unavailable,
+            // A learner refuses most requests without executing anything. A voter accepts them.
+            Some(Reason::NeedsVoter) => has_other_endpoints,
+            // The count may come from a member that is far behind.
+            _ => is_outdated_write_id(status),
+        };
+        Verdict {
+            leaves_member: is_unavailable || is_refused,
+            is_untouched: failure == Failure::NotSent || is_refused || is_limited(status),
+        }
+    }
+}
+
+/// The client has exceeded a limit, such as its request rate. The pauses between retries slow it down.
+pub(super) fn is_limited(status: &Status) -> bool {
+    status.code() == Code::ResourceExhausted
+        && Reason::of_message(status.message()) == Some(Reason::TooManyRequests)
+}

@@ -1,0 +1,299 @@
+//! Sends a request until it has a response or times out. Each *round* uses one connection, and may send copies on it (`hedge`).
+
+use std::{
+    mem,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use tenure_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use tokio::time::{self, Instant};
+use tonic::{Code, Response, Status, metadata::MetadataMap};
+
+use super::{
+    Client,
+    activity::Activity,
+    call_channel::CallChannel,
+    link::Link,
+    retries::{Repeat, Rules, Verdict, is_limited},
+    write_id::{KnownSupport, Support, WriteId},
+};
+use crate::error::{ClientError, Outcome, Reason, reason::is_outdated_write_id};
+
+/// The pause before a retry. It starts with the minimum and doubles up to the maximum.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// A firewall may have forgotten a connection that was idle for this long. It is checked before a call that is not hedged.
+const IDLE_MAX: Duration = Duration::from_secs(5);
+
+/// Sends a request once, keeps its response, and returns the headers.
+type Attempt<'a> = dyn Fn(CallChannel) -> Boxed<'a, Result<MetadataMap, Status>> + Sync + 'a;
+
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+impl Client {
+    /// Sends a request until the request timeout. It is retried if the rules allow that, or if it was certainly not executed.
+    pub(crate) async fn unary<T: Send, F>(
+        &self,
+        rules: impl Into<Rules>,
+        call: impl Fn(CallChannel) -> F + Sync,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<Response<T>, Status>> + Send,
+    {
+        let response = Mutex::new(None);
+        let attempt = |channel| -> Boxed<'_, Result<MetadataMap, Status>> {
+            let (answer, response) = (call(channel), &response);
+            Box::pin(async move {
+                let (headers, answer, _) = answer.await?.into_parts();
+                *response.lock().unwrap_or_else(PoisonError::into_inner) = Some(answer);
+                Ok(headers)
+            })
+        };
+        self.send(rules.into(), &attempt).await?;
+        let response = response.lock().unwrap_or_else(PoisonError::into_inner).take();
+        Ok(response.expect("an attempt has succeeded"))
+    }
+
+    /// Neither generic nor `async`, so that the retries are compiled once, not for each method in each crate that calls it.
+    fn send<'a>(&'a self, rules: Rules, attempt: &'a Attempt<'a>) -> Boxed<'a, Result<(), ClientError>> {
+        let mut call = Call {
+            client: self,
+            rules,
+            attempt,
+            until: Instant::now() + self.shared.options.request_timeout,
+            failovers_left: self.shared.endpoints.len() - 1,
+            id: None,
+            sent_count: 0,
+            lost_at: None,
+        };
+        Box::pin(async move {
+            let result = match call.run().await {
+                Err(error) if self.logs_in_again(&error) => call.run().await,
+                result => result,
+            };
+            result.map_err(|error| call.overall(error))
+        })
+    }
+}
+
+struct Call<'a> {
+    client: &'a Client,
+    rules: Rules,
+    attempt: &'a Attempt<'a>,
+    until: Instant,
+    /// Afterwards, a member that is left behind is better than none.
+    failovers_left: usize,
+    id: Option<Arc<WriteId>>,
+    /// The attempts of the current round.
+    sent_count: usize,
+    /// The endpoint of an attempt whose outcome is unknown. From then on, the ID is fixed.
+    lost_at: Option<String>,
+}
+
+/// Why a round has no response.
+enum Miss {
+    Failed(Status),
+    Silent,
+    /// The endpoint would not recognize the repeat.
+    IgnoresId,
+}
+
+impl Call<'_> {
+    async fn run(&mut self) -> Result<(), ClientError> {
+        let client = self.client;
+        let timeout = client.shared.options.request_timeout;
+        let mut pause = RETRY_PAUSE_MIN;
+        let mut last: Option<ClientError> = None;
+        loop {
+            let (error, again) = match time::timeout_at(self.until, client.link()).await {
+                Err(_) => return Err(last.unwrap_or_else(|| client.nobody_within(timeout))),
+                // Only the cluster can tell the outcome, and it may be back in time.
+                Ok(Err(error)) if self.has_lost_id() && error.is_transient() => (error, true),
+                Ok(Err(error)) => return Err(error),
+                Ok(Ok(link)) => {
+                    let asked_at = Instant::now();
+                    let round = time::timeout_at(self.until, self.round(&link)).await;
+                    let Err(miss) = round.unwrap_or(Err(Miss::Silent)) else { return Ok(()) };
+                    let is_all_of_it = last.is_none() && Instant::now() >= self.until;
+                    self.judge(&link, miss, if is_all_of_it { timeout } else { in_ms(asked_at.elapsed()) })
+                }
+            };
+            // The only endpoint is a port for something else, and will remain one.
+            let is_wrong = matches!(error, ClientError::NotGrpc { .. }) && client.shared.endpoints.len() == 1;
+            if is_wrong || !again {
+                return Err(error);
+            }
+            // What went wrong before says more than that time is up.
+            if Instant::now() >= self.until {
+                return Err(last.unwrap_or(error));
+            }
+            last = last.filter(|last| self.has_lost_id() && last.is_unknown()).or(Some(error));
+            time::sleep_until(self.until.min(Instant::now() + pause)).await;
+            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        }
+    }
+
+    async fn round(&mut self, link: &Link) -> Result<(), Miss> {
+        self.prepare(link).await?;
+        let (client, activity) = (self.client, Arc::new(Activity::default()));
+        // Reads are retried instead.
+        let waits =
+            if self.rules.repeat == Repeat::Harmless { Duration::ZERO } else { self.until - Instant::now() };
+        let mut channel = link.channel.clone().waiting_for(waits);
+        channel.fails_over = self.failovers_left > 0;
+        channel.write_id.clone_from(&self.id);
+        channel.activity = Some(Arc::clone(&activity));
+        let mut attempt = || {
+            channel.is_repeat = self.lost_at.is_some() || self.sent_count > 0;
+            self.sent_count += 1;
+            (self.attempt)(channel.clone())
+        };
+        let answer = if self.rules.is_hedged || self.id.is_some() {
+            client.hedged(link, &activity, attempt, is_overloaded).await
+        } else {
+            let mut answer = attempt();
+            match client.patiently_with(link, &activity, answer.as_mut()).await {
+                // Other calls leave the member. But only this one can tell whether the write was applied, if it comes back.
+                None if self.rules.repeat == Repeat::Never => {
+                    client.give_up(link);
+                    Some(answer.await)
+                }
+                answer => answer,
+            }
+        };
+        let headers = answer.ok_or(Miss::Silent)?.map_err(Miss::Failed)?;
+        link.answered();
+        if self.id.is_some() {
+            self.known(link).set(Support::of(&headers));
+        }
+        Ok(())
+    }
+
+    /// Chooses the ID, and checks an idle connection.
+    async fn prepare(&mut self, link: &Link) -> Result<(), Miss> {
+        let support = match self.support_if_ready(link) {
+            Some(support) => support,
+            None => {
+                let activity = Activity::default();
+                // Boxed, because most calls do not need this large future.
+                let asked = Box::pin(self.client.while_connected(link, &activity, self.ask_status(link)));
+                asked.await.ok_or(Miss::Silent)??
+            }
+        };
+        match (support, &self.lost_at) {
+            (Support::Yes { count }, None) if self.rules.wants_id => {
+                self.id = Some(Arc::new(WriteId::new(count)))
+            }
+            (_, None) => self.id = None,
+            (Support::No, Some(_)) if self.id.is_some() => return Err(Miss::IgnoresId),
+            (_, Some(_)) => {}
+        }
+        Ok(())
+    }
+
+    /// `None` if the endpoint must first be asked for its status.
+    fn support_if_ready(&self, link: &Link) -> Option<Support> {
+        if !self.rules.is_hedged && link.channel.idle() >= IDLE_MAX {
+            return None;
+        }
+        if self.rules.wants_id { self.known(link).get(self.lost_at.is_none()) } else { Some(Support::No) }
+    }
+
+    /// Concurrent calls share one request.
+    async fn ask_status(&self, link: &Link) -> Result<Support, Miss> {
+        let _turn = link.connection.asking.lock().await;
+        if let Some(support) = self.support_if_ready(link) {
+            return Ok(support);
+        }
+        let ask = || {
+            let mut maintenance = MaintenanceClient::new(link.channel.clone());
+            async move { maintenance.status(Support::request()).await }
+        };
+        let support = match self.client.with_copies(&Activity::default(), ask, is_overloaded).await {
+            Ok(response) => Support::of(response.metadata()),
+            Err(status) => {
+                let error = ClientError::from_status(&link.endpoint, &status, Outcome::NothingChanged);
+                let is_wrong = matches!(error, ClientError::NotGrpc { .. });
+                if error.is_transient() || self.client.logs_in_again(&error) {
+                    return Err(Miss::Failed(status));
+                } else if is_wrong || error.refuses_token() {
+                    // This says nothing about the cluster, or about clones with a valid login.
+                    return Ok(Support::No);
+                }
+                Support::No
+            }
+        };
+        link.answered();
+        self.known(link).set(support);
+        Ok(support)
+    }
+
+    /// Returns the error of a round that has taken this long, and whether another round may follow.
+    fn judge(&mut self, link: &Link, miss: Miss, after: Duration) -> (ClientError, bool) {
+        let (client, endpoint) = (self.client, link.endpoint.clone());
+        let sent_count = mem::take(&mut self.sent_count);
+        let is_harmless = sent_count == 0 || self.rules.repeat == Repeat::Harmless;
+        let of = if is_harmless { Outcome::NothingChanged } else { Outcome::Unknown };
+        let may_repeat = is_harmless || self.id.is_some() || self.rules.repeat == Repeat::Idempotent;
+        let leave = Verdict { leaves_member: true, is_untouched: false };
+        let (error, verdict) = match &miss {
+            Miss::Failed(status) => {
+                (link.error(status, of), Verdict::of(status, client.shared.endpoints.len() > 1))
+            }
+            // Also with a single endpoint: a new connection may work, for example through a load balancer.
+            Miss::Silent => (ClientError::Timeout { endpoint, after, of }, leave),
+            Miss::IgnoresId => (ClientError::Unsupported { endpoint }, leave),
+        };
+        if verdict.leaves_member {
+            client.give_up(link);
+        }
+        if error.reason() == Some(Reason::LeftBehind) {
+            self.failovers_left = self.failovers_left.saturating_sub(1);
+        }
+        let is_lost = !verdict.is_untouched && (verdict.leaves_member || error.is_unknown());
+        if sent_count > 1 || (sent_count == 1 && is_lost) {
+            self.lost_at = Some(link.endpoint.clone());
+        }
+        if matches!(&miss, Miss::Failed(status) if is_outdated_write_id(status)) {
+            self.known(link).forget();
+            return (error, self.lost_at.is_none());
+        }
+        let is_worth_it = verdict.leaves_member || (is_lost && self.id.is_some());
+        (error, verdict.is_untouched || (may_repeat && is_worth_it))
+    }
+
+    /// The error of the whole call. If a member has refused a repeat before its log, another attempt may still have been applied.
+    fn overall(&self, error: ClientError) -> ClientError {
+        let Some(endpoint) = self.lost_at.clone().filter(|_| self.id.is_some()) else { return error };
+        let holds_for_all_attempts = error.reason() == Some(Reason::LeaseExists)
+            || (matches!(error.code(), Some(Code::NotFound | Code::InvalidArgument | Code::OutOfRange))
+                && !error.refuses_token()
+                && error.reason() != Some(Reason::LoginFailed));
+        match error {
+            error if error.is_unknown() || holds_for_all_attempts => error,
+            ClientError::Server { code, message } => ClientError::Unsure { endpoint, code, message },
+            error => ClientError::Broken { endpoint, why: error.to_string(), of: Outcome::Unknown },
+        }
+    }
+
+    /// Whether an attempt with the ID has an unknown outcome.
+    fn has_lost_id(&self) -> bool {
+        self.id.is_some() && self.lost_at.is_some()
+    }
+
+    fn known(&self, link: &Link) -> &KnownSupport {
+        &self.client.shared.write_id_support[link.connection.index]
+    }
+}
+
+fn is_overloaded<T>(result: &Result<T, Status>) -> bool {
+    result.as_ref().is_err_and(is_limited)
+}
+
+/// Rounded to milliseconds, for messages.
+fn in_ms(took: Duration) -> Duration {
+    Duration::from_millis(u64::try_from(took.as_millis()).unwrap_or(u64::MAX))
+}
