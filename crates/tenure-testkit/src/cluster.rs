@@ -13,11 +13,14 @@ use futures_util::future::LocalBoxFuture;
 use tenure_client::{Client, Options};
 use tenure_server::Config;
 use tenure_server::config::Asked;
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::logs;
 use crate::member::Member;
 use crate::network::Network;
+use crate::network::grpc_proxy::GrpcProxy;
+use crate::network::links::Ports;
 use crate::scheduler::Process;
 use crate::wait::eventually;
 
@@ -88,15 +91,24 @@ impl TestCluster {
         )
     }
 
-    /// A client that knows these members, and tries them in this order.
+    /// A client that knows these members or proxies, and tries them in this order.
     pub fn client_with(&self, host: &str, members: &[&str], options: Options) -> Client {
         Client::new(self.endpoints(host, members), options).expect("a client has at least one member")
     }
 
-    /// The URLs at which a host reaches these members.
+    /// The URLs at which a host reaches these members or proxies.
     pub fn endpoints(&self, host: &str, members: &[&str]) -> Vec<String> {
         self.hosts.borrow_mut().entry(host.to_owned()).or_default();
-        members.iter().map(|member| self.network.endpoint(host, &self.member(member).config.name)).collect()
+        members.iter().map(|member| self.with_host(member, |_| self.network.endpoint(host, member))).collect()
+    }
+
+    /// Starts a gRPC proxy that sends each call to the next member, even to a failed one. It removes these headers from requests.
+    pub fn proxy(&self, host: &str, dropped_headers: &'static [&'static str]) {
+        let proxy = GrpcProxy::new(self.endpoints(host, self.members()), dropped_headers);
+        let (clients, connections) = mpsc::unbounded_channel();
+        let ports = Ports { clients, peers: mpsc::unbounded_channel().0 };
+        self.network.change(|links| drop(links.ports.insert(host.to_owned(), ports)));
+        self.spawn(host, proxy.serve(connections));
     }
 
     /// Runs a task in the process of a host. So do all tasks that it spawns, such as renewals.

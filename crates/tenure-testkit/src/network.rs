@@ -1,6 +1,7 @@
 //! The network between hosts. A client reaches each member through a Unix socket of its own, so the client needs no code for tests. The
 //! process `network` accepts these connections, and forwards their bytes as [`Links`] allows.
 
+pub(crate) mod grpc_proxy;
 pub(crate) mod links;
 mod proxy;
 pub(crate) mod streams;

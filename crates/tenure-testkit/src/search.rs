@@ -11,6 +11,7 @@ mod locks;
 mod registrations;
 mod sabotage;
 mod world;
+mod writes;
 
 use clap::ValueEnum;
 
@@ -29,6 +30,7 @@ enum RecipeName {
     Caches,
     Registrations,
     Consul,
+    Writes,
 }
 
 impl RecipeName {
@@ -45,6 +47,7 @@ impl RecipeName {
             RecipeName::Caches => run::<caches::Caches>(sabotage).await,
             RecipeName::Registrations => run::<registrations::Registrations>(sabotage).await,
             RecipeName::Consul => run::<consul::Consul>(sabotage).await,
+            RecipeName::Writes => run::<writes::Writes>(sabotage).await,
         }
     }
 }
@@ -53,7 +56,10 @@ async fn run<R: Recipe>(sabotage: Option<Sabotage>) {
     if let Some(sabotage) = sabotage {
         return sabotage.run::<R>().await;
     }
-    let world = World::start(Shape::random(), R::keys()).await;
+    let mut world = World::start(Shape::random(), R::keys()).await;
+    if R::TOLERATES_PROXY && rand::random_bool(0.3) {
+        world.use_proxy(&[]);
+    }
     let recipe = R::start(&world).await;
     recipe.check_progress(&world, world.hosts).await;
 

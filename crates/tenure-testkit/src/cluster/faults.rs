@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::TestCluster;
 use crate::member::disk::FSYNC_TIME;
-use crate::network::links::LinkFaults;
+use crate::network::links::{Firewall, LinkFaults};
 use crate::scheduler::Process;
 
 /// Faults of the network.
@@ -41,6 +41,19 @@ impl TestCluster {
     pub fn delay(&self, host: &str, delay: Duration) {
         tracing::info!("delay {host} by {delay:?}");
         self.change_links(host, |faults| faults.delay = delay);
+    }
+
+    /// Limits the rate of each client connection of a host, in both directions.
+    pub fn throttle(&self, host: &str, bytes_per_second: u32) {
+        tracing::info!("throttle {host} to {bytes_per_second} bytes per second");
+        self.change_links(host, |faults| faults.bytes_per_second = Some(bytes_per_second));
+    }
+
+    /// A firewall forgets the connections that a client or a proxy has opened, and does not tell it. New ones work.
+    pub fn forget_connections(&self, host: &str, firewall: Firewall) {
+        tracing::info!(?firewall, "forget the connections of {host}");
+        self.with_host(host, |_| ());
+        self.network.change(|links| links.forgotten.push((host.to_owned(), firewall)));
     }
 
     /// Silences the oldest working stream of a host whose gRPC method ends with this text, such as `Watch` or `KeepAlive`. Its connection

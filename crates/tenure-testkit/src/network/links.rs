@@ -16,6 +16,15 @@ pub(crate) struct Links {
     pub(crate) faults: BTreeMap<String, LinkFaults>,
     /// How often the connections of each host were closed.
     pub(crate) disconnect_counts: BTreeMap<String, u64>,
+    /// Each time that the connections from a host were forgotten.
+    pub(crate) forgotten: Vec<(String, Firewall)>,
+}
+
+/// What a firewall does with data on a connection that it has forgotten.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Firewall {
+    Drops,
+    Resets,
 }
 
 /// What is wrong with the links of a host.
@@ -26,6 +35,8 @@ pub(crate) struct LinkFaults {
     pub(crate) is_refused: bool,
     /// Delays all that is sent to the host.
     pub(crate) delay: Duration,
+    /// Limits each direction of each client connection.
+    pub(crate) bytes_per_second: Option<u32>,
 }
 
 /// Where a member listens. The length of a test limits the queues.
@@ -73,6 +84,10 @@ impl Links {
     /// A connection is closed when this changes.
     pub(crate) fn disconnect_count(&self, route: &Route) -> u64 {
         [&route.from, &route.to].into_iter().filter_map(|host| self.disconnect_counts.get(host)).sum()
+    }
+
+    pub(crate) fn bytes_per_second(&self, route: &Route) -> Option<u32> {
+        [&route.from, &route.to].into_iter().filter_map(|host| self.faults.get(host)?.bytes_per_second).min()
     }
 
     /// How long the next packet to this host takes. Timers round it up to whole milliseconds.

@@ -2,19 +2,22 @@
 //! client has given up.
 
 use std::os::unix::net::UnixListener;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{self, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::links::{Links, Route, until};
+use super::links::{Firewall, Links, Route, until};
 
 const PACKET_BYTES_MAX: usize = 64 << 10;
 /// Packets on their way in one direction. After that, the sender must wait.
 const PACKET_COUNT_MAX: usize = 64;
+/// A throttled link delivers a packet in parts of this size.
+const PART_BYTES: usize = 4 << 10;
 
 pub(super) async fn accept(listener: UnixListener, route: Route, links: watch::Receiver<Links>) {
     listener.set_nonblocking(true).expect("the socket is open");
@@ -25,13 +28,20 @@ pub(super) async fn accept(listener: UnixListener, route: Route, links: watch::R
     }
 }
 
-async fn connect(client: UnixStream, route: Route, links: watch::Receiver<Links>) {
+async fn connect(mut client: UnixStream, route: Route, links: watch::Receiver<Links>) {
     let disconnect_count = links.borrow().disconnect_count(&route);
+    let forgotten_count = links.borrow().forgotten.len();
+    let firewall = |links: &Links| {
+        links.forgotten[forgotten_count..]
+            .iter()
+            .find(|(host, _)| *host == route.from)
+            .map(|(_, firewall)| *firewall)
+    };
     let forward_both = async {
         until(&links, |links| links.is_open(&route)).await;
         let (near, far) = io::duplex(PACKET_BYTES_MAX);
         links.borrow().ports.get(&route.to)?.clients.send((route.from.clone(), far)).ok()?;
-        let (from_client, to_client) = client.into_split();
+        let (from_client, to_client) = client.split();
         let (from_member, to_member) = io::split(near);
         let back = Route::new(&route.to, &route.from);
         Some(tokio::join!(
@@ -42,7 +52,14 @@ async fn connect(client: UnixStream, route: Route, links: watch::Receiver<Links>
     tokio::select! {
         biased;
         () = until(&links, |links| links.disconnect_count(&route) != disconnect_count) => {}
+        () = until(&links, |links| firewall(links).is_some()) => {}
         _ = forward_both => {}
+    }
+    let firewall = firewall(&links.borrow());
+    match firewall {
+        Some(Firewall::Drops) => drop(io::copy(&mut client, &mut io::sink()).await),
+        Some(Firewall::Resets) => drop(client.read_u8().await),
+        None => {}
     }
 }
 
@@ -66,8 +83,14 @@ async fn forward(
         while let Some((arrival, packet)) = packets.recv().await {
             sleep_until(arrival).await;
             until(links, |links| links.is_open(route)).await;
-            // If the receiver has closed the connection, the other direction reports it.
-            let _ = to.write_all(&packet).await;
+            let rate = links.borrow().bytes_per_second(route);
+            for part in packet.chunks(rate.map_or(packet.len(), |_| PART_BYTES)) {
+                if let Some(rate) = rate {
+                    sleep(Duration::from_secs(part.len() as u64) / rate).await;
+                }
+                // If the receiver has closed the connection, the other direction reports it.
+                let _ = to.write_all(part).await;
+            }
         }
         until(links, |links| links.is_open(route)).await;
         let _ = to.shutdown().await;

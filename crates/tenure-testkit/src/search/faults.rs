@@ -6,6 +6,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::world::{Host, World, pick, random_ms, sleep_ms};
 use crate::cluster::admin::compact;
+use crate::network::links::Firewall;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -20,11 +21,13 @@ enum Fault {
     // The others end within their step.
     Disconnect,
     Delay,
+    /// The stream stays silent, but its host counts as healthy again.
     SilenceStream,
+    ForgetConnections,
     Compact,
 }
 
-const ALL: [Fault; 11] = [
+const ALL: [Fault; 12] = [
     Fault::Kill,
     Fault::Pause,
     Fault::Partition,
@@ -35,6 +38,7 @@ const ALL: [Fault; 11] = [
     Fault::Disconnect,
     Fault::Delay,
     Fault::SilenceStream,
+    Fault::ForgetConnections,
     Fault::Compact,
 ];
 
@@ -68,8 +72,13 @@ impl Faults<'_> {
             self.begin(host, fault)
         }
         sleep_ms(0..pick(&[20, 1000, 5000, 15_000])).await;
-        if let Some(Fault::Disconnect | Fault::Delay | Fault::SilenceStream | Fault::Compact) =
-            self.active.get(host)
+        if let Some(
+            Fault::Disconnect
+            | Fault::Delay
+            | Fault::SilenceStream
+            | Fault::ForgetConnections
+            | Fault::Compact,
+        ) = self.active.get(host)
         {
             self.end(host);
         }
@@ -103,7 +112,7 @@ impl Faults<'_> {
     fn victim(&self, fault: Fault) -> Host {
         match fault {
             Fault::CutLink | Fault::HangDisk | Fault::SlowDisk => pick(self.world.cluster.members()),
-            Fault::SilenceStream => pick(self.world.hosts),
+            Fault::SilenceStream | Fault::ForgetConnections => pick(self.world.hosts),
             _ => self.any_host(),
         }
     }
@@ -128,6 +137,9 @@ impl Faults<'_> {
             Fault::SilenceStream => {
                 _ = cluster.silence_stream(host, pick(&["Watch", "KeepAlive", "Confirm"]))
             }
+            Fault::ForgetConnections => {
+                cluster.forget_connections(host, pick(&[Firewall::Drops, Firewall::Resets]))
+            }
             Fault::Compact => {
                 tracing::info!("compact");
                 let admin = cluster.admin();
@@ -141,11 +153,9 @@ impl Faults<'_> {
         match self.active.remove(host).expect("the host has a fault") {
             Fault::Kill => cluster.restart(host),
             Fault::Pause => cluster.resume(host),
-            Fault::Partition | Fault::Refuse | Fault::CutLink | Fault::Delay | Fault::SilenceStream => {
-                cluster.heal(host)
-            }
+            Fault::Partition | Fault::Refuse | Fault::CutLink | Fault::Delay => cluster.heal(host),
             Fault::HangDisk | Fault::SlowDisk => cluster.repair_disk(host),
-            Fault::Disconnect | Fault::Compact => {}
+            Fault::Disconnect | Fault::SilenceStream | Fault::ForgetConnections | Fault::Compact => {}
         }
     }
 }

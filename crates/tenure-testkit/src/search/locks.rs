@@ -18,6 +18,8 @@ pub(super) struct Locks {
 }
 
 impl Recipe for Locks {
+    const TOLERATES_PROXY: bool = true;
+
     fn keys() -> Vec<KeyRange> {
         lock_key_ranges(LOCK.as_bytes()).into_iter().collect()
     }

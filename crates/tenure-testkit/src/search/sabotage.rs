@@ -1,5 +1,7 @@
 //! Runs that must fail. They show that the checks can find a violation.
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 use tokio::time::sleep;
 
@@ -17,6 +19,8 @@ pub(super) enum Sabotage {
     SlowClock,
     /// A client is cut off, but counts as healthy
     HiddenPartition,
+    /// A proxy drops the IDs of writes, although it reports that the cluster supports them
+    DroppedIds,
 }
 
 impl Sabotage {
@@ -24,11 +28,18 @@ impl Sabotage {
         if self == Sabotage::SlowClock {
             os::slow_down_boot_clock(10);
         }
-        let world = World::start(Shape::SMALL, R::keys()).await;
+        let mut world = World::start(Shape::SMALL, R::keys()).await;
+        if self == Sabotage::DroppedIds {
+            world.use_proxy(&["tenure-write-id"]);
+        }
         let recipe = R::start(&world).await;
         let host = world.hosts[0];
         if self == Sabotage::HiddenPartition {
             world.cluster.partition(host);
+            return recipe.check_progress(&world, world.hosts).await;
+        }
+        if self == Sabotage::DroppedIds {
+            world.cluster.delay(host, Duration::from_millis(1500));
             return recipe.check_progress(&world, world.hosts).await;
         }
         for fault in [TestCluster::pause, TestCluster::partition].iter().cycle().take(ATTEMPT_COUNT) {

@@ -22,6 +22,9 @@ const HOSTS: [Host; 3] = ["a", "b", "c"];
 pub(super) type Host = &'static str;
 
 pub(super) trait Recipe {
+    /// Whether it makes progress in time behind a proxy that keeps sending calls to failed members.
+    const TOLERATES_PROXY: bool = false;
+
     /// What its user may read and write.
     fn keys() -> Vec<KeyRange>;
 
@@ -62,6 +65,8 @@ pub(super) struct World {
     /// Of sessions, instances and nodes.
     pub(super) ttl: Duration,
     login: Option<Login>,
+    /// What clients connect to.
+    servers: &'static [Host],
 }
 
 impl World {
@@ -69,7 +74,20 @@ impl World {
         let cluster = TestCluster::start(shape.member_count).await;
         let login = if shape.has_login { Some(cluster.add_user("app", keys).await) } else { None };
         tracing::info!(?shape, "the cluster runs");
-        World { cluster, hosts: &HOSTS[..shape.host_count], ttl: shape.ttl, login }
+        World {
+            servers: cluster.members(),
+            cluster,
+            hosts: &HOSTS[..shape.host_count],
+            ttl: shape.ttl,
+            login,
+        }
+    }
+
+    /// Later clients know only a proxy, which removes these headers.
+    pub(super) fn use_proxy(&mut self, dropped_headers: &'static [&'static str]) {
+        tracing::info!("the clients use a proxy");
+        self.servers = &["proxy"];
+        self.cluster.proxy(self.servers[0], dropped_headers);
     }
 
     /// Runs a program on a host. Each start has a new client.
@@ -91,7 +109,7 @@ impl World {
 
     /// Each client tries the members in another order.
     fn client_factory(&self, host: Host) -> impl Fn() -> Client + use<> {
-        let endpoints = self.cluster.endpoints(host, self.cluster.members());
+        let endpoints = self.cluster.endpoints(host, self.servers);
         let login = self.login.clone();
         move || {
             let mut endpoints = endpoints.clone();

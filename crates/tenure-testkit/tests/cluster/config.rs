@@ -38,7 +38,7 @@ fn the_last_copy_stays_while_there_is_no_server() {
         cluster.kill("m1");
         let latest = wait(&mut reader, |latest| latest.problem().is_some()).await;
         assert_eq!(latest.get::<u32>("workers").expect("a number"), Some(8));
-        // The age counts from the problem, and simulated time passes only while tasks wait.
+        // Simulated time passes only while tasks wait.
         tokio::time::sleep(Duration::from_millis(1)).await;
         assert!(reader.latest().age() > Duration::ZERO);
 

@@ -4,6 +4,7 @@
 
 mod agent;
 mod auth;
+mod clients;
 mod config;
 mod failover;
 mod faults;

@@ -1,4 +1,4 @@
-//! The random search repeats its runs, and its checks find violations. A seed's remainder by 5 is its recipe.
+//! The random search repeats its runs, and its checks find violations. A seed's remainder by 6 is its recipe.
 
 use std::process::Command;
 
@@ -11,8 +11,8 @@ fn run(arguments: &[&str], log_filter: &str) -> (bool, String) {
 
 #[test]
 fn a_seed_of_each_recipe_passes() {
-    let (has_passed, log) = run(&["--from=0", "--seeds=5"], "off");
-    assert!(has_passed && log.contains("5 passed"), "{log}");
+    let (has_passed, log) = run(&["--from=0", "--seeds=6"], "off");
+    assert!(has_passed && log.contains("6 passed"), "{log}");
 }
 
 #[test]
@@ -35,9 +35,15 @@ fn the_checks_find_a_client_that_relies_on_an_expired_lease() {
 }
 
 #[test]
+fn the_checks_find_a_write_that_is_applied_twice() {
+    let (has_passed, log) = run(&["--seed=5", "--sabotage=dropped-ids"], "off");
+    assert!(!has_passed && log.contains("was written more than once"), "{log}");
+}
+
+#[test]
 fn the_checks_of_each_recipe_find_a_host_that_makes_no_progress() {
-    let (has_passed, log) = run(&["--from=0", "--seeds=5", "--jobs=1", "--sabotage=hidden-partition"], "off");
-    assert!(!has_passed && log.contains("0 passed, 5 failed"), "{log}");
-    assert_eq!(log.matches("timed out after 19s").count(), 5, "{log}");
+    let (has_passed, log) = run(&["--from=0", "--seeds=6", "--jobs=1", "--sabotage=hidden-partition"], "off");
+    assert!(!has_passed && log.contains("0 passed, 6 failed"), "{log}");
+    assert_eq!(log.matches("timed out after 19s").count(), 6, "{log}");
     assert!(log.contains("repeat it: cargo run -p tenure-testkit -- --seed=4 --sabotage=hidden-partition"));
 }

@@ -1,0 +1,69 @@
+//! Forgotten connections fail no call, and slow ones cause few repeats.
+
+use futures_util::future::try_join_all;
+use tenure_client::{Get, Watch};
+use tenure_testkit::{Firewall, TestCluster, in_time, simulate};
+use tokio::time::sleep;
+
+use super::{SECOND, call_count, next_event, put, version};
+
+#[test]
+fn a_forgotten_connection_fails_no_call() {
+    for size in [1, 3] {
+        simulate(async move || {
+            let cluster = TestCluster::start(size).await;
+            let client = cluster.client("a");
+            put(&client, "first").await;
+            for firewall in [Firewall::Drops, Firewall::Resets] {
+                for writer in [client.clone(), client.with_write_ids()] {
+                    sleep(6 * SECOND).await;
+                    cluster.forget_connections("a", firewall);
+                    put(&writer, "v").await;
+                }
+                cluster.forget_connections("a", firewall);
+                client.get(Get::key("k")).await.unwrap();
+                cluster.forget_connections("a", firewall);
+                drop(client.watch(Watch::key("k")).await.unwrap());
+            }
+            assert_eq!(version(&cluster).await, 5);
+        });
+    }
+}
+
+#[test]
+fn large_messages_cross_a_slow_link_once() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.patient_client("a").with_write_ids();
+        cluster.throttle("a", 100_000);
+        put(&client, &"v".repeat(1_000_000)).await;
+        client.get(Get::key("k")).await.unwrap();
+        let mut watcher = client.watch(Watch::key("k").start_revision(1)).await.unwrap();
+        in_time("the event arrives", next_event(&mut watcher)).await;
+        for method in ["Put", "Range", "Watch"] {
+            assert_eq!(call_count(&cluster, method).await, 1, "{method}");
+        }
+    });
+}
+
+#[test]
+fn a_watch_starts_although_responses_take_seconds() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.client("a");
+        cluster.delay("a", 4 * SECOND);
+        drop(client.watch(Watch::key("k")).await.unwrap());
+    });
+}
+
+#[test]
+fn only_some_calls_of_a_slow_burst_get_copies() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.client("a");
+        put(&client, "v").await;
+        cluster.delay("a", 3 * SECOND / 2);
+        try_join_all((0..200).map(|_| client.get(Get::key("k")))).await.unwrap();
+        assert!((201..300).contains(&call_count(&cluster, "Range").await));
+    });
+}

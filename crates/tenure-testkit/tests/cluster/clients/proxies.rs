@@ -1,0 +1,70 @@
+//! Proxies that send every third call to a failed member.
+
+use tenure_agent::web_session::{Content, WebSessions};
+use tenure_client::{Options, Watch};
+use tenure_testkit::{TestCluster, simulate};
+use tokio::time::{sleep, timeout};
+
+use super::{RECOVERY_TIME_MAX, SECOND, next_event, put, version};
+
+const FAULTS: [fn(&TestCluster, &str); 3] = [TestCluster::pause, TestCluster::kill, TestCluster::hang_disk];
+const ENDPOINTS: [&[&str]; 2] = [&["p1"], &["p1", "p2"]];
+
+async fn start(proxies: &[&str]) -> TestCluster {
+    let cluster = TestCluster::start(3).await;
+    for proxy in proxies {
+        cluster.proxy(proxy, &[]);
+    }
+    cluster
+}
+
+#[test]
+fn locks_are_kept_and_handed_over() {
+    for proxies in ENDPOINTS {
+        for fault in FAULTS {
+            simulate(async move || {
+                let cluster = start(proxies).await;
+                let open = |host| cluster.client_with(host, proxies, Options::default()).session(host).open();
+                let sessions = [open("a").await.unwrap(), open("b").await.unwrap()];
+                let mut held = sessions[0].lock("db").acquire().await.unwrap();
+                for turn in 1..=4 {
+                    let waiter = tokio::spawn(sessions[turn % 2].lock("db").acquire());
+                    sleep(3 * SECOND).await;
+                    if turn == 1 {
+                        fault(&cluster, cluster.followers().await[0]);
+                    }
+                    let handover = async { tokio::join!(held.release(), waiter) };
+                    let (released, acquired) = timeout(RECOVERY_TIME_MAX, handover).await.unwrap();
+                    released.unwrap();
+                    held = acquired.unwrap().unwrap();
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn web_sessions_watches_and_writes_with_ids_do_not_fail() {
+    for proxies in ENDPOINTS {
+        for fault in FAULTS {
+            simulate(async move || {
+                let cluster = start(proxies).await;
+                let client = cluster.client_with("a", proxies, Options::default());
+                let sessions = WebSessions::new(client.clone());
+                fault(&cluster, cluster.followers().await[0]);
+                for _ in 0..3 {
+                    let (_, session) = sessions.create(Content::default(), None).await.unwrap();
+                    let changed = sessions.change(session, |content| content.user.push('a')).await.unwrap();
+                    let (token, session) = sessions.rotate(changed.unwrap()).await.unwrap().unwrap();
+                    assert_eq!(session.content.user, "a");
+                    assert!(sessions.end(token.id()).await.unwrap());
+
+                    let mut watcher = client.watch(Watch::key("k")).await.unwrap();
+                    put(&client.with_write_ids(), "v").await;
+                    timeout(RECOVERY_TIME_MAX, next_event(&mut watcher)).await.unwrap();
+                }
+                assert_eq!(version(&cluster).await, 3);
+            });
+        }
+    }
+}
