@@ -423,7 +423,11 @@ impl Replica {
 
     /// Takes what Raft has ready: messages, entries to write, and committed entries.
     fn take_ready(&mut self, now: Nanos) {
+        let was_voting = self.consensus.is_voting();
         let Some(round) = self.consensus.round() else { return };
+        if !was_voting && self.consensus.is_voting() {
+            self.election_advanced(now);
+        }
         self.forget_commit();
         for (to, message) in round.messages {
             self.send(to, Message::Raft(message));

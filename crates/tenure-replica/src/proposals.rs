@@ -368,7 +368,7 @@ impl Proposals {
 
     /// No write times out before this.
     pub(crate) fn next_timeout(&self, now: Nanos, patience: Patience) -> Option<Nanos> {
-        let earliest = self.waiting_since()? + patience.renewal;
+        let earliest = self.waiting_since()? + patience.shortest();
         if earliest > now {
             return Some(earliest);
         }
@@ -377,7 +377,7 @@ impl Proposals {
 
     /// Times out the requests that have waited too long. Their entries may still be applied.
     pub(crate) fn expire(&mut self, now: Nanos, patience: Patience, mut give_up: impl FnMut(Ticket)) {
-        let old = self.pending.iter().take_while(|(_, pending)| pending.since + patience.renewal <= now);
+        let old = self.pending.iter().take_while(|(_, pending)| pending.since + patience.shortest() <= now);
         let over = old.filter(|(_, pending)| pending.fails_at(patience) <= now);
         for number in over.map(|(number, _)| *number).collect::<Vec<u64>>() {
             let pending = self.pending.remove(&number).expect("it was just found");

@@ -38,14 +38,6 @@ impl Liveness {
         self.leader_heard = now;
     }
 
-    /// This member has cast a vote, or made it durable. On slow disks, a handover takes longer than an election timeout. Requests that
-    /// have waited so far keep waiting.
-    pub(crate) fn election_advanced(&mut self, now: Nanos) {
-        if !self.is_leader_silent(now) {
-            self.leader_heard = now;
-        }
-    }
-
     pub(crate) fn leader_changed(&mut self, now: Nanos) {
         self.leader_changed = now;
     }

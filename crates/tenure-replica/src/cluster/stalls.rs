@@ -21,8 +21,8 @@ pub(crate) struct Stalls {
     applied: u64,
     /// Some committed entries are not applied.
     is_behind: bool,
-    /// When an entry was last applied.
-    applied_at: Nanos,
+    /// When an entry was last applied, or an election took a step.
+    advanced_at: Nanos,
     /// Since when a leader has entries that are not applied. Starts again each time that it applies some of them.
     open_since: Option<Nanos>,
     /// Since when some of these entries are committed, so that only this leader's disk lacks them.
@@ -50,7 +50,7 @@ pub(crate) enum Stall {
 /// How long requests may wait at present.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// For renewals. It is the shortest: their clients must try another member before the leases expire.
+    /// For renewals. Their clients must try another member before the leases expire.
     pub(crate) renewal: Nanos,
     /// For reads, and for writes whose client has no longer timeout.
     pub(crate) request: Nanos,
@@ -61,6 +61,10 @@ pub(crate) struct Patience {
 }
 
 impl Patience {
+    pub(crate) fn shortest(self) -> Nanos {
+        self.renewal.min(self.hurried)
+    }
+
     pub(crate) fn write(self, timeout: ClientTimeout) -> Nanos {
         match timeout {
             ClientTimeout::Unknown | ClientTimeout::Left => self.request,
@@ -94,7 +98,7 @@ impl Stalls {
             stall: None,
             applied: 0,
             is_behind: false,
-            applied_at: Nanos::ZERO,
+            advanced_at: Nanos::ZERO,
             open_since: None,
             outrun_since: None,
             given: 0,
@@ -126,7 +130,7 @@ impl Stalls {
     /// The log is applied up to `applied`. `last` is its last index if this member leads.
     pub(crate) fn applied(&mut self, applied: u64, committed: u64, last: Option<u64>, now: Nanos) {
         if std::mem::replace(&mut self.applied, applied) != applied {
-            self.applied_at = now;
+            self.advanced_at = now;
             (self.open_since, self.outrun_since) = (None, None);
         }
         self.is_behind = committed > applied;
@@ -140,6 +144,10 @@ impl Stalls {
         }
     }
 
+    pub(crate) fn advanced(&mut self, now: Nanos) {
+        self.advanced_at = now;
+    }
+
     /// When this member counts as stalled if nothing more happens, `None` if nothing waits. The oldest request waits since
     /// `waiting_since`, and `bytes` are on their way to the others.
     ///
@@ -151,7 +159,7 @@ impl Stalls {
         let oldest = [waiting_since, self.open_since].into_iter().flatten().min()?;
         let sending =
             Nanos::from_millis(bytes as u64 * 1000 / LINK_BYTES_PER_SECOND).min(self.request_timeout);
-        let quorum = oldest.max(self.applied_at) + sending;
+        let quorum = oldest.max(self.advanced_at) + sending;
         let disk = self.disk_since.map(|since| since.max(oldest));
         let usual = Nanos(self.disk_took.0 * 2).min(self.request_timeout);
         Some(disk.map_or(quorum, |disk| disk.min(quorum)) + usual.max(self.election_timeout))
@@ -165,7 +173,7 @@ impl Stalls {
         self.stall.is_some()
     }
 
-    /// In any stall, renewals fail early. Other requests do so only if they do not wait for a disk.
+    /// In most stalls, renewals fail early. Other requests do so only if they do not wait for a disk.
     pub(crate) fn patience(&self, bugs: Bugs) -> Patience {
         let (early, request) = (self.election_timeout, self.request_timeout);
         match self.stall {
@@ -173,7 +181,9 @@ impl Stalls {
             Some(Stall::Disks) if !bugs.has(Bug::StallFailsWrites) => {
                 // If only this disk lacks the entries, a client in a hurry is better off at another member.
                 let hurried = if self.is_behind { early } else { request };
-                Patience { renewal: early, request, hurried, longest: CLIENT_TIMEOUT_MAX }
+                // A leader answers the renewals that the others commit.
+                let renewal = if self.others_committed_within(self.commit_max()) { request } else { early };
+                Patience { renewal, request, hurried, longest: CLIENT_TIMEOUT_MAX }
             }
             Some(_) => Patience { renewal: early, request: early, hurried: early, longest: early },
         }

@@ -76,7 +76,7 @@ impl Replica {
                 let is_voting = self.consensus.is_voting();
                 self.consensus.appended(batch);
                 if is_voting && self.consensus.is_vote_durable() {
-                    self.liveness.election_advanced(now);
+                    self.election_advanced(now);
                 }
             }
             Input::Checkpointed { applied } => self.checkpointed(applied),
@@ -292,12 +292,8 @@ impl Replica {
             self.reads.calendar.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
         }
         let (term, index) = (raft.term, raft.commit);
-        let was_voting = self.consensus.is_voting();
         if !self.consensus.receive(from, raft) {
             self.halt(Halt::LostLog { term, index });
-        }
-        if !was_voting && self.consensus.is_voting() {
-            self.liveness.election_advanced(now);
         }
     }
 

@@ -140,10 +140,22 @@ impl Replica {
         self.fail(unknown, Failure::LeaderChanged);
     }
 
+    /// This member has cast a vote, made it durable, or learned the result. On slow disks, a handover takes longer than an election
+    /// timeout. Requests that have waited so far keep waiting, because no other member would answer them sooner.
+    pub(crate) fn election_advanced(&mut self, now: Nanos) {
+        if !self.is_leaderless(now) {
+            self.liveness.leader_heard(now);
+            self.stalls.advanced(now);
+        }
+    }
+
     /// The leader or the term changed. An old leader that still responds has probably handed the leadership over. It returns the writes
     /// that it did not propose, and the new leader commits the others. So the writes that it got wait for their outcome.
     pub(crate) fn leader_changed(&mut self, now: Nanos, old: MemberId) {
         self.liveness.leader_changed(now);
+        if self.role.leader != 0 {
+            self.election_advanced(now);
+        }
         if old == self.config.member {
             if self.liveness.reaches_quorum(now, &self.consensus) {
                 self.proposals.keep_proposed(now);

@@ -79,11 +79,11 @@ fn a_login_does_not_keep_waiting_for_a_disk_that_hangs() {
         let cluster = TestCluster::start(3).await;
         let follower = cluster.followers().await[0];
         let mut auth = AuthClient::new(channel(&cluster, follower).await);
-        let login = cluster.add_user("ann", []).await;
+        cluster.add_user("ann", []).await;
         sleep(SECOND).await;
         cluster.hang_disk(follower);
         let mut request =
-            Request::new(pb::AuthenticateRequest { name: "ann".into(), password: login.password });
+            Request::new(pb::AuthenticateRequest { name: "ann".into(), password: "ann".into() });
         request.set_timeout(60 * SECOND);
         assert_eq!(unavailable(timeout(STUCK_WITHIN, auth.authenticate(request)).await.unwrap()), NOT_SENT);
     });

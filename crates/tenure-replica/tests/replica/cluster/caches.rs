@@ -4,9 +4,7 @@ use tenure_replica::effect::{Answer, Failure};
 use tenure_replica::formats;
 use tenure_replica::input::Input;
 use tenure_state::applied::Reply;
-use tenure_state::command::{
-    BOUNDED_FORMAT, Break, Compare, LeaseDetails, LeaseTerms, NewLease, STRICT_FORMAT, Txn, Write,
-};
+use tenure_state::command::{BOUNDED_FORMAT, Break, Compare, LeaseDetails, LeaseTerms, NewLease, Txn, Write};
 use tenure_state::ids::{LeaseId, MemberId, Revision};
 use tenure_state::refusal::Refusal;
 
@@ -131,7 +129,7 @@ fn the_writes_of_the_format_are_refused_until_all_members_know_it() {
     cluster.kill(MemberId(3));
     cluster.restart(MemberId(3));
     cluster.until("all use the new format", |cluster| {
-        cluster.nodes.values().all(|node| node.replica.state().format() == STRICT_FORMAT)
+        cluster.nodes.values().all(|node| node.replica.state().format() == formats::NEWEST)
     });
     let via = cluster.follower();
     for write in writes {

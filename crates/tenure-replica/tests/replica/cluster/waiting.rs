@@ -70,7 +70,7 @@ fn a_member_that_is_left_alone_with_an_unsynced_log_leads() {
     assert!(cluster.put(left, "m", 0).is_ok());
 }
 
-/// A new leader applies an entry of the last one that exceeds the quota. It is delayed before it becomes active.
+/// A new leader applies an entry of the last one that exceeds the quota. It is delayed before it commits the alarm.
 #[test]
 fn a_write_over_the_quota_is_answered_even_if_the_alarm_is_delayed() {
     let mut cluster = Cluster::with(3, |config| config.quota_bytes = 150);
@@ -94,7 +94,7 @@ fn a_write_over_the_quota_is_answered_even_if_the_alarm_is_delayed() {
         leader != MemberId(0)
     });
     cluster.until("it applies what was left", |cluster| cluster.status(leader).applied > applied);
-    assert!(!cluster.nodes[&leader].replica.is_active_leader());
+    assert!(!cluster.status(leader).is_out_of_space);
     let other = *others.iter().find(|id| **id != leader).expect("there is one");
     cluster.nodes.get_mut(&other).expect("it lives").disk.stalled = true;
     cluster.run(ms(1100));

@@ -218,7 +218,7 @@ fn many_writes_share_one_scan_of_the_caches_which_takes_several_turns() {
     for (first, prefix) in (1..).step_by(1000).zip(prefixes) {
         add_caches(&mut member, first..first + 1000, prefix);
     }
-    let write = |number| Input::Write {
+    let write = |number: u64| Input::Write {
         ticket: Ticket(1_000_000 + number),
         write: Write::Revoke { id: LeaseId(-1) },
     };

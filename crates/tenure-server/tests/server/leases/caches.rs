@@ -56,6 +56,11 @@ async fn awaited<T>(served: &Served, what: &str, write: impl Future<Output = T>)
     const TTL_MS: u64 = 200;
     let before_grant = Instant::now();
     grant_one(served, cache(0, TTL_MS)).await;
+    // A write that changes nothing waits only if there is a change that the cache lacks.
+    let mut kv = served.kv();
+    let before = get(&mut kv, "c/earlier").await.kvs;
+    tokio::spawn(async move { put(&mut kv, "c/earlier", "v").await });
+    within(async { while get(&mut served.kv(), "c/earlier").await.kvs == before {} }).await;
     let response = within(write).await;
     assert!(before_grant.elapsed() >= Duration::from_millis(TTL_MS), "{what} did not wait");
     response
