@@ -6,8 +6,8 @@ from contextlib import ExitStack
 from interceptor import Interceptor
 from processes import Processes
 from proxy import Proxy
+from recipes import eventually
 from servers import Servers
-from waiting import wait_for
 
 # A fault is a generator. It first yields a function that returns the endpoints for one more client. Then it yields when
 # the failure has begun. The rest runs after the recipes. `cleanup` ends the failure.
@@ -80,8 +80,7 @@ def spoiled_writes(servers: Servers, cleanup: ExitStack, is_late: bool, is_silen
     yield None
     interceptor.is_active = False
     assert interceptor.spoiled
-    before = servers.revisions()
+    before = servers.contents()
     interceptor.deliver()
-    print(f"late writes changed {before.items() ^ servers.revisions().items()}")
     # A late claim exists until its client deletes it.
-    wait_for("the keys to be as before the late writes", lambda: servers.revisions() == before)
+    eventually(lambda: before.items() ^ servers.contents().items(), set())

@@ -113,10 +113,14 @@ class Servers(Cluster):
     def revision(self) -> int:
         return int(self.post("/v3/kv/range", key=_encode("any"))["header"]["revision"])
 
-    def revisions(self) -> dict[bytes, str]:
-        """The modification revision of each key."""
-        records = self.post("/v3/kv/range", key=_encode("\0"), range_end=_encode("\0"))["kvs"]
-        return {base64.b64decode(record["key"]): record["mod_revision"] for record in records}
+    def contents(self) -> dict[str, tuple[str, str]]:
+        """The value and the last revision of each key. For a claim, it is the token: a rewrite only wakes waiters."""
+        contents = {}
+        for record in self.post("/v3/kv/range", key=_encode("\0"), range_end=_encode("\0"))["kvs"]:
+            key = base64.b64decode(record["key"]).decode()
+            is_claim = key.endswith(f"/{int(record.get('lease', 0)):x}")
+            contents[key] = record.get("value", ""), record["create_revision" if is_claim else "mod_revision"]
+        return contents
 
     def hold(self, resource: str) -> int:
         """Grants a lease of an hour on a resource. Its ID makes a repeated request harmless."""
