@@ -173,10 +173,10 @@ func isOutOfDate(err error) bool {
 	return code(err) == codes.FailedPrecondition && status.Convert(err).Message() == "tenure: the write ID is out of date"
 }
 
-// isFinalRefusal says whether a typed error holds for all attempts of a write with an ID. A refusal before the log, such as that of a
-// login, says nothing about the other attempts.
+// isFinalRefusal says whether a typed error holds for all attempts of a write with an ID. A refused login or permission gets no
+// receipt, so it says nothing about the other attempts.
 func isFinalRefusal(err error) bool {
-	return isLeaseNotFound(err) || isDenied(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrStoreFull)
+	return isLeaseNotFound(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrStoreFull)
 }
 
 // isHeld says whether a grant was refused because its resource is held. HeldBy does not tell: it is missing if the holder has just

@@ -219,7 +219,9 @@ func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.Ne
 	}
 	attempt := grantAttempt(leases...)
 	// The claim of a child without a TTL is like that of a lock: if it arrives late, the roll call removes it.
-	needsID := func(lease *tenurepb.NewLease) bool { return len(lease.Keys) > 0 || len(lease.Resource) > 0 && lease.TtlMs > 0 }
+	needsID := func(lease *tenurepb.NewLease) bool {
+		return len(lease.Keys) > 0 || len(lease.Resource) > 0 && lease.TtlMs > 0
+	}
 	if slices.ContainsFunc(leases, needsID) {
 		w := identified[grantAnswer]{client: c, pace: p, doubt: d, attempt: attempt}
 		if answer, err := w.send(ctx); err != errNoReceipts {

@@ -199,7 +199,7 @@ func TestARefusalBeforeTheLogSaysNothingAboutOtherAttempts(t *testing.T) {
 	ok(t, write(errLostAnswer, rpctypes.ErrGRPCRequestTooManyRequests))
 	fails(t, write(rpctypes.ErrGRPCAuthFailed), tenure.ErrPermission)
 	fails(t, write(errLostAnswer, errOutOfDate), tenure.ErrUnknownOutcome)
-	fails(t, write(errLostAnswer, rpctypes.ErrGRPCAuthFailed), tenure.ErrUnknownOutcome)
+	fails(t, write(errLostAnswer, rpctypes.ErrGRPCPermissionDenied), tenure.ErrUnknownOutcome)
 }
 
 func TestAProgramsWriteLeavesAMemberThatCannotKeepUp(t *testing.T) {
