@@ -6,6 +6,8 @@ import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.tenure.cache.Cache;
+import io.tenure.config.ConfigReader;
 import io.tenure.support.Auth;
 import io.tenure.support.Jvm;
 import io.tenure.support.Proxy;
@@ -40,6 +42,23 @@ class DisruptionTest extends ServerFixture {
             }
             proxy.redirect(empty.endpoint());
             eventually(() -> assertThat(seen).hasValue("new"));
+        }
+    }
+
+    @Test
+    void copiesNoticeOtherValuesWithTheSameRevisions() {
+        try (TenureServer first = TenureServer.start(); TenureServer second = TenureServer.start()) {
+            for (TenureServer each : Arrays.asList(first, second)) {
+                each.run("put", "/config/shop", "{\"server\": \"" + each.endpoint() + "\"}");
+                each.run("put", "/config/newest", "{}");
+            }
+            proxy.redirect(first.endpoint());
+            Tenure client = client(settings());
+            Cache cache = client.cache("/config/", ofMillis(100));
+            ConfigReader reader = client.config("shop").follow();
+            proxy.redirect(second.endpoint());
+            eventually(() -> assertThat(cache.get("/config/shop").text()).contains(second.endpoint()));
+            eventually(() -> assertThat(reader.latest().get("server")).isEqualTo(second.endpoint()));
         }
     }
 

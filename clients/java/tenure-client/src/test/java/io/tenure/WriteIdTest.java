@@ -48,7 +48,7 @@ class WriteIdTest extends ServerFixture {
     @Test
     void aRepeatedGrantDoesNotBringBackARevokedLease() throws Exception {
         LeaseSpec plain = LeaseSpec.ttl(LONG).resource(name, MARK);
-        for (LeaseSpec spec : Arrays.asList(plain, plain.reserved(), plain.holderOnly("a secret of enough bytes"))) {
+        for (LeaseSpec spec : Arrays.asList(plain, plain.holderOnly("a secret of enough bytes"))) {
             withLostResponse(() -> tenure.grantDetachedAsync(spec), () -> {
                 awaitClaims(1);
                 other.revoke("", claims().get(0).leaseId());

@@ -11,6 +11,7 @@ import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.HashSet;
 import java.util.List;
 import java.util.NavigableMap;
 import java.util.concurrent.CompletableFuture;
@@ -21,6 +22,9 @@ import org.jspecify.annotations.Nullable;
 
 /** All keys with a prefix. */
 final class WholeCopy implements Copy {
+    /** A copy up to this size is compared completely when its watch resumes. Of a larger one, only the count and the newest key are. */
+    private static final int COMPARED_BYTES_MAX = 64 << 10;
+
     private final Core core;
     private final Span all;
     /** Hides transactions that are half applied. Readers are only optimistic, so the loop never waits for it. */
@@ -100,10 +104,18 @@ final class WholeCopy implements Copy {
     @Override
     public CompletableFuture<Boolean> resume(long revision) {
         List<KeyValue> own = find(all);
-        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(1)
+        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(isSmall(own) ? own.size() + 1 : 1)
                 .setSortTarget(RangeRequest.SortTarget.MOD).setSortOrder(RangeRequest.SortOrder.DESCEND);
-        return core.store.read(newest)
-                .thenCompose(found -> core.loop.offload(() -> found.getCount() == own.size() && own.containsAll(found.getKvsList())));
+        return core.store.read(newest).thenCompose(
+                found -> core.loop.offload(() -> found.getCount() == own.size() && new HashSet<>(own).containsAll(found.getKvsList())));
+    }
+
+    private static boolean isSmall(List<KeyValue> kvs) {
+        long bytes = 0;
+        for (int i = 0; i < kvs.size() && bytes <= COMPARED_BYTES_MAX; i++) {
+            bytes += kvs.get(i).getSerializedSize();
+        }
+        return bytes <= COMPARED_BYTES_MAX;
     }
 
     @Override
