@@ -1,10 +1,10 @@
 """A gRPC proxy that spoils the first attempt of each write. It does not decode messages."""
 
+import asyncio
 import threading
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Coroutine
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import grpc
@@ -12,6 +12,8 @@ import grpc
 from ports import free_address
 
 WRITES = {"Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Grant", "GrantHolderOnly", "Revoke"}
+# All other methods are forwarded as streams, which takes longer.
+READS = {"Range", "Status", "List"}
 
 Metadata = tuple[tuple[str, str | bytes], ...]
 
@@ -28,58 +30,71 @@ class Interceptor:
         self.is_active = False
         self.spoiled: dict[object, tuple[str, bytes, Metadata]] = {}
         self._is_late, self._is_silent = is_late, is_silent
-        self._channel = grpc.insecure_channel(target)
-        # Each open stream takes a thread.
-        self._server = grpc.server(ThreadPoolExecutor(1000), [self], options=[("grpc.http2.max_ping_strikes", 0)])
-        self._server.add_insecure_port(self.address)
-        self._server.start()
+        _run(self._start(target))
 
     def deliver(self) -> None:
         """Sends the spoiled attempts, newest first. Otherwise, a late removal would hide a late creation."""
         for attempt in reversed(list(self.spoiled.values())):
-            self._send(*attempt)
+            _run(self._send(*attempt))
 
     def close(self) -> None:
-        self._server.stop(None).wait()
-        self._channel.close()
+        _run(self._server.stop(None))
+        _run(self._channel.close())
 
     def service(self, details: Any) -> Any:
         """gRPC calls this to find the handler of a method."""
         return grpc.stream_stream_rpc_method_handler(partial(self._forward, details.method))
 
-    def _forward(self, method: str, requests: Iterator[bytes], context: Any) -> Iterator[bytes]:
+    async def _start(self, target: str) -> None:
+        self._channel = grpc.aio.insecure_channel(target)
+        self._server = grpc.aio.server(handlers=[self], options=[("grpc.http2.max_ping_strikes", 0)])
+        self._server.add_insecure_port(self.address)
+        await self._server.start()
+
+    async def _forward(self, method: str, requests: Any, context: Any) -> None:
         metadata = tuple(context.invocation_metadata())
-        if self.is_active and method.rpartition("/")[2] in WRITES:
-            message = next(requests)
-            requests, attempt = iter([message]), (method, message, metadata)
-            identity = (method, message, dict(metadata).get("tenure-write-id"))
-            if self.spoiled.setdefault(identity, attempt) is attempt:
-                if not self._is_late:
-                    self._send(*attempt)
-                self._fail(context)
-
-        call = self._channel.stream_stream(method)(_until_cancelled(requests), metadata=metadata)
-        if not context.add_callback(call.cancel):
-            call.cancel()
+        name = method.rpartition("/")[2]
+        if name in WRITES | READS:
+            message = await anext(requests)
+            if self.is_active and name in WRITES:
+                await self._spoil_if_new(method, message, metadata, context)
+            call = self._channel.unary_stream(method)(message, metadata=metadata)
+        else:
+            call = self._channel.stream_stream(method)(requests, metadata=metadata)
+        context.add_done_callback(lambda _: call.cancel())
         with suppress(grpc.RpcError):
-            if headers := call.initial_metadata():
-                context.send_initial_metadata(headers)
-            yield from call
-        context.set_trailing_metadata(call.trailing_metadata())
-        context.set_code(call.code())
-        context.set_details(call.details())
+            if headers := await call.initial_metadata():
+                await context.send_initial_metadata(tuple(headers))
+            async for response in call:
+                await context.write(response)
+        context.set_trailing_metadata(tuple(await call.trailing_metadata()))
+        context.set_code(await call.code())
+        context.set_details(await call.details())
 
-    def _send(self, method: str, message: bytes, metadata: Metadata) -> None:
+    async def _spoil_if_new(self, method: str, message: bytes, metadata: Metadata, context: Any) -> None:
+        identity = (method, message, dict(metadata).get("tenure-write-id"))
+        if identity in self.spoiled:
+            return
+        self.spoiled[identity] = (method, message, metadata)
+        if not self._is_late:
+            await self._send(method, message, metadata)
+        if self._is_silent:
+            # gRPC cancels this when the client gives up.
+            await asyncio.Future()
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "the proxy lost its connection to the member")
+
+    async def _send(self, method: str, message: bytes, metadata: Metadata) -> None:
         with suppress(grpc.RpcError):
-            self._channel.unary_unary(method)(message, metadata=metadata)
-
-    def _fail(self, context: Any) -> None:
-        ended = threading.Event()
-        if self._is_silent and context.add_callback(ended.set):
-            ended.wait()
-        context.abort(grpc.StatusCode.UNAVAILABLE, "the proxy lost its connection to the member")
+            await self._channel.unary_unary(method)(message, metadata=metadata)
 
 
-def _until_cancelled(requests: Iterator[bytes]) -> Iterator[bytes]:
-    with suppress(grpc.RpcError):
-        yield from requests
+def _run(coroutine: Coroutine[None, None, None]) -> None:
+    asyncio.run_coroutine_threadsafe(coroutine, _loop()).result()
+
+
+@cache
+def _loop() -> asyncio.AbstractEventLoop:
+    """With a thread for each call, the proxy cannot keep up on a busy machine."""
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop
