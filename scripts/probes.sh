@@ -12,7 +12,7 @@ client_count="${2:-1000}" seconds="${3:-60}" member_count="${4:-1}"
 root="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
 tenure="$(realpath -e "${TENURE_BIN:-$root/target/release/tenure}")"
 scratch="$(mktemp -d)"
-trap '{ kill -KILL $(jobs -p) || true; wait; } 2>/dev/null; rm -rf "$scratch"' EXIT
+trap 'exec 2>/dev/null; kill -KILL $(jobs -p) || true; wait; rm -rf "$scratch"' EXIT
 cd "$scratch"
 declare -A servers endpoints before used
 started=()
