@@ -260,6 +260,7 @@ fn raft_in_one_file(repository: &Repository) -> Complaints {
     let only = &[
         ("crates/tenure-replica/src/consensus.rs", "consensus"),
         ("crates/tenure-replica/src/consensus/convert.rs", "the library's types"),
+        ("crates/tenure-replica/src/consensus/elections.rs", "the library's elections"),
         ("crates/tenure-replica/src/consensus/log.rs", "the library's storage"),
         ("crates/tenure-replica/src/consensus/logging.rs", "the library's logger"),
         ("crates/tenure-replica/src/consensus/notices.rs", "the library's messages"),
