@@ -59,6 +59,7 @@ pub(crate) struct Client {
     pub(crate) watches: Counter,
     pub(crate) leases: Counter,
     bucket: Bucket,
+    release_bucket: Bucket,
 }
 
 #[derive(Debug, Default)]
@@ -127,6 +128,11 @@ impl Clients {
     /// Whether the rate limit allows one more request of this client.
     pub(crate) fn admits(&self, client: &Client) -> bool {
         self.rate.as_ref().is_none_or(|rate| rate.admits(&client.bucket))
+    }
+
+    /// Releases above the limit have the same rate to themselves.
+    pub(crate) fn admits_release(&self, client: &Client) -> bool {
+        self.rate.as_ref().is_none_or(|rate| rate.admits(&client.release_bucket))
     }
 
     /// Counts a request that the rate limit has refused.

@@ -56,7 +56,7 @@ use core::cell::Cell;
 
 use bytes::Bytes;
 
-use crate::applied::{EndedLease, LeaseRow, Meta, RangeReply, Token};
+use crate::applied::{EndedLease, LeaseRow, Meta, RangeReply, Receipt, Token};
 use crate::apply::{Job, SLICE_MAX};
 use crate::auth::Auth;
 use crate::bugs::Bugs;
@@ -362,6 +362,11 @@ impl State {
     /// The number of the lease that ended last.
     pub fn last_ended(&self) -> u64 {
         self.ended.last()
+    }
+
+    /// The receipts that are kept, oldest first.
+    pub fn receipts(&self) -> impl Iterator<Item = Receipt> {
+        self.receipts.iter()
     }
 
     /// How many [`receipts`] were ever issued.

@@ -42,6 +42,10 @@ impl Receipts {
         self.first + self.in_order.len() as u64
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Receipt> {
+        (self.first..).zip(&self.in_order).map(|(number, &digest)| Receipt { number, digest })
+    }
+
     pub(crate) fn check_new(&self, id: WriteId) -> Result<(), Refusal> {
         if self.digests.contains(&id.digest) {
             return Err(Refusal::Repeated);

@@ -295,11 +295,12 @@ pub(crate) fn create(
     meta.applied = first.meta.applied;
     meta.alarms.clear();
     meta.assume_unknown_caches();
-    // Rows are written in the order of their keys, and users and roles come after the members.
+    // Rows are written in the order of their keys, and users, roles and receipts come after the members.
     let auth = state.auth();
     let users = auth.users().cloned().map(AuthRow::User);
     let mut changes = first.changes;
     changes.extend(users.chain(auth.roles().cloned().map(AuthRow::Role)).map(Change::Auth));
+    changes.extend(state.receipts().map(Change::Receipt));
     changes.sort_by_key(RowKey::of);
     changes.iter().try_for_each(|change| rows.change(change).map(drop))?;
     let origin = Origin { cluster: cluster_id(cluster, &id, options), member };

@@ -178,7 +178,12 @@ impl Claim {
                 txn = txn.when(Compare::create_revision(key).equal(0).up_to(range_end)).otherwise(latest);
             }
         }
-        let (response, is_repeated) = client.hedged_txn(txn).await;
+        // With an ID, a late copy does nothing. But an ID costs a receipt, and often another call.
+        let (response, is_repeated) = if self.session.expects_many_strays() {
+            (Box::pin(client.txn_by(Rules::WRITE_WITH_ID, txn)).await, false)
+        } else {
+            client.hedged_txn(txn).await
+        };
         if is_repeated {
             self.expect_strays();
         }

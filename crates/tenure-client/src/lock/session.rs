@@ -345,6 +345,10 @@ impl Session {
     pub(crate) fn expect_strays(&self, names: &[Bytes]) {
         names.iter().for_each(|name| self.0.strays.expect(&self.0.owner, name));
     }
+
+    pub(crate) fn expects_many_strays(&self) -> bool {
+        self.0.strays.are_many()
+    }
 }
 
 impl fmt::Debug for Session {

@@ -24,6 +24,9 @@ use crate::{
 /// The pause after an error.
 const PAUSE: time::Duration = time::Duration::from_millis(500);
 
+/// Each name costs a watch for the rest of the session. On a slow cluster, copies of claims would add one for each new name.
+const MANY_NAMES: usize = 16;
+
 /// The claims of a session, as far as this process knows them.
 pub(crate) struct Owner {
     pub(crate) client: Client,
@@ -42,6 +45,10 @@ pub(crate) struct Owner {
 pub(crate) struct Strays(Mutex<HashMap<Bytes, AbortHandle>>);
 
 impl Strays {
+    pub(crate) fn are_many(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).len() >= MANY_NAMES
+    }
+
     pub(crate) fn expect(&self, owner: &Arc<Owner>, name: &Bytes) {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tasks.entry(name.clone()).or_insert_with(|| {

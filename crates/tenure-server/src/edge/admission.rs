@@ -34,8 +34,8 @@ const MAY_RELEASE: [&str; 6] = [
 ];
 /// Slows a client that repeats a release without success.
 const RELEASE_DELAY: Duration = Duration::from_millis(100);
-/// A longer transaction does more than leave a queue.
-const RELEASE_OPS_MAX: usize = 8;
+/// Enough to leave as many queues as one transaction can enter by default.
+const RELEASE_OPS_MAX: usize = 3 * 128;
 
 /// What a request would give up.
 pub(super) enum Release {
@@ -82,6 +82,9 @@ impl Context {
         if exists.await == Ok(false) {
             return Err(refuse(self, caller, client));
         }
+        while !self.clients.admits_release(client) {
+            Box::pin(tokio::time::sleep(RELEASE_DELAY)).await;
+        }
         client.requests.add(1);
         Ok(())
     }
@@ -98,18 +101,22 @@ impl Release {
 
     /// The transaction may only delete single keys, and read a few.
     pub(super) fn of_txn(txn: &pb::TxnRequest) -> Option<Release> {
-        if txn.compare.len() + txn.success.len() + txn.failure.len() > RELEASE_OPS_MAX {
-            return None;
-        }
-        let mut keys = Vec::new();
-        for op in txn.success.iter().chain(&txn.failure) {
-            match op.request.as_ref()? {
-                request_op::Request::RequestDeleteRange(delete) if delete.range_end.is_empty() => {
-                    keys.push(delete.key.clone())
+        let (mut keys, mut unread, mut op_count) = (Vec::new(), vec![txn], 0);
+        while let Some(txn) = unread.pop() {
+            op_count += txn.compare.len() + txn.success.len() + txn.failure.len();
+            if op_count > RELEASE_OPS_MAX {
+                return None;
+            }
+            for op in txn.success.iter().chain(&txn.failure) {
+                match op.request.as_ref()? {
+                    request_op::Request::RequestDeleteRange(delete) if delete.range_end.is_empty() => {
+                        keys.push(delete.key.clone())
+                    }
+                    request_op::Request::RequestRange(range)
+                        if range.range_end.is_empty() || range.limit == 1 => {}
+                    request_op::Request::RequestTxn(nested) => unread.push(nested),
+                    _ => return None,
                 }
-                request_op::Request::RequestRange(range)
-                    if range.range_end.is_empty() || range.limit == 1 => {}
-                _ => return None,
             }
         }
         (!keys.is_empty()).then_some(Release::Keys(keys))

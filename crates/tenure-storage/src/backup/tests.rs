@@ -10,10 +10,14 @@ use tenure_replica::recover::Recovered;
 use tenure_replica::snapshot::Writer;
 use tenure_replica::wal::Origin;
 use tenure_state::FIRST_POSITION;
-use tenure_state::applied::{AuthRow, AuthSettings, Change, EndCause, EndedLease, LeaseRow, Meta, User};
+use tenure_state::applied::{
+    AuthRow, AuthSettings, Change, EndCause, EndedLease, LeaseRow, Meta, Receipt, User,
+};
 use tenure_state::caches::CachePrefix;
-use tenure_state::command::{AUTH_FORMAT, Alarm, LeaseDetails, LeaseTerms, PasswordHash, STRICT_FORMAT};
-use tenure_state::ids::{LeaseId, MemberId, Nanos, RevisionAt};
+use tenure_state::command::{
+    AUTH_FORMAT, Alarm, LeaseDetails, LeaseTerms, PasswordHash, RECEIPTS_FORMAT, STRICT_FORMAT,
+};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, RevisionAt, WriteDigest};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
 
@@ -282,6 +286,18 @@ fn a_bump_cannot_take_the_revision_to_two_to_the_power_of_53() {
     let error = bumped(5, (1 << 53) - 5).expect_err("it is too large").to_string();
     assert!(error.contains("below 2^53"), "{error}");
     assert!(bumped(1 << 60, WITHOUT_CLOCK).is_ok(), "such a backup can still be restored");
+}
+
+#[test]
+fn a_restore_keeps_the_receipts() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let receipt = Receipt { number: 0, digest: WriteDigest([7; 16]) };
+    let [first, second] = [0xa1, 0xa2].map(|id| Change::Member(named("old", id)));
+    let meta = Meta { applied: 77, format: RECEIPTS_FORMAT, ..State::new().meta() };
+    std::fs::write(&path, backup_of(meta, &[first, second, Change::Receipt(receipt)])).expect("a file");
+    restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
+    assert_eq!(open(&root).state.receipts().collect::<Vec<_>>(), [receipt]);
 }
 
 /// Has the cache 8 of the prefix `a`, the holder-only lease 9, and the prefix `b`, which was disallowed a moment ago.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tenure_client::{Get, Options, Put};
 use tenure_proto::etcdserverpb::{self as pb, kv_client::KvClient, watch_client::WatchClient};
 use tenure_proto::etcdserverpb::{auth_client::AuthClient, lease_client::LeaseClient};
-use tenure_proto::v3lockpb::{LockRequest, LockResponse, lock_client::LockClient};
-use tenure_testkit::{TestCluster, simulate, simulate_seed};
+use tenure_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, lock_client::LockClient};
+use tenure_testkit::{SMALL_QUOTA, TestCluster, simulate, simulate_seed};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -91,7 +91,7 @@ fn a_login_does_not_keep_waiting_for_a_disk_that_hangs() {
 
 #[test]
 fn a_lock_call_that_is_repeated_at_another_member_gets_and_keeps_its_lock() {
-    for (is_paused, recovers_first) in [(false, false), (true, false), (true, true)] {
+    for is_paused in [false, true] {
         simulate(async move || {
             let cluster = TestCluster::start(3).await;
             let (follower, leader) = (cluster.followers().await[0], cluster.leader().await);
@@ -111,21 +111,57 @@ fn a_lock_call_that_is_repeated_at_another_member_gets_and_keeps_its_lock() {
                 assert_eq!(unavailable(timeout(STUCK_WITHIN, first).await.unwrap().unwrap()), NOT_SENT);
             }
             let second = tokio::spawn(lock(healthy, 2));
-            let recover = async || {
-                sleep(SECOND).await;
-                cluster.resume(follower);
-                cluster.repair_disk(follower);
-                sleep(3 * SECOND).await;
-            };
-            if recovers_first {
-                recover().await;
-            }
+            sleep(SECOND).await;
             leases.lease_revoke(pb::LeaseRevokeRequest { id: 1 }).await.unwrap();
             let key = timeout(SECOND, second).await.unwrap().unwrap().unwrap().key;
-            recover().await;
+            cluster.resume(follower);
+            cluster.repair_disk(follower);
+            sleep(3 * SECOND).await;
             assert_eq!(cluster.admin().get(Get::key(key)).await.unwrap().count, 1);
         });
     }
+}
+
+#[test]
+fn a_repeated_lock_call_gets_its_lock_on_a_full_store_but_not_after_an_unlock() {
+    simulate(async || {
+        let cluster = TestCluster::start_with(1, &[SMALL_QUOTA]).await;
+        let channel = channel(&cluster, cluster.leader().await).await;
+        let mut calls = Vec::new();
+        for id in [1, 2, 3] {
+            LeaseClient::new(channel.clone())
+                .lease_grant(pb::LeaseGrantRequest { id, ttl: 600 })
+                .await
+                .unwrap();
+            tokio::spawn(lock(channel.clone(), id));
+            sleep(SECOND).await;
+            calls.push(tokio::spawn(lock(channel.clone(), id)));
+            sleep(SECOND).await;
+        }
+        let unlock = async |key: &'static str| {
+            LockClient::new(channel.clone()).unlock(UnlockRequest { key: key.into() }).await.unwrap()
+        };
+        unlock("db/3").await;
+        assert_eq!(calls.remove(2).await.unwrap().unwrap_err().message(), "mutex: session is expired");
+        cluster.fill_store().await;
+        unlock("db/1").await;
+        assert_eq!(calls.remove(1).await.unwrap().unwrap().key, "db/2");
+    });
+}
+
+#[test]
+fn locks_on_a_slow_cluster_do_not_leave_a_watch_each() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let member = cluster.leader().await;
+        let session = cluster.patient_client("a").session("holder").ttl(600 * SECOND).open().await.unwrap();
+        cluster.slow_disk(member, Duration::from_millis(1100));
+        for number in 0..20 {
+            session.lock(format!("order{number}")).acquire().await.unwrap().release().await.unwrap();
+        }
+        sleep(SECOND).await;
+        assert_eq!(cluster.metric(member, "etcd_debugging_mvcc_watcher_total").await, 16.0);
+    });
 }
 
 #[test]

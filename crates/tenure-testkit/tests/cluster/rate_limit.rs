@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-const WAYS: [&str; 6] = ["Unlock", "Resign", "DeleteRange", "Txn", "LeaseRevoke", "Revoke"];
+const WAYS: [&str; 7] = ["Unlock", "Resign", "DeleteRange", "Txn", "nested Txn", "LeaseRevoke", "Revoke"];
 
 async fn give_up(channel: Channel, way: &str, leader: LeaderKey) -> Result<(), Status> {
     let LeaderKey { key, lease, .. } = leader.clone();
@@ -26,6 +26,10 @@ async fn give_up(channel: Channel, way: &str, leader: LeaderKey) -> Result<(), S
         "DeleteRange" => KvClient::new(channel).delete_range(delete).await.map(drop),
         "Txn" => {
             KvClient::new(channel).txn(txn([request_op::Request::RequestDeleteRange(delete)])).await.map(drop)
+        }
+        "nested Txn" => {
+            let nested = txn([request_op::Request::RequestDeleteRange(delete)]);
+            KvClient::new(channel).txn(txn([request_op::Request::RequestTxn(nested)])).await.map(drop)
         }
         "LeaseRevoke" => {
             LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await.map(drop)
@@ -69,5 +73,23 @@ fn only_the_release_of_an_existing_lease_or_claim_passes_the_rate_limit() {
             let again = give_up(channel.clone(), way, leader).await;
             assert_eq!(again.unwrap_err().code(), Code::ResourceExhausted, "{way}");
         }
+    });
+}
+
+#[test]
+fn transactions_that_only_look_like_releases_are_slowed_to_the_rate() {
+    simulate(async || {
+        let cluster = TestCluster::start_with(1, &["--max-client-request-rate=2"]).await;
+        let channel = cluster.client("a").open_channel().await.unwrap();
+        let campaign = CampaignRequest { name: "job".into(), ..Default::default() };
+        let won = ElectionClient::new(channel.clone()).campaign(campaign).await.unwrap();
+        let delete =
+            pb::DeleteRangeRequest { key: won.into_inner().leader.unwrap().key, ..Default::default() };
+        let failure = txn([request_op::Request::RequestDeleteRange(delete)]).success;
+        let request = pb::TxnRequest { failure, ..Default::default() };
+        let started = tokio::time::Instant::now();
+        let calls = (0..9).map(|_| async { KvClient::new(channel.clone()).txn(request.clone()).await });
+        futures_util::future::try_join_all(calls).await.unwrap();
+        assert!(started.elapsed() >= Duration::from_secs(3), "{:?}", started.elapsed());
     });
 }

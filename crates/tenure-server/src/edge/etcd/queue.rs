@@ -20,6 +20,7 @@ use tenure_state::command::{
 };
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
+use tenure_state::refusal::Refusal;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
@@ -58,17 +59,9 @@ impl Claim {
         value: Bytes,
     ) -> Result<(Claim, Header), Status> {
         let acquired = async {
-            loop {
-                let mut claim = Claim::take(ctx, caller, resource.clone(), lease, value.clone()).await?;
-                if let Some(header) = claim.wait().await? {
-                    return Ok((claim, header));
-                }
-                if !claim.is_adopted
-                    || ctx.handle.time_to_live(lease, false).await.map_err(failed)?.1.is_none()
-                {
-                    return Err(expired());
-                }
-            }
+            let mut claim = Claim::take(ctx, caller, resource, lease, value).await?;
+            let header = claim.wait().await?;
+            Ok((claim, header))
         };
         tokio::select! {
             biased;
@@ -129,30 +122,31 @@ impl Claim {
         Ok(place)
     }
 
-    /// Returns once nobody is ahead. `None` if the key is gone.
-    async fn wait(&mut self) -> Result<Option<Header>, Status> {
+    /// Returns once nobody is ahead.
+    async fn wait(&mut self) -> Result<Header, Status> {
         let header = match self.undo {
-            _ if self.is_alone => Some(self.header),
+            _ if self.is_alone => self.header,
             Some(Undo::Lease(own)) => call_lease::renew_during(&self.ctx.handle, own, self.first()).await?,
             _ => self.first().await?,
         };
-        if header.is_none() {
-            return Ok(None);
-        }
         self.undo = None;
-        if self.is_adopted { self.rewrite().await } else { Ok(header) }
+        if self.is_adopted { self.rewrite(header).await } else { Ok(header) }
     }
 
-    /// Protects the key from a [`withdrawal`]. `None` if it is gone.
-    async fn rewrite(&self) -> Result<Option<Header>, Status> {
+    /// Protects the key from a [`withdrawal`].
+    async fn rewrite(&self, acquired: Header) -> Result<Header, Status> {
         let put = Put { key: self.key.clone(), value: None, lease: PutLease::Set(self.lease), prev: false };
         let rewrite = unless(rewritten(&self.key), Op::Put(put));
         let txn = if_created(&self.key, self.token, rewrite)?;
-        let (header, reply) = self.ctx.handle.txn(txn).await.map_err(failed)?;
-        Ok(reply.succeeded.then_some(header))
+        match self.ctx.handle.txn(txn).await {
+            Ok((header, reply)) => reply.succeeded.then_some(header).ok_or_else(expired),
+            // Waiters get their locks even if the store is full. After an error, the key would block the queue.
+            Err(Failure::Refused(Refusal::NoSpace)) => Ok(acquired),
+            Err(failure) => Err(failed(failure)),
+        }
     }
 
-    async fn first(&self) -> Result<Option<Header>, Status> {
+    async fn first(&self) -> Result<Header, Status> {
         let mut stopped = self.ctx.stopped();
         loop {
             let (header, ahead) = match self.ahead().await {
@@ -164,9 +158,9 @@ impl Claim {
                 Err(failure) => return Err(failed(failure)),
             };
             match ahead {
-                Ahead::Nobody => return Ok(Some(header)),
+                Ahead::Nobody => return Ok(header),
                 Ahead::Key(key) => self.changed(header.revision, key, &mut stopped).await?,
-                Ahead::SelfGone => return Ok(None),
+                Ahead::SelfGone => return Err(expired()),
             }
         }
     }
