@@ -94,7 +94,7 @@ where
         let is_true = |name: &http::HeaderName| headers.get(name).is_some_and(|value| value == "true");
         let wording = Wording {
             is_txn: method.ends_with("/Txn"),
-            is_starting: leader::is_spared(ctx, method),
+            is_starting: leader::is_spared(ctx, method, headers),
             request_bytes_max: self.ctx.limits.max_request_bytes,
         };
         let is_refused = self.ctx.members.is_learner() && !LEARNERS_SERVE.contains(&method);
@@ -120,7 +120,7 @@ where
             if *self.ctx.leaderless.borrow() >= Leaderless::RefusesCalls {
                 State::refused(errors::no_leader())
             } else {
-                let loss = leader::loss(ctx, method);
+                let loss = leader::loss(ctx, method, wording.is_starting);
                 serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
             }
         } else if lag::is_watch(method) {

@@ -12,6 +12,7 @@ use tonic::body::Body;
 use tonic::codegen::{Bytes, http};
 
 use super::{Context, errors, lag};
+use crate::calls::CLIENT_VERSION;
 use crate::leaderless::Leaderless;
 
 /// etcd's Go client gives its watches or leases up if these fail with `no leader`. They cannot on a member of etcd that is starting,
@@ -22,14 +23,17 @@ const SPARED_AT_START: [&str; 3] =
 /// Resolves with the error that ends a response.
 pub(super) type Loss = Pin<Box<dyn Future<Output = Status> + Send>>;
 
-/// Whether the call gets [`errors::starting`] instead of `no leader`.
-pub(super) fn is_spared(ctx: &Context, method: &str) -> bool {
-    ctx.handle.glimpse().is_starting() && SPARED_AT_START.contains(&method)
+/// Whether the call gets [`errors::starting`] instead of `no leader`. Other clients than etcd's, which sends its version, rely on
+/// the usual text.
+pub(super) fn is_spared(ctx: &Context, method: &str, headers: &http::HeaderMap) -> bool {
+    ctx.handle.glimpse().is_starting()
+        && SPARED_AT_START.contains(&method)
+        && headers.contains_key(&CLIENT_VERSION)
 }
 
-pub(super) fn loss(ctx: &Context, method: &str) -> Loss {
+pub(super) fn loss(ctx: &Context, method: &str, is_spared: bool) -> Loss {
     let mut leaderless = ctx.leaderless.clone();
-    let spared = is_spared(ctx, method).then(|| Arc::clone(ctx.handle.glimpse()));
+    let spared = is_spared.then(|| Arc::clone(ctx.handle.glimpse()));
     let has_no_leader = async move {
         if leaderless.wait_for(|now| *now >= Leaderless::EndsStreams).await.is_err() {
             // The server is stopping, and the stream ends with the error for that.

@@ -25,6 +25,7 @@ async fn channel(cluster: &TestCluster, member: &str) -> Channel {
 /// The message of the error that ends a watch stream.
 async fn end_of_watch(channel: Channel, requires_leader: bool) -> String {
     let mut request = Request::new(tokio_stream::pending());
+    request.metadata_mut().insert("client-api-version", "3.6".parse().expect("it is ASCII"));
     request.metadata_mut().insert("hasleader", requires_leader.to_string().parse().expect("it is ASCII"));
     unavailable(async { WatchClient::new(channel).watch(request).await?.into_inner().message().await }.await)
 }
@@ -179,6 +180,10 @@ fn only_a_member_that_has_had_a_leader_makes_etcds_client_give_its_watch_up() {
             let message = end_of_watch(channel(&cluster, first).await, true).await;
             assert_eq!(message, "etcdserver: no leader yet, because this member is starting");
         }
+        let mut auth = AuthClient::new(channel(&cluster, first).await);
+        let of_other_client =
+            auth.authenticate(pb::AuthenticateRequest { name: "ann".into(), password: "ann".into() }).await;
+        assert_eq!(unavailable(of_other_client), "etcdserver: no leader");
     });
 }
 
