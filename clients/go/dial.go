@@ -4,6 +4,7 @@ package tenure
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -14,6 +15,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 )
 
 // newEtcd is like clientv3.New, but starts again while a login gets no answer. The earlier attempts stay open.
@@ -49,7 +51,9 @@ func newEtcd(config clientv3.Config) (*clientv3.Client, error) {
 // dialerWith returns a shallow copy of etcd's client with another Auth. Only Dial can open connections with the client's private
 // settings, and the original must not change, because the program may be using it.
 //
-// Dial takes no options, so they go into the copy's private configuration. The program's own options take precedence.
+// Dial takes no options, so they go into the copy's private configuration. The program's own options take precedence. The field is
+// found by its type, so the pointer is valid with any version. Without such a field, the options are left out: no write is repeated,
+// but slow transfers look silent, and it takes longer to leave a member that cannot keep up.
 func dialerWith(etcd *clientv3.Client, auth clientv3.Auth, options ...grpc.DialOption) *clientv3.Client {
 	dialer := new(clientv3.Client)
 	copied := reflect.ValueOf(dialer).Elem()
@@ -115,8 +119,19 @@ func hideUnanswered(
 }
 
 func (c *connection) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	if ctx.Value(sentFlag{}) != nil {
+		// That a write is sent once must not depend on hideUnanswered, which dialerWith may be unable to install.
+		var stopRetries context.CancelFunc
+		ctx, stopRetries = context.WithCancel(ctx)
+		defer stopRetries()
+		options = append(options, grpc.OnFinish(func(err error) {
+			if code(err) == codes.Canceled || code(err) == codes.DeadlineExceeded {
+				stopRetries()
+			}
+		}))
+	}
 	err := c.ClientConn.Invoke(ctx, method, request, response, options...)
-	if h, isHidden := err.(hidden); isHidden {
+	if h, isHidden := errors.AsType[hidden](err); isHidden {
 		return h.err
 	}
 	return err

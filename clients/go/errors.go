@@ -174,9 +174,9 @@ func isOutOfDate(err error) bool {
 }
 
 // isFinalRefusal says whether a typed error holds for all attempts of a write with an ID. A refused login or permission gets no
-// receipt, so it says nothing about the other attempts.
+// receipt, so it says nothing about the other attempts. Nor does an invalid request: each member has its own limits.
 func isFinalRefusal(err error) bool {
-	return isLeaseNotFound(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrStoreFull)
+	return isLeaseNotFound(err) || errors.Is(err, ErrStoreFull)
 }
 
 // isHeld says whether a grant was refused because its resource is held. HeldBy does not tell: it is missing if the holder has just

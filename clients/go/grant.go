@@ -224,7 +224,10 @@ func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.Ne
 	}
 	if slices.ContainsFunc(leases, needsID) {
 		w := identified[grantAnswer]{client: c, pace: p, doubt: d, attempt: attempt}
-		if answer, err := w.send(ctx); err != errNoReceipts {
+		if answer, err := w.send(ctx); w.isUnknown && ctx.Err() == nil && c.ctx.Err() == nil && !errors.Is(err, ErrUnavailable) {
+			// After this error, the caller revokes the leases.
+			return answer, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		} else if err != errNoReceipts {
 			return answer, err
 		}
 	}

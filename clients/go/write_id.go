@@ -62,7 +62,7 @@ func (w *identified[T]) send(ctx context.Context) (none T, _ error) {
 		if isOutOfDate(err) {
 			c.forgetReceipts()
 		}
-		if isOutOfDate(err) || errors.Is(err, ErrPermission) {
+		if isOutOfDate(err) || errors.Is(err, ErrPermission) || errors.Is(err, ErrInvalid) {
 			// In a slow cluster, the other attempts are about to be refused too.
 			for limit := now() + repeatAfter; !w.doubt.isSettled() && now() < limit && sleep(ctx, retryPause); {
 			}

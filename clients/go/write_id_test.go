@@ -5,6 +5,7 @@ package tenure_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -200,6 +201,38 @@ func TestARefusalBeforeTheLogSaysNothingAboutOtherAttempts(t *testing.T) {
 	fails(t, write(rpctypes.ErrGRPCAuthFailed), tenure.ErrPermission)
 	fails(t, write(errLostAnswer, errOutOfDate), tenure.ErrUnknownOutcome)
 	fails(t, write(errLostAnswer, rpctypes.ErrGRPCPermissionDenied), tenure.ErrUnknownOutcome)
+	fails(t, write(rpctypes.ErrGRPCRequestTooLarge), tenure.ErrInvalid)
+	fails(t, write(errLostAnswer, rpctypes.ErrGRPCRequestTooLarge), tenure.ErrUnknownOutcome)
+}
+
+func TestAGrantWithAnUnknownOutcomeFreesItsResource(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	client := c.connect(aroundCall(func(a attempt) error {
+		if err := a.send(); !a.is("Grant") {
+			return err
+		}
+		return status.Error(codes.Unknown, "unexpected HTTP status code received from server: 500")
+	}))
+	fails(t, errOf(client.Grant(ctx, tenure.Spec{TTL: time.Hour, Resource: "r"})), tenure.ErrUnavailable)
+	must(c.session(admin).Lock(ctx, "r"))(t)
+}
+
+func TestAProgramsInterceptorMayWrapErrors(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	config := aroundCall(func(a attempt) error {
+		if err := a.send(); !a.is("Txn") {
+			return err
+		}
+		return errLostAnswer
+	})
+	config.DialOptions = append(config.DialOptions, grpc.WithUnaryInterceptor(
+		func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+			if err := call(ctx, method, request, reply, conn, o...); err != nil {
+				return fmt.Errorf("%s: %w", method, err)
+			}
+			return nil
+		}))
+	fails(t, errOf(c.connect(config).Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
 }
 
 func TestAProgramsWriteLeavesAMemberThatCannotKeepUp(t *testing.T) {

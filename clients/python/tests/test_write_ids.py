@@ -8,7 +8,7 @@ from wiretap import WRITE_ID, Tapped
 
 import tenure
 from tenure import services
-from tenure._net.http2 import Code
+from tenure._net.http2 import Code, Status
 from tenure._runtime.clock import now
 from tenure.web_sessions import AsyncWebSessions, WebSessions
 
@@ -20,6 +20,8 @@ def refusal(code, message):
 
 
 OUT_OF_DATE = refusal(Code.FAILED_PRECONDITION, "tenure: the write ID is out of date")
+DENIED = refusal(Code.PERMISSION_DENIED, "etcdserver: permission denied")
+TOO_LARGE = refusal(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
 
 
 @pytest.fixture
@@ -104,7 +106,23 @@ def test_a_write_that_is_out_of_date_starts_again(client, wiretap):
     assert len({tapped.metadata[WRITE_ID] for tapped in wiretap.writes()}) == 2 <= len(wiretap.calls("Status"))
 
 
-@pytest.mark.parametrize("second", [OUT_OF_DATE, refusal(Code.PERMISSION_DENIED, "etcdserver: permission denied")])
+def test_a_slow_refusal_of_all_attempts_is_definite(client, wiretap, monkeypatch):
+    def deny_slowly(tapped):
+        if not tapped.method.endswith("Grant"):
+            return
+        if tapped is (first := wiretap.calls("Grant")[0]):
+            tapped.call.send = lambda *_, **__: None
+        else:
+            DENIED(tapped)
+            client._runner.loop.call_later(0.1, first.call.end, Status(Code.PERMISSION_DENIED, "permission denied"))
+
+    monkeypatch.setattr("tenure._net.writes.SETTLING_MAX", PATIENCE)
+    wiretap.on_call = deny_slowly
+    with pytest.raises(tenure.PermissionDenied):
+        client.put("k", "v", ttl=600)
+
+
+@pytest.mark.parametrize("second", [OUT_OF_DATE, DENIED, TOO_LARGE])
 def test_a_refusal_says_nothing_about_an_earlier_attempt(client, wiretap, second):
     wiretap.spoil("Grant", Tapped.lose_response, second)
     with pytest.raises(tenure.OutcomeUnknown):

@@ -12,7 +12,7 @@ from .._runtime.gate import Gate
 from .._runtime.log import log
 from .._runtime.runner import Runner, Shared, Work
 from .._wire import etcd, leases
-from ..errors import LeaseNotFound, OutcomeUnknown, Refused, Unavailable
+from ..errors import InvalidArgument, LeaseNotFound, OutcomeUnknown, Refused, Unavailable
 from .member import M, Member
 from .pacing import COPY_INTERVAL
 from .race import PAUSE, Race, unanswered
@@ -154,8 +154,8 @@ class Cluster:
                 if now() > end:
                     raise self._unanswered() from None
                 await asyncio.sleep(PAUSE)
-            except (Unavailable, Refused) as error:
-                # A member can refuse a login, a permission or space without looking for a receipt.
+            except (Unavailable, Refused, InvalidArgument) as error:
+                # A member can refuse a login, a permission or a size without looking for a receipt.
                 if write.may_be_applied and not isinstance(error, LeaseNotFound):
                     raise unknown(error) from None
                 raise

@@ -1,5 +1,6 @@
 """Writes with an ID, which the cluster applies at most once. See "Retries" in docs/reference/clients.md."""
 
+import asyncio
 import contextlib
 import math
 import secrets
@@ -12,12 +13,15 @@ from google.protobuf.message import Message
 from .._runtime.clock import now
 from ..errors import InvalidArgument, LoginFailed, OutcomeUnknown, Refused
 from .member import M, Member
+from .race import PAUSE
 from .reasons import NotSent, StaleWriteId
 
 # For how long a count of receipts is good for new IDs.
 COUNT_AGE_MAX = 1.0
 # For how long the client remembers whether an endpoint supports IDs.
 SUPPORT_AGE_MAX = 10.0
+# For how long a refusal waits for the other attempts. In a slow cluster, they are about to be refused too.
+SETTLING_MAX = 1.0
 
 
 class Withdrawn(Exception):
@@ -52,6 +56,7 @@ class Write(Generic[M]):
         self.unanswered_count = 0
         self._method, self._request, self._kind = method, request, kind
         self._id = b""
+        self._open_count = 0
         # When the first attempt was sent that may have been applied.
         self._first_sent_at = math.inf
         self._is_applied = False
@@ -86,8 +91,17 @@ class Write(Generic[M]):
                 )
         except StaleWriteId:
             member.counted_at = -math.inf
+            await self._settle()
             self._withdraw_if_unsent()
             raise
+        except (Refused, InvalidArgument):
+            await self._settle()
+            raise
+
+    async def _settle(self) -> None:
+        end = now() + SETTLING_MAX
+        while self._open_count and now() < end:
+            await asyncio.sleep(PAUSE)
 
     @property
     def may_be_applied(self) -> bool:
@@ -103,10 +117,13 @@ class Write(Generic[M]):
         self.check()
         self.sent_count += 1
         self.unanswered_count += 1
+        self._open_count += 1
         try:
             yield
         except (NotSent, Refused, InvalidArgument):
             self.unanswered_count -= 1
             raise
+        finally:
+            self._open_count -= 1
         self.unanswered_count -= 1
         self._is_applied = True
