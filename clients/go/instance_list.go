@@ -3,6 +3,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -26,7 +27,7 @@ type InstanceList struct {
 	mu sync.Mutex
 	// late has the revision at which each late lease has ended, or the highest one if it has not.
 	late map[int64]int64
-	// lateAt is when the last read of the late leases was sent.
+	// lateAt is when late was last known to be current. With an older server, which sends no heartbeats, it is the highest time.
 	lateAt time.Duration
 	// decoded has the instances of the last list, by the keys that the cache had then.
 	decoded map[*mvccpb.KeyValue]Instance
@@ -147,66 +148,38 @@ func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {
 
 func (l *InstanceList) followLate(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := l.watchLeases(ctx); err != nil && sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
+		if err := l.watchLeases(ctx); sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
 			l.client.log.Warn("cannot follow the leases of a service", "service", l.service, "error", err)
 		}
 	}
 }
 
-// watchLeases also reads the late leases regularly. It returns nil if the watch has missed a change, because its stream may be silent.
 func (l *InstanceList) watchLeases(ctx context.Context) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watched := make(chan LeaseChanges)
-	go func() {
-		for changes, err := range l.client.watchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}, false) {
-			if err != nil {
-				cancel(err)
-				return
-			}
-			select {
-			case watched <- changes:
-			case <-ctx.Done():
-			}
+	isFirst := true
+	for changes, err := range l.client.watchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}, l.confirmLate) {
+		if err != nil {
+			return err
+		} else if !isFirst && !changes.HistoryLost && !changes.Reconnected {
+			l.changeLate(func() { l.noteLeases(changes.Leases) })
+			continue
 		}
-	}()
-	for isFirst, ticks := true, time.Tick(comparisonInterval); ; {
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-ticks:
-			if hasChanged, err := l.updateLate(ctx); err != nil || hasChanged {
-				return err
-			}
-		case changes := <-watched:
-			if !isFirst && !changes.HistoryLost && !changes.Reconnected {
-				l.changeLate(func() { l.noteLeases(changes.Leases) })
-			} else if _, err := l.updateLate(ctx); err != nil {
-				return err
-			}
-			isFirst = false
-		}
-	}
-}
-
-func (l *InstanceList) updateLate(ctx context.Context) (hasChanged bool, _ error) {
-	sent := now()
-	late, err := l.readLate(ctx)
-	if err != nil {
-		return false, err
-	}
-	// Only this goroutine changes the map.
-	if hasChanged = !maps.Equal(late, l.late); hasChanged {
+		late, err := l.readLate(ctx)
 		// The copy must have lost the keys of the late leases that have ended.
-		if err := l.keys.refresh(ctx); err != nil {
-			return false, err
+		if err := cmp.Or(err, l.keys.refresh(ctx)); err != nil {
+			return err
 		}
 		l.changeLate(func() { l.late = late })
+		isFirst = false
 	}
+	return nil
+}
+
+func (l *InstanceList) confirmLate(hasHeartbeats bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lateAt = sent
-	return hasChanged, nil
+	if l.lateAt = now(); !hasHeartbeats {
+		l.lateAt = math.MaxInt64
+	}
 }
 
 func (l *InstanceList) noteLeases(leases []*tenurepb.Lease) {

@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	tenure "github.com/tenure/tenure/clients/go"
 )
@@ -107,19 +108,48 @@ func TestSilentWatchesAreOpenedAgain(t *testing.T) {
 	equal(t, changes.Reconnected && changes.Leases[0].Id == int64(ended.ID()), true)
 }
 
-func TestWaitersAndServiceListsDoNotRelyOnWatches(t *testing.T) {
+func TestWaitersDoNotRelyOnWatches(t *testing.T) {
 	c, admin, ctx := start(t, 1)
-	keys, leases := &silencer{suffix: "Watch/Watch"}, &silencer{suffix: "Leases/Watch"}
+	keys := &silencer{suffix: "Watch/Watch"}
 	keys.silentUpTo.Store(1000)
-	leases.silentUpTo.Store(1000)
 	lock, session := must(c.session(admin).Lock(ctx, "a"))(t), c.session(c.connect(keys.config()))
 	waiter := background(t, func() (*tenure.Lock, error) { return session.Lock(ctx, "a") })
-	list := must(c.connect(leases.config()).FollowService(ctx, "s"))(t)
-	must(admin.GrantDetached(ctx, tenure.Spec{TTL: time.Second, Grace: time.Hour, Keys: map[string]string{"/services/s/1": "{}"}}))(t)
 	c.until("the waiter watches", func() bool { return keys.opened.Load() > 0 })
 	ok(t, lock.Unlock(ctx))
 	must(waiter())(t)
+}
+
+func TestAServiceListLeavesASilentWatchOfLeases(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	leases := &silencer{suffix: "Leases/Watch"}
+	list := must(c.connect(leases.config()).FollowService(ctx, "s"))(t)
+	c.untilAnswered(leases, 1)
+	leases.silence()
+	must(admin.GrantDetached(ctx, tenure.Spec{TTL: time.Second, Grace: time.Hour, Keys: map[string]string{"/services/s/1": "{}"}}))(t)
 	c.until("the instance is late", func() bool { all := list.All(); return len(all) == 1 && all[0].State == tenure.InstanceLate })
+}
+
+func TestAQuietWatchOfLeasesYieldsNothing(t *testing.T) {
+	c, current, ctx := start(t, 1)
+	withoutHeartbeats := c.connect(clientv3.Config{DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		return open(metadata.NewOutgoingContext(ctx, nil), desc, conn, method, options...)
+	})}})
+	var watches []<-chan tenure.LeaseChanges
+	var lists []*tenure.InstanceList
+	for i, client := range []*tenure.Client{current, withoutHeartbeats} {
+		watches, lists = append(watches, follow(client.WatchLeases(ctx, nil))), append(lists, must(client.FollowService(ctx, "s"))(t))
+		receive(t, watches[i])
+	}
+	began := time.Now()
+	c.until("a silent stream would be replaced", func() bool { return time.Since(began) > 7500*time.Millisecond })
+	c.until("the lists are confirmed", func() bool { return time.Since(began)-max(lists[0].Age(), lists[1].Age()) > 2*time.Second })
+	c.session(current)
+	for _, watch := range watches {
+		changes := receive(t, watch)
+		equal(t, len(changes.Leases) == 1 && !changes.Reconnected, true)
+	}
 }
 
 func TestPingsDoNotDisturbWatchesBehindEtcdProxy(t *testing.T) {

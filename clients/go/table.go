@@ -8,10 +8,15 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
+
+// With the metadata heartbeatsKey, a quiet watch of leases gets an empty response after each interval. A server that does so sends the
+// metadata back.
+const heartbeatsKey, heartbeatInterval = "tenure-heartbeats", 5 * time.Second
 
 // List returns the matching leases of all pages of the lease table.
 func (c *Client) List(ctx context.Context, filter *tenurepb.ListRequest) ([]*tenurepb.Lease, error) {
@@ -59,11 +64,13 @@ type LeaseChanges struct {
 // on, none is missed. The watch waits while the cluster is unreachable. It ends with an error: that of the context, or one that
 // retries cannot fix.
 func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest) iter.Seq2[LeaseChanges, error] {
-	return c.watchLeases(ctx, filter, true)
+	return c.watchLeases(ctx, filter, func(bool) {})
 }
 
-// watchLeases notices a silent stream only with needsWitness.
-func (c *Client) watchLeases(ctx context.Context, filter *tenurepb.WatchRequest, needsWitness bool) iter.Seq2[LeaseChanges, error] {
+// watchLeases calls handled after the caller has handled a response, and after each heartbeat.
+func (c *Client) watchLeases(
+	ctx context.Context, filter *tenurepb.WatchRequest, handled func(hasHeartbeats bool),
+) iter.Seq2[LeaseChanges, error] {
 	type opened struct {
 		tenurepb.Leases_WatchClient
 		first *tenurepb.WatchResponse
@@ -72,18 +79,19 @@ func (c *Client) watchLeases(ctx context.Context, filter *tenurepb.WatchRequest,
 		position, hasBegun := filter.GetAfter(), false
 		read := func(ctx subscription, stream opened) (err error) {
 			c.monitor(ctx)
+			// The header has arrived before the first response.
+			header, _ := stream.Header()
+			hasHeartbeats := len(header.Get(heartbeatsKey)) > 0
 			receive := func() (*tenurepb.WatchResponse, error) {
-				if after := position; needsWitness {
-					quiet, stop := context.WithCancel(ctx)
-					defer stop()
-					defer time.AfterFunc(comparisonInterval, func() {
-						c.witness(quiet, filter, after)
-						context.AfterFunc(quiet, ctx.expect(pingTimeout))
-					}).Stop()
+				if handled(hasHeartbeats); hasHeartbeats {
+					defer ctx.expect(heartbeatInterval + pingTimeout)()
 				}
 				return stream.Recv()
 			}
 			for response := stream.first; err == nil; response, err = receive() {
+				if isHeartbeat := response != stream.first && len(response.Leases) == 0 && !response.HistoryLost; isHeartbeat {
+					continue
+				}
 				changes := LeaseChanges{response.Leases, response.Position, response.HistoryLost, hasBegun && response == stream.first}
 				if position, hasBegun = response.Position, true; !yield(changes, nil) {
 					return errEnough
@@ -97,7 +105,7 @@ func (c *Client) watchLeases(ctx context.Context, filter *tenurepb.WatchRequest,
 			proto.Merge(request, filter)
 			request.After = position
 			err = subscribe(ctx, c, func(ctx context.Context, m *member) (opened, error) {
-				stream, err := m.leases.Watch(ctx, request)
+				stream, err := m.leases.Watch(metadata.AppendToOutgoingContext(ctx, heartbeatsKey, "true"), request)
 				if err != nil {
 					return opened{}, err
 				}
@@ -108,24 +116,5 @@ func (c *Client) watchLeases(ctx context.Context, filter *tenurepb.WatchRequest,
 		if !errors.Is(err, errEnough) {
 			yield(LeaseChanges{}, err)
 		}
-	}
-}
-
-// witness returns when a second stream has shown a change, or the context has ended. A watch of leases takes no requests, so only this
-// tells a silent stream from a quiet one. The second stream is replaced regularly, because it can go silent too.
-func (c *Client) witness(ctx context.Context, filter *tenurepb.WatchRequest, position uint64) {
-	for hasChange := false; !hasChange && ctx.Err() == nil; {
-		request := &tenurepb.WatchRequest{}
-		proto.Merge(request, filter)
-		request.After = position
-		round, cancel := context.WithTimeout(ctx, comparisonInterval)
-		for changes, err := range c.watchLeases(round, request, false) {
-			if err != nil {
-				<-round.Done()
-			} else if position, hasChange = changes.Position, len(changes.Leases) > 0 || changes.HistoryLost; hasChange {
-				break
-			}
-		}
-		cancel()
 	}
 }

@@ -106,7 +106,7 @@ def revoke_leftovers(client):
 def hasty_streams(monkeypatch):
     """Quiet streams are checked at once."""
     monkeypatch.setattr("tenure._net.supervisor.INTERVAL", 0.05)
-    for name in "_net.watch_stream.QUIET_MAX", "_net.watch_stream.PING_AFTER", "_leases.witness.QUIET_MAX":
+    for name in "_net.watch_stream.QUIET_MAX", "_net.watch_stream.PING_AFTER", "_leases.table.HEARTBEAT_INTERVAL":
         monkeypatch.setattr(f"tenure.{name}", 0.1)
 
 

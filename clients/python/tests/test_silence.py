@@ -88,8 +88,32 @@ def test_a_silent_watch_of_leases_reports_a_gap(client, wiretap, hasty_streams):
         assert changes.has_gap and [lease.id for lease in changes.leases or next(watch).leases] == [session.id]
 
 
-def test_a_list_notices_a_late_instance_without_its_watch(client, wiretap, monkeypatch, revoke_leftovers):
-    monkeypatch.setattr("tenure._recipes.following.CHECK_PAUSE", 0.1)
+def test_heartbeats_are_neither_changes_nor_backlog(client, wiretap, monkeypatch):
+    monkeypatch.setattr("tenure._leases.table.PATIENCE", PATIENCE)
+    session = client.session(600)
+    with client.watch_leases(ids=[session.id]) as watch:
+        (call,) = (one.call for one in wiretap.calls("Leases/Watch") if one.call.is_open)
+        opened_at = now()
+        with monkeypatch.context() as patch:
+            patch.setattr("tenure._leases.table.BACKLOG_MAX", 0)
+            until(lambda: opened_at < call.heard_at < now() - 1)
+        assert call.is_open
+        session.close()
+        assert next(watch).leases[0].id == session.id
+
+
+def test_a_quiet_watch_of_leases_stays_open_without_heartbeats(client, wiretap, hasty_streams, monkeypatch):
+    monkeypatch.setattr("tenure._leases.table.PATIENCE", 0.1)
+    wiretap.on_call = lambda tapped: tapped.metadata.clear()
+    session = client.session(600)
+    with client.watch_leases(ids=[session.id]) as watch:
+        opened_at = now()
+        until(lambda: now() > opened_at + 1)
+        session.close()
+        assert not next(watch).has_gap
+
+
+def test_a_list_leaves_a_silent_watch_of_leases(client, wiretap, hasty_streams, revoke_leftovers):
     session = client.grant(tenure.LeaseSpec(2, grace=600, keys={"/services/web/a": '{"address": "db"}'}))
     with services.follow(client, "web") as web:
         wiretap.silence("Leases/Watch")

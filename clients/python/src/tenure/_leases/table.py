@@ -11,14 +11,15 @@ from .._arguments import Text
 from .._net.cluster import Cluster
 from .._net.member import Stream
 from .._net.race import PAUSE
-from .._net.supervisor import Supervisor
+from .._net.supervisor import PATIENCE, Supervisor
 from .._runtime.clock import now
 from .._wire import leases as wire
 from ..errors import Cause, Closed, InvalidArgument, Loss, TenureError, Unavailable
-from .witness import Witness, open_stream
 
 # A watch with more unread responses closes its stream, and resumes when they have been read.
 BACKLOG_MAX = 256
+# With this metadata, a quiet watch gets an empty response after each interval. A server that does so sends it back.
+_HEARTBEATS, HEARTBEAT_INTERVAL = (b"tenure-heartbeats", b"true"), 5.0
 
 _CAUSES = {
     wire.End.NOT_RENEWED: Cause.EXPIRED,
@@ -134,19 +135,23 @@ async def list_all(cluster: Cluster, request: wire.ListRequest) -> list[wire.Lea
         page.page = response.next_page
 
 
+def _misses_heartbeat(stream: Stream[wire.WatchResponse]) -> bool:
+    return _HEARTBEATS in stream.call.headers and stream.is_silent(stream.call.heard_at + HEARTBEAT_INTERVAL, PATIENCE)
+
+
 class LeaseWatch:
-    def __init__(
-        self, supervisor: Supervisor, ids: Iterable[int] | None, key_prefix: Text, *, checks_itself: bool = True
-    ) -> None:
-        self._checks_itself = checks_itself
-        self._witness: Witness | None = None
+    def __init__(self, supervisor: Supervisor, ids: Iterable[int] | None, key_prefix: Text) -> None:
         self._supervisor = supervisor
         self._request = wire.WatchRequest(ids=_ids(ids), key_prefix=arguments.data("key_prefix", key_prefix))
         self._stream: Stream[wire.WatchResponse] | None = None
         self._inbox: asyncio.Queue[wire.WatchResponse | TenureError] = asyncio.Queue()
         self.unread: deque[LeaseChanges] = deque()
-        self._is_stopped = self._has_gap = False
+        self._is_stopped = self._has_gap = self._has_response = False
         self._reader = asyncio.Lock()
+
+    @property
+    def is_connected(self) -> bool:
+        return self._stream is not None and self._stream.is_open
 
     async def open(self) -> "LeaseWatch":
         """Waits until the server has begun."""
@@ -172,8 +177,10 @@ class LeaseWatch:
 
     async def _advance(self) -> None:
         if self._stream is None and not self._is_stopped:
-            self._stream = await open_stream(self._supervisor, self._request)
-            self._witness = Witness(self._supervisor, self._stream, self._request) if self._checks_itself else None
+            self._stream = await self._supervisor.open_answered(
+                "/tenure.v1.Leases/Watch", wire.WatchResponse, self._request, last=True, metadata=[_HEARTBEATS]
+            )
+            self._has_response = False
             self._stream.listen(self._take)
             self._supervisor.add(self._stream, self._tick)
         if self._is_stopped:
@@ -188,12 +195,13 @@ class LeaseWatch:
             self._has_gap = False
 
     def _take(self, response: wire.WatchResponse | TenureError) -> None:
-        self._inbox.put_nowait(response)
-        if self._witness:
-            self._witness.note(response)
+        """Drops heartbeats, which would fill the backlog. The first response of a stream can be empty too."""
+        if not self._has_response or isinstance(response, TenureError) or response.leases or response.history_lost:
+            self._inbox.put_nowait(response)
+        self._has_response = True
 
     def _tick(self) -> None:
-        if self._stream and (self._inbox.qsize() > BACKLOG_MAX or (self._witness and self._witness.finds_silence())):
+        if self._stream and (self._inbox.qsize() > BACKLOG_MAX or _misses_heartbeat(self._stream)):
             self._stream.close()
 
     def stop(self) -> None:

@@ -146,7 +146,13 @@ class Stream(Generic[M]):
     """
 
     def __init__(
-        self, member: Member, link: Link, route: tuple[Connection, Headers], method: str, kind: type[M]
+        self,
+        member: Member,
+        link: Link,
+        route: tuple[Connection, Headers],
+        method: str,
+        kind: type[M],
+        metadata: Headers = (),
     ) -> None:
         self.is_open = True
         self.member = member
@@ -157,7 +163,7 @@ class Stream(Generic[M]):
         self._has_early = asyncio.Event()
         self._receive: Callable[[M | errors.TenureError], None] = self._keep
         self.call = Call(self.connection, self._take, once=False)
-        self.connection.start(self.call, method, (*self._metadata, (b"hasleader", b"true")))
+        self.connection.start(self.call, method, (*self._metadata, *metadata, (b"hasleader", b"true")))
 
     def _keep(self, response: M | errors.TenureError) -> None:
         self._early.append(response)

@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 from .._runtime.clock import now
 from .._runtime.runner import Shared
 from .cluster import HEAD_START, Cluster
+from .http2 import Headers
 from .member import M, Member, Stream
 
 # How often the member of the streams must prove that it works, if there are others.
@@ -32,12 +33,15 @@ class Supervisor:
         member = self.cluster.current
         return Stream(member, member.calls, await member.prepare(member.calls), method, kind)
 
-    async def open_answered(self, method: str, kind: type[M], request: Message, *, last: bool = False) -> Stream[M]:
+    async def open_answered(
+        self, method: str, kind: type[M], request: Message, *, last: bool = False, metadata: Headers = ()
+    ) -> Stream[M]:
         """Sends the request on new streams until one of them answers."""
         streams: list[Stream[M]] = []
 
         async def attempt(member: Member) -> Stream[M]:
-            streams.append(stream := Stream(member, member.calls, await member.prepare(member.calls), method, kind))
+            stream = Stream(member, member.calls, await member.prepare(member.calls), method, kind, metadata)
+            streams.append(stream)
             stream.send(request, last=last)
             await stream.answered()
             return stream

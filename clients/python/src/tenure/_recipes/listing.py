@@ -1,6 +1,5 @@
 """Lists the instances of services, and keeps such a list up to date."""
 
-import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Self
@@ -20,9 +19,6 @@ from .following import Feed
 from .instances import INSTANCES, MAINTENANCE, Instance, State
 
 _Name = tuple[str, str]
-
-# How much later than a read the watch of leases may report a change.
-_LEASE_LAG_MAX = 0.5
 
 
 class Listing(Feed[list[Instance]]):
@@ -72,19 +68,8 @@ class Listing(Feed[list[Instance]]):
         leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
         return {lease.id for lease in leases if lease.state == wire.LATE}
 
-    async def _is_rest_current(self) -> bool:
-        """A lease becomes late without a new revision, and the watch of leases cannot report its progress."""
-        if not self._names_by_lease:
-            return True
-        before = set(self._late)
-        late = await self._read_late()
-        if not (differing := (late ^ before) & (late ^ self._late)):
-            return True
-        await asyncio.sleep(_LEASE_LAG_MAX)
-        return not any(lease in self._names_by_lease for lease in differing & (late ^ self._late))
-
     async def _follow(self) -> None:
-        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix, checks_itself=False).open()
+        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix).open()
         try:
             header = await self.load()
             spans = [arguments.span(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)]
@@ -93,7 +78,7 @@ class Listing(Feed[list[Instance]]):
                     self._follow_keys(watches[0], self._note_instance),
                     self._follow_keys(watches[1], self._note_maintenance),
                     self._follow_leases(leases),
-                    self._keep_confirmed(self._prefix.encode(), header, watches),
+                    self._keep_confirmed(self._prefix.encode(), header, watches, lambda: leases.is_connected),
                 )
         finally:
             leases.stop()
