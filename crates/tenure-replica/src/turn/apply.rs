@@ -98,6 +98,11 @@ impl Replica {
         }
     }
 
+    /// Whether the last turn may have answered renewals that are not applied yet.
+    pub fn has_looked_ahead(&self) -> bool {
+        self.lookahead.is_some()
+    }
+
     /// Whether committed steps wait behind long entries, or for the disk of this leader.
     pub(crate) fn renews_ahead(&self, now: Nanos) -> bool {
         self.is_behind() || self.stalls.is_outrun(now)

@@ -205,7 +205,7 @@ impl World {
                 Effect::Answer { ticket: MOVE_TICKET, answer: Err(Failure::TransferPending), .. } => {}
                 Effect::Answer { ticket: MOVE_TICKET, .. } => self.moving_until = h,
                 Effect::Answer { ticket, header, answer } => {
-                    if matches!(answer, Ok(Answer::Renewed(_))) && process.replica.is_behind() {
+                    if matches!(answer, Ok(Answer::Renewed(_))) && process.replica.has_looked_ahead() {
                         self.history.renewed_ahead.insert(ticket.0 as usize);
                     }
                     self.answer(ticket, header, answer);
