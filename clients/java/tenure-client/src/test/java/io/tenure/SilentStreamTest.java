@@ -24,8 +24,6 @@ class SilentStreamTest extends StreamFixture {
         Lease lease = other.grant(LeaseSpec.ttl(LONG).key(name, "first"));
         BlockingQueue<KeyEvent> events = new LinkedBlockingQueue<>();
         BlockingQueue<LeaseInfo> leases = new LinkedBlockingQueue<>();
-        // The position of a watch of leases counts the ended ones, and cannot be resumed while it is 0.
-        other.grant(LeaseSpec.ttl(LONG)).close();
         tenure.watchLeases(name, leases::add);
         tenure.watch(name, events::add);
         other.put(name + "/other", "second");
@@ -35,6 +33,32 @@ class SilentStreamTest extends StreamFixture {
         lease.close();
         assertThat(nextOf(events).isDeleted()).isTrue();
         assertThat(nextOf(leases).id()).isEqualTo(lease.id());
+    }
+
+    @Test
+    void aWatchOfLeasesReportsSilenceWithoutALaterChange() throws Exception {
+        CompletableFuture<Boolean> missed = new CompletableFuture<>();
+        tenure.watchLeases(name, new LeaseListener() {
+            @Override
+            public void changed(LeaseInfo lease) {}
+
+            @Override
+            public void missedChanges(boolean includingEnds) {
+                missed.complete(includingEnds);
+            }
+        });
+        faults.silenceOpenStreams();
+        other.put(name, "value", LONG);
+        assertThat(resultOf(missed)).isFalse();
+    }
+
+    @Test
+    void aDetachedLeaseIsExtended() {
+        long id = tenure.grantDetached(LeaseSpec.ttl(LONG).resource(name)).id();
+        assertThat(tenure.renew(id, LONG)).isTrue();
+        faults.silenceOpenStreams();
+        assertThat(tenure.renew(id, LONG.multipliedBy(2))).isTrue();
+        assertThat(ownLeases().get(0).remaining()).isGreaterThan(LONG);
     }
 
     @Test

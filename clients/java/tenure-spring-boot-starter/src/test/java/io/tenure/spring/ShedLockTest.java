@@ -88,6 +88,19 @@ class ShedLockTest {
     }
 
     @Test
+    void aLateCopyOfAnExtensionNeitherShortensNorRestoresTheLock() {
+        SimpleLock first = lock("copied", HOUR).orElseThrow().extend(HOUR, Duration.ZERO).orElseThrow();
+        long leaseId = tenure.leases(LeaseFilter.live().resource("shedlock/copied")).get(0).id();
+        Runnable lateCopy = () -> tenure.renew(leaseId, HOUR);
+        SimpleLock second = first.extend(Duration.ofHours(3), Duration.ofMinutes(10)).orElseThrow();
+        lateCopy.run();
+        assertThat(remaining("copied")).singleElement().matches(time -> time.toHours() >= 2);
+        second.unlock();
+        lateCopy.run();
+        assertThat(remaining("copied")).singleElement().matches(time -> time.toMinutes() <= 10);
+    }
+
+    @Test
     void anErrorDoesNotCountAsAHeldLock() {
         assertThatThrownBy(() -> lock("a//b", HOUR)).isInstanceOf(InvalidArgumentException.class);
     }

@@ -17,7 +17,8 @@ import java.util.concurrent.CompletableFuture;
 /** A watch of the lease table for a listener of the program. */
 public final class LeaseFeed implements LastingStream.Listener<WatchRequest, WatchResponse> {
     public static final Rpc<WatchRequest, WatchResponse> WATCH =
-            Rpc.serverStream("tenure.v1.Leases/Watch", WatchRequest.getDefaultInstance(), WatchResponse.getDefaultInstance());
+            Rpc.serverStream("tenure.v1.Leases/Watch", WatchRequest.getDefaultInstance(), WatchResponse.getDefaultInstance())
+                    .withHeartbeats();
 
     private final WatchRequest.Builder request;
     private final LeaseListener listener;
@@ -28,7 +29,7 @@ public final class LeaseFeed implements LastingStream.Listener<WatchRequest, Wat
     private LeaseFeed(Cluster cluster, ByteString keyPrefix, LeaseListener listener) {
         this.listener = listener;
         request = WatchRequest.newBuilder().setKeyPrefix(keyPrefix);
-        feed = new Feed(cluster.loop, "the watch of leases", self -> new LeaseStream(cluster, keyPrefix, this));
+        feed = new Feed(cluster.loop, "the watch of leases", self -> new LastingStream<>(cluster, WATCH, this));
         cluster.loop.unless(started, cluster.timeout, () -> ended(new UnavailableException("the watch did not start in time; try again")));
     }
 

@@ -20,6 +20,8 @@ import io.tenure.internal.leases.Hold;
 import io.tenure.internal.net.Attempt;
 import io.tenure.internal.net.Doubt;
 import io.tenure.internal.net.Errors;
+import io.tenure.internal.net.Rpc;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.v1.KeyChange;
 import java.util.ArrayList;
@@ -50,13 +52,15 @@ final class Claim {
     /** The create revision of the keys, or 0 while that is unknown. */
     long token;
 
+    private final boolean entersWithId;
     private boolean wasTurnedAway;
 
-    Claim(Core core, HeldLease owner, LockSpec spec, Hold hold) {
+    Claim(Core core, HeldLease owner, LockSpec spec, Hold hold, boolean entersWithId) {
         this.core = core;
         this.owner = owner;
         this.spec = spec;
         this.hold = hold;
+        this.entersWithId = entersWithId;
         keys = spec.names.stream().map(name -> Queues.claimKey(name, owner.id)).collect(Collectors.toList());
     }
 
@@ -76,7 +80,7 @@ final class Claim {
             }
         }
         keys.forEach(key -> txn.addSuccess(Ops.put(key, spec.value, owner.id)).addFailure(Ops.read(key)));
-        return Futures.recover(core.cluster.call(entries.track(attempt(txn.build()))), NotFoundException.class, error -> {
+        return Futures.recover(sendEntry(txn.build()), NotFoundException.class, error -> {
             owner.hold.lose(Loss.Kind.LEASE_ENDED);
             throw gone();
         }).thenCompose(response -> {
@@ -86,6 +90,14 @@ final class Claim {
             token = response.getHeader().getRevision();
             return standingFromLatest(response);
         });
+    }
+
+    private CompletableFuture<TxnResponse> sendEntry(TxnRequest txn) {
+        if (!entersWithId) {
+            return core.cluster.call(entries.track(attempt(txn)));
+        }
+        return core.cluster.callWithId(Clock.FOREVER, id -> entries.track(
+                inOwnCluster(connection -> connection.send(Rpc.TXN.withWriteId(id), txn, core.cluster.timeout)), !id.isEmpty()));
     }
 
     private CompletableFuture<Standing> enterAfterRefusal(TxnResponse response) {
@@ -285,7 +297,11 @@ final class Claim {
     }
 
     private Attempt<TxnResponse> attempt(TxnRequest txn) {
-        return connection -> connection.transactions.send(txn, core.cluster.timeout).thenApply(response -> {
+        return inOwnCluster(connection -> connection.transactions.send(txn, core.cluster.timeout));
+    }
+
+    private Attempt<TxnResponse> inOwnCluster(Attempt<TxnResponse> attempt) {
+        return connection -> attempt.send(connection).thenApply(response -> {
             // After a restore into a new cluster, the deletion of a lost claim must still come to an end.
             if (owner.hold.isHeld()) {
                 Errors.checkCluster(owner.clusterId, response.getHeader().getClusterId());

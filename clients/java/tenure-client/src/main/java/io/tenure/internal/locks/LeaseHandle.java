@@ -58,7 +58,7 @@ public final class LeaseHandle extends Handle implements Lease {
     private static Claim guardResource(Session session) {
         HeldLease lease = session.lease;
         NewLease request = lease.order.request;
-        Claim claim = new Claim(session.core, lease, new LockSpec(request.getResource(), request.getValue()), lease.hold);
+        Claim claim = new Claim(session.core, lease, new LockSpec(request.getResource(), request.getValue()), lease.hold, false);
         claim.token = lease.token;
         claim.guard();
         // A lock of the same name must not take this key up.

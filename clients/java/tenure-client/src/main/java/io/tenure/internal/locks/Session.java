@@ -22,6 +22,8 @@ import java.util.concurrent.CompletableFuture;
  */
 final class Session {
     private static final long SWEEP_PAUSE = 500 * MILLISECOND;
+    /** Each name in doubt can cost a watch for the rest of the session. */
+    private static final int MANY_NAMES = 16;
 
     final Core core;
     final HeldLease lease;
@@ -50,6 +52,11 @@ final class Session {
         Session next = new Session(core, recovered, lines, doubts);
         doubts.keySet().forEach(next::sweepSoon);
         return next;
+    }
+
+    /** Says whether further entries should have write IDs. Their late copies do nothing, but they are slower. */
+    boolean hasManyDoubts() {
+        return doubts.size() >= MANY_NAMES;
     }
 
     /** Watches the session's key for a name until the doubt is settled. */

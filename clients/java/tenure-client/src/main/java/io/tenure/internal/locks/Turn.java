@@ -81,7 +81,7 @@ final class Turn {
         return patience.persist(hold::check, this::agreeOnPermits)
                 .thenCompose(agreed -> patience.persist(hold::check, this::owner))
                 .thenCompose(owner -> {
-                    claim = new Claim(core, owner, spec, hold);
+                    claim = new Claim(core, owner, spec, hold, session.hasManyDoubts());
                     return patience.persist(hold::check, () -> claim().token != 0 ? claim().look() : claim().enter(patience.isOver()));
                 });
     }

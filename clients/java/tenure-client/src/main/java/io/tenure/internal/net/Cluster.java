@@ -3,7 +3,6 @@ package io.tenure.internal.net;
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static io.tenure.internal.runtime.Clock.SECOND;
 
-import com.google.protobuf.Empty;
 import com.google.protobuf.MessageLite;
 import io.tenure.UnavailableException;
 import io.tenure.etcd.AuthenticateRequest;
@@ -19,7 +18,6 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
-import org.jspecify.annotations.Nullable;
 
 /** Sends requests to a member that answers. */
 public final class Cluster {
@@ -58,7 +56,7 @@ public final class Cluster {
     /** Saves the first write a round trip. Without a login, the member would refuse the call. */
     private void prefetchCount(Connection connection) {
         if (!login.hasPassword()) {
-            connection.send(Receipts.STATUS, Empty.getDefaultInstance(), timeout);
+            connection.receipts.refresh(timeout);
         }
     }
 
@@ -180,12 +178,6 @@ public final class Cluster {
 
     private Pace usualPace() {
         return Pace.ofCall(timeout, Clock.FOREVER);
-    }
-
-    /** Opens a stream that is not opened again. Returns null without a connection. */
-    public <Q, R> @Nullable Stream<Q, R> tryOpen(Rpc<Q, R> rpc, Stream.Listener<R> listener) {
-        Connection connection = members.current().calls.established();
-        return connection == null ? null : connection.open(rpc, listener);
     }
 
     /** Says whether a renewal could be sent without waiting for a connection. */

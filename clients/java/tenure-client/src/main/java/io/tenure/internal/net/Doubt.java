@@ -11,6 +11,12 @@ public final class Doubt {
     private CompletableFuture<Void> quiet = Futures.done();
 
     public <T> Attempt<T> track(Attempt<T> attempt) {
+        return track(attempt, false);
+    }
+
+    /** If the attempts share a write ID, the response to one of them settles the others when they end. */
+    public <T> Attempt<T> track(Attempt<T> attempt, boolean hasWriteId) {
+        CompletableFuture<Void> receipt = new CompletableFuture<>();
         return connection -> {
             CompletableFuture<T> answer = attempt.send(connection);
             sentCount++;
@@ -20,8 +26,11 @@ public final class Doubt {
             return answer.whenComplete((value, error) -> {
                 if (error != null && Errors.isUnanswered(Futures.unwrap(error))) {
                     unansweredCount++;
+                    receipt.thenRun(() -> unansweredCount--);
                 } else if (error != null) {
                     sentCount--;
+                } else if (hasWriteId) {
+                    receipt.complete(null);
                 }
                 if (--runningCount == 0) {
                     quiet.complete(null);

@@ -69,10 +69,9 @@ public final class Errors {
         return "tenure: the write ID is out of date".equals(error.getMessage());
     }
 
-    /** Says whether the error of one attempt holds for all attempts with the same write ID. */
+    /** Says whether an error holds for all attempts with the same write ID. Members check permissions and limits for each attempt. */
     static boolean isOutcomeOfWrite(RuntimeException error) {
-        return error instanceof PermissionException ? isDenied(error)
-                : !(error instanceof UnavailableException || error instanceof UnsupportedException || isWriteIdOutdated(error));
+        return error instanceof NotFoundException || error instanceof StoreFullException;
     }
 
     static UnknownOutcomeException unknownOutcome(Endpoint endpoint, RuntimeException cause) {

@@ -25,6 +25,7 @@ public final class LastingStream<Q, R> implements Subscription {
     private static final long PAUSE_MAX = 400 * MILLISECOND;
     private static final long PING_DELAY = SECOND;
     private static final long PING_TIMEOUT = 2 * SECOND;
+    private static final long HEARTBEAT_INTERVAL = 5 * SECOND;
     /** Replaces the timeout until a stream has responded. It doubles with each silent stream, in case the member is only slow. */
     private static final long FIRST_TIMEOUT = 500 * MILLISECOND;
     private static final long FIRST_TIMEOUT_MAX = 8 * SECOND;
@@ -118,6 +119,9 @@ public final class LastingStream<Q, R> implements Subscription {
             public void received(R response) {
                 expected.complete(null);
                 firstTimeout = FIRST_TIMEOUT;
+                if (stream != null && stream.hasHeartbeats()) {
+                    expectResponse(HEARTBEAT_INTERVAL + PING_TIMEOUT - PING_DELAY);
+                }
                 listener.received(response);
             }
 

@@ -53,8 +53,12 @@ final class Race<T> {
 
     /** For requests whose late answers do not matter. Silent attempts would use up the streams that a proxy allows. */
     CompletableFuture<T> runAndCancelLosers() {
-        Futures.always(result, () -> transfers.forEach(each -> loop.unless(each.response, Pace.HEAD_START, each::abandon)));
+        Futures.always(result, this::cancelLosers);
         return run();
+    }
+
+    void cancelLosers() {
+        transfers.forEach(each -> loop.unless(each.response, Pace.HEAD_START, each::abandon));
     }
 
     CompletableFuture<T> run() {

@@ -40,6 +40,11 @@ public final class Rpc<Q, R> {
         return id.isEmpty() ? this : withHeader("tenure-write-id", id);
     }
 
+    /** Asks for empty responses while the stream is quiet. Older servers send none. */
+    public Rpc<Q, R> withHeartbeats() {
+        return withHeader(Stream.HEARTBEATS.name(), "true");
+    }
+
     Rpc<Q, R> withHeader(String name, String value) {
         Rpc<Q, R> copy = new Rpc<>(method, options);
         copy.headers.put(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER), value);

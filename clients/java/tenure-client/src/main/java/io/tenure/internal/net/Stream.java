@@ -17,6 +17,8 @@ public final class Stream<Q, R> implements Subscription {
         void ended(TenureException error);
     }
 
+    static final Metadata.Key<String> HEARTBEATS = Metadata.Key.of("tenure-heartbeats", Metadata.ASCII_STRING_MARSHALLER);
+
     private static final Metadata.Key<String> TOKEN = Metadata.Key.of("token", Metadata.ASCII_STRING_MARSHALLER);
     private static final Metadata.Key<String> HAS_LEADER = Metadata.Key.of("hasleader", Metadata.ASCII_STRING_MARSHALLER);
 
@@ -27,6 +29,7 @@ public final class Stream<Q, R> implements Subscription {
     private final boolean hasOneRequest;
     private final Login login;
     private final String token;
+    private boolean hasHeartbeats;
     private boolean isClosed;
 
     Stream(Loop loop, Login login, Rpc<Q, R> rpc, Connection connection, Listener<R> listener) {
@@ -50,6 +53,7 @@ public final class Stream<Q, R> implements Subscription {
             @Override
             public void onHeaders(Metadata received) {
                 connection.receipts.note(received);
+                hasHeartbeats = received.containsKey(HEARTBEATS);
             }
 
             @Override
@@ -85,6 +89,11 @@ public final class Stream<Q, R> implements Subscription {
                 call.halfClose();
             }
         }
+    }
+
+    /** Says whether the server sends heartbeats. That is known from the first response on. */
+    public boolean hasHeartbeats() {
+        return hasHeartbeats;
     }
 
     /** Says whether a large message is arriving on this stream, or ahead of it. */

@@ -35,13 +35,15 @@ final class WriteIds {
      */
     <T> CompletableFuture<T> send(long end, long usefulFor, boolean isUndoable, Function<String, Attempt<T>> withId) {
         Doubt doubt = new Doubt();
+        // A new JVM can need most of the timeout to connect. With only the rest, the write would have an unknown outcome.
+        boolean getsWholeTimeout = !isUndoable && cluster.members.current().calls.established() == null;
         return loop.retry(() -> newId(end).thenCompose(id -> {
-            Pace pace = Pace.ofCall(end - Clock.now(), usefulFor);
+            Pace pace = Pace.ofCall(getsWholeTimeout ? cluster.timeout : end - Clock.now(), usefulFor);
             Attempt<T> write = doubt.track(withId.apply(id));
             if (id.isEmpty()) {
                 return isUndoable ? cluster.race(pace, write) : cluster.sendOnce(end, write);
             }
-            return Futures.recover(repeat(pace, write), TenureException.class,
+            return Futures.recover(repeat(pace, write, doubt), TenureException.class,
                     error -> Futures.failed(explain(error, !isUndoable && doubt.sentCount() > 0)));
         }), error -> error instanceof UnavailableException && doubt.sentCount() == 0 && Clock.now() + Loop.RETRY_PAUSE < end);
     }
@@ -65,10 +67,16 @@ final class WriteIds {
         return id;
     }
 
-    private <T> CompletableFuture<T> repeat(Pace pace, Attempt<T> write) {
+    private <T> CompletableFuture<T> repeat(Pace pace, Attempt<T> write, Doubt doubt) {
         Attempt<T> ifRecognized = connection -> connection.receipts.areKept() ? write.send(connection)
                 : Futures.failed(new Errors.Declined("this endpoint would not recognize a repeated write"));
-        return cluster.newRace(pace, ifRecognized).preparedBy(this::learnSupport).runAndCancelLosers();
+        Race<T> race = cluster.newRace(pace, ifRecognized).preparedBy(this::learnSupport);
+        long end = Clock.now() + pace.timeout;
+        return Futures.recover(race.run(), TenureException.class, error -> {
+            // In a slow cluster, the other attempts are about to be refused too. The outcome is then known.
+            CompletableFuture<Void> others = Errors.isOutcomeOfWrite(error) ? Futures.done() : doubt.quiet();
+            return loop.atMost(end - Clock.now(), others).thenCompose(over -> Futures.failed(error));
+        }).whenComplete((value, error) -> race.cancelLosers());
     }
 
     private TenureException explain(TenureException error, boolean isInDoubt) {

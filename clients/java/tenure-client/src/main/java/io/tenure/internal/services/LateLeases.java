@@ -2,6 +2,7 @@ package io.tenure.internal.services;
 
 import static io.tenure.internal.runtime.Arguments.quote;
 import static io.tenure.internal.runtime.Clock.SECOND;
+import static java.util.Objects.requireNonNull;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import io.tenure.Subscription;
@@ -31,8 +32,6 @@ import org.jspecify.annotations.Nullable;
 /** Follows which instances have a late lease. If such a lease ends, it stays late until the copy of the keys has lost its key. */
 final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResponse> {
     private static final long NOT_ENDED = Long.MAX_VALUE;
-    /** The watch of leases has no ping, so only a read shows that nothing is missing. */
-    private static final long READ_INTERVAL = 5 * SECOND;
 
     private final Core core;
     private final Scope scope;
@@ -47,7 +46,9 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
     private boolean isNewStream;
     private boolean hasWarned;
     private Subscription source = () -> {};
-    private Subscription timer = () -> {};
+    private @Nullable Stream<WatchRequest, WatchResponse> stream;
+    /** When the stream last responded. Without heartbeats, it counts as working until it ends. */
+    private long worksUntil;
     /** Since when changes may be missing. */
     private long completeUntil = Clock.now();
 
@@ -88,6 +89,7 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
     @Override
     public void opened(Stream<WatchRequest, WatchResponse> stream) {
         noteGap();
+        this.stream = stream;
         isNewStream = true;
         stream.send(WatchRequest.newBuilder().setKeyPrefix(scope.instances).build());
     }
@@ -95,9 +97,16 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
     @Override
     public void received(WatchResponse response) {
         response.getLeasesList().forEach(this::note);
+        worksUntil = requireNonNull(stream).hasHeartbeats() ? Clock.now() : Long.MAX_VALUE;
         if (isNewStream || response.getHistoryLost()) {
             isNewStream = false;
-            readAgain(false);
+            readAgain();
+        } else if (newer == null) {
+            completeUntil = worksUntil;
+            if (response.getLeasesCount() == 0) {
+                // A heartbeat changes only the age of the list.
+                changed.run();
+            }
         }
     }
 
@@ -115,27 +124,20 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
         }
     }
 
-    private void readAgain(boolean checksWatch) {
+    private void readAgain() {
         noteGap();
-        long sent = Clock.now();
         long gap = gapCount;
         Set<Long> seen = new HashSet<>();
         newer = seen;
         // The copy must have lost the keys of the late leases that have ended.
         Futures.when(read(core, scope).thenCompose(late -> keys.refresh().thenApply(done -> late)), late -> {
             if (gap == gapCount) {
-                Set<Long> before = ids();
                 ends.keySet().retainAll(seen);
                 late.stream().filter(id -> !seen.contains(id)).forEach(id -> ends.put(id, NOT_ENDED));
                 newer = null;
                 hasWarned = false;
-                completeUntil = sent;
-                timer = core.loop.after(READ_INTERVAL, () -> readAgain(true));
+                completeUntil = worksUntil;
                 changed.run();
-                if (checksWatch && !before.equals(ids())) {
-                    close();
-                    watch();
-                }
             }
         }, error -> {
             if (gap == gapCount) {
@@ -146,7 +148,6 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
 
     private void noteGap() {
         gapCount++;
-        timer.close();
         completeUntil = Math.min(completeUntil, keys.confirmedAt());
     }
 
