@@ -168,6 +168,12 @@ func isTurnedAway(err error) bool {
 	return code(err) == codes.Unavailable && status.Convert(err).Message() == "there is no connection available"
 }
 
+// isProxyFailure says whether a proxy has responded with an HTTP status of 5xx. Except for 502 to 504, gRPC gives them the code Unknown.
+func isProxyFailure(err error) bool {
+	s, isStatus := status.FromError(err)
+	return isStatus && s.Code() == codes.Unknown && strings.Contains(s.Message(), "unexpected HTTP status code received from server: 5")
+}
+
 // isOutOfDate says whether an attempt did nothing, because the cluster cannot tell whether it has seen the write's ID.
 func isOutOfDate(err error) bool {
 	return code(err) == codes.FailedPrecondition && status.Convert(err).Message() == "tenure: the write ID is out of date"

@@ -255,6 +255,8 @@ type doubt struct {
 	unanswered atomic.Int32
 	// wasSent says that an attempt that has ended may have reached a member.
 	wasSent atomic.Bool
+	// isLasting says that such an attempt got no answer, so the doubt will never be settled.
+	isLasting atomic.Bool
 }
 
 func (d *doubt) isSettled() bool { return d.unanswered.Load() == 0 }
@@ -279,6 +281,8 @@ func tracked[T any](d *doubt, attempt attemptFunc[T]) attemptFunc[T] {
 			}
 			if !wasSent.Load() || !isUnanswered(err) {
 				d.unanswered.Add(-1)
+			} else {
+				d.isLasting.Store(true)
 			}
 			done <- err
 		})
@@ -306,7 +310,7 @@ func isUnanswered(err error) bool {
 		return true
 	}
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF) ||
-		errors.Is(err, ErrUnavailable)
+		errors.Is(err, ErrUnavailable) || isProxyFailure(err)
 }
 
 // isTransient says whether another attempt may succeed. If the token was refused, that attempt logs in again.

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -64,6 +66,27 @@ func TestAStrayClaimOfAnotherKindIsNotAdopted(t *testing.T) {
 
 	old := stray("e", "old")
 	equal(t, must(session.Campaign(ctx, "e", "new"))(t).Token() > old, true)
+}
+
+func TestLostRequestsToEnterDoNotPileUp(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	var requests sync.Map
+	session := c.session(c.connect(afterCall(func(request any, err error) error {
+		if txn, _ := request.(*pb.TxnRequest); len(txn.GetFailure()) > 0 {
+			if _, isRepeat := requests.LoadOrStore(txn, true); !isRepeat {
+				return errLostAnswer
+			}
+		}
+		return err
+	})))
+	for range 3 {
+		ok(t, must(session.Lock(ctx, "a"))(t).Unlock(ctx))
+	}
+	c.until("only the name is kept", func() bool { return tenure.DoubtCount(session) == 0 })
+	for late := range requests.Range {
+		equal(t, must(pb.NewKVClient(admin.Etcd().ActiveConnection()).Txn(ctx, late.(*pb.TxnRequest)))(t).Succeeded, true)
+		c.untilKeys(admin, "a/", 0)
+	}
 }
 
 func TestAKeyWithATTLIsWrittenOnce(t *testing.T) {

@@ -287,12 +287,17 @@ func (s *Session) noteStrays(strays map[*doubt]string) {
 // sweep deletes claims that no goroutine has. A member that hung can apply a request to enter a queue long after the lock was
 // released. That claim would block the lock as long as the session lives. sweep ends when all these requests have been answered.
 func (s *Session) sweep() {
+	// lasting has the names by their keys. However many requests for a name are lost, they cost one entry, and no work in a round.
+	lasting := map[string]string{}
 	for isNeeded := true; isNeeded && sleep(s.ctx, sweepInterval); {
 		var settled []*doubt
 		names := map[string]string{}
 		s.mu.Lock()
 		for d, name := range s.strays {
-			if names[string(claimKey(name, s.id))] = name; d.isSettled() {
+			if key := string(claimKey(name, s.id)); d.isLasting.Load() {
+				lasting[key] = name
+				delete(s.strays, d)
+			} else if names[key] = name; d.isSettled() {
 				settled = append(settled, d)
 			}
 		}
@@ -306,7 +311,7 @@ func (s *Session) sweep() {
 		inUse := map[string]bool{}
 		for _, lease := range leases {
 			for _, key := range lease.Keys {
-				if name, isStray := names[string(key)]; isStray && !s.deleteIfUnused(name) {
+				if name := cmp.Or(names[string(key)], lasting[string(key)]); name != "" && !s.deleteIfUnused(name) {
 					inUse[name] = true
 				}
 			}
@@ -318,7 +323,7 @@ func (s *Session) sweep() {
 				delete(s.strays, d)
 			}
 		}
-		if isNeeded = len(s.strays) > 0; !isNeeded {
+		if isNeeded = len(s.strays)+len(lasting) > 0; !isNeeded {
 			s.strays = nil
 		}
 		s.mu.Unlock()

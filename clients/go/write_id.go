@@ -88,8 +88,8 @@ func (w *identified[T]) send(ctx context.Context) (none T, _ error) {
 func (w *identified[T]) sendAs(ctx context.Context, id string) (T, error) {
 	write := tracked(w.doubt, func(ctx context.Context, m *member) (T, error) {
 		value, err := w.attempt(context.WithValue(ctx, writeIDKey{}, id), m)
-		// A proxy's own errors, such as HTTP 500, have the code Unknown.
-		if err == nil || code(err) == codes.Unknown && !isUnanswered(err) {
+		// A proxy's own errors, such as HTTP 408, have the code Unknown.
+		if err == nil || code(err) == codes.Unknown && !isUnanswered(err) && !isDeclined(err) {
 			w.mayHaveSucceeded.Store(true)
 		}
 		return value, err

@@ -6,6 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -198,6 +202,7 @@ func TestARefusalBeforeTheLogSaysNothingAboutOtherAttempts(t *testing.T) {
 	}
 	ok(t, write(errOutOfDate))
 	ok(t, write(errLostAnswer, rpctypes.ErrGRPCRequestTooManyRequests))
+	ok(t, write(status.Error(codes.Unknown, "etcdserver: too many requests"), errOutOfDate))
 	fails(t, write(rpctypes.ErrGRPCAuthFailed), tenure.ErrPermission)
 	fails(t, write(errLostAnswer, errOutOfDate), tenure.ErrUnknownOutcome)
 	fails(t, write(errLostAnswer, rpctypes.ErrGRPCPermissionDenied), tenure.ErrUnknownOutcome)
@@ -211,10 +216,35 @@ func TestAGrantWithAnUnknownOutcomeFreesItsResource(t *testing.T) {
 		if err := a.send(); !a.is("Grant") {
 			return err
 		}
-		return status.Error(codes.Unknown, "unexpected HTTP status code received from server: 500")
+		return status.Error(codes.Unknown, "unexpected HTTP status code received from server: 408")
 	}))
 	fails(t, errOf(client.Grant(ctx, tenure.Spec{TTL: time.Hour, Resource: "r"})), tenure.ErrUnavailable)
 	must(c.session(admin).Lock(ctx, "r"))(t)
+}
+
+func TestHTTP500FromAProxyIsNoAnswer(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	forward := httputil.NewSingleHostReverseProxy(must(url.Parse(c.endpoints[0]))(t))
+	forward.Transport = &http.Transport{Protocols: &protocols}
+	// The first call of each method is applied, and then fails.
+	var methods sync.Map
+	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, isKnown := methods.LoadOrStore(r.URL.Path, true); !isKnown {
+			defer w.WriteHeader(http.StatusInternalServerError)
+			w = httptest.NewRecorder()
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	proxy.Config.Protocols = &protocols
+	proxy.Start()
+	t.Cleanup(proxy.Close)
+
+	client := c.connect(clientv3.Config{Endpoints: []string{proxy.URL}})
+	fails(t, errOf(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
+	must(client.PutWithTTL(ctx, "k", "", time.Minute))(t)
+	equal(t, must(client.Get(ctx, "k"))(t).Kvs[0].Version, 2)
 }
 
 func TestAProgramsInterceptorMayWrapErrors(t *testing.T) {

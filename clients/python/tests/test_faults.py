@@ -120,6 +120,31 @@ def test_a_request_that_enters_the_queue_after_the_release_is_undone(client, mon
         session.lock("a", timeout=0).release()
 
 
+def test_many_lost_requests_to_enter_need_few_watches(client, monkeypatch):
+    session, call, late = client.session(600), Member.call, {}
+
+    async def delay_first(member, method, request, kind):
+        key = method.endswith("/Txn") and request.success and request.success[0].request_put.key
+        if key and key not in late:
+            late[key] = member, method, request, kind
+            raise tenure.Unavailable("no answer")
+        return await call(member, method, request, kind)
+
+    names = [f"a{n}" for n in range(20)]
+    with monkeypatch.context() as patch:
+        patch.setattr(Member, "call", delay_first)
+        for name in names:
+            session.lock(name).release()
+    until(lambda: (feed := client._core.watches._feed) and len(feed._receivers) == 16)
+    with session.lock(names.pop()):
+        for _ in range(2):
+            for arguments in list(late.values())[:-1]:
+                assert asyncio.run_coroutine_threadsafe(call(*arguments), client._runner.loop).result().succeeded
+            until(lambda: not any(map(client.leader, names)))
+    session.close()
+    until(lambda: not client._core.locks._doors._polled and not client._core.locks._doors.watch_count)
+
+
 def delay_first_grant(monkeypatch):
     """Returns a function that delivers it."""
     call, late = Member.call, []

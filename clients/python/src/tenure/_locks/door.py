@@ -5,25 +5,66 @@ is in use, a caller enters with the key of a child lease. If the session gets no
 """
 
 import asyncio
+import contextlib
+import weakref
 
+from .._leases.lease import Lease
+from .._leases.table import list_all
 from .._net.race import PAUSE
 from .._runtime.gate import Gate
 from .._runtime.runner import first
 from .._watch import Watches
+from .._wire import leases as wire
 from ..errors import Refused, TenureError
 from .claim import Attempt, Claim, is_open
+from .queue import Request
+
+# A lost request can create its key for the rest of the session. A client watches this many such keys, and polls for others.
+WATCHES_MAX = 16
+POLL_INTERVAL = 1.0
+
+
+class Doors:
+    """All doors of a client. Each exists only while a caller or its own sweeper needs it."""
+
+    def __init__(self, watches: Watches) -> None:
+        self.watches = watches
+        self.watch_count = 0
+        self._doors: weakref.WeakValueDictionary[tuple[Lease, bytes], Door] = weakref.WeakValueDictionary()
+        # The requests by their keys. Only a lost request for a new name adds an entry.
+        self._polled: dict[Lease, dict[bytes, Request]] = {}
+
+    def of(self, session: Lease, name: bytes) -> "Door":
+        return self._doors.setdefault((session, name), Door(self))
+
+    def poll_for(self, claim: Claim) -> None:
+        """Deletes its key whenever it exists without a caller. One read serves all names of a session."""
+        if claim.lease not in self._polled:
+            self.watches.cluster.runner.spawn(self._poll(claim.lease))
+        self._polled.setdefault(claim.lease, {})[claim.key] = claim.request
+
+    async def _poll(self, session: Lease) -> None:
+        while not session.loss():
+            with contextlib.suppress(TenureError):
+                found = await list_all(self.watches.cluster, wire.ListRequest(ids=[session.id], keys=True))
+                for key in (key for lease in found for key in lease.keys):
+                    if request := self._polled[session].get(key):
+                        self.of(session, request.name).delete_if_unused(Claim(self.watches, session, request))
+            await asyncio.sleep(POLL_INTERVAL)
+        del self._polled[session]
 
 
 class Door:
-    def __init__(self, watches: Watches) -> None:
+    def __init__(self, doors: Doors) -> None:
         self.gate = Gate(1)
         self.is_key_used = False
         # The callers who hold the lock or wait for it.
         self.contender_count = 0
-        self._watches = watches
+        self._doors = doors
+        self._watches = doors.watches
         # Unanswered attempts to create the key.
         self._strays: list[Attempt] = []
-        # The cluster has refused to delete the key.
+        # The cluster has refused to delete the key, or a poll has found it.
         self._is_left_behind = False
         self._sweeper: asyncio.Task[None] | None = None
         self._is_sweeping = False
@@ -59,8 +100,16 @@ class Door:
             self.is_key_used = False
             self._key_returned.set()
             if self._strays or self._is_left_behind:
-                self._sweeper = self._watches.cluster.runner.spawn(self._sweep(claim))
-                claim.lease.bind(self._sweeper)
+                self._start_sweeper(claim)
+
+    def delete_if_unused(self, claim: Claim) -> None:
+        if not self.is_key_used and (not self._sweeper or self._sweeper.done()):
+            self._is_left_behind = True
+            self._start_sweeper(claim)
+
+    def _start_sweeper(self, claim: Claim) -> None:
+        self._sweeper = self._watches.cluster.runner.spawn(self._sweep(claim))
+        claim.lease.bind(self._sweeper)
 
     async def _sweep(self, claim: Claim) -> None:
         """Deletes the key whenever it appears, until no request is left that could create it."""
@@ -75,14 +124,22 @@ class Door:
                     self._key_returned.set()
                 self._is_left_behind = False
                 # One that will never be answered stands for all.
-                self._strays = [stray for stray in strays if stray.done() and is_open(stray)][:1] or strays
-                if strays:
-                    await first(self._watches.changed([(claim.key, b"")], revision), _answered(self._strays))
+                lost = [stray for stray in strays if stray.done() and is_open(stray)][:1]
+                self._strays = lost or strays
+                if lost:
+                    await self._watch_or_poll(claim, revision)
+                elif strays:
+                    await first(self._watches.changed([(claim.key, b"")], revision), asyncio.wait(strays))
             except TenureError:
                 await asyncio.sleep(10 * PAUSE)
 
-
-async def _answered(attempts: list[Attempt]) -> None:
-    await asyncio.wait(attempts)
-    if any(map(is_open, attempts)):
-        await asyncio.Event().wait()
+    async def _watch_or_poll(self, claim: Claim, revision: int) -> None:
+        if self._doors.watch_count >= WATCHES_MAX:
+            self._doors.poll_for(claim)
+            self._strays = []
+            return
+        self._doors.watch_count += 1
+        try:
+            await self._watches.changed([(claim.key, b"")], revision)
+        finally:
+            self._doors.watch_count -= 1

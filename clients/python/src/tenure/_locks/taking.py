@@ -36,7 +36,7 @@ from ..errors import (
 )
 from . import queue
 from .claim import Claim, PassedOver, timed_out, timeout_at
-from .door import Door
+from .door import Door, Doors
 from .queue import Request
 
 # How long the end of a client waits for its revokes, and a loss for its cause. Neither is necessary for safety.
@@ -114,7 +114,7 @@ class Locks:
         self._watches = watches
         self._leases = leases
         self._cluster = watches.cluster
-        self._doors: weakref.WeakValueDictionary[tuple[Lease, bytes], Door] = weakref.WeakValueDictionary()
+        self._doors = Doors(watches)
         # A program may drop its handle and still hold the lock. The watch of the claim then keeps it, and so its door.
         self._doors_in_use: weakref.WeakKeyDictionary[Claim, Door] = weakref.WeakKeyDictionary()
 
@@ -170,7 +170,7 @@ class Locks:
     async def _acquire(self, session: Lease, request: Request, end: float) -> tuple[Acquisition, Claim]:
         """Waits until it holds the lock. After any error or a cancellation, it leaves the queue."""
         while True:
-            door = self._doors.setdefault((session, request.name), Door(self._watches))
+            door = self._doors.of(session, request.name)
             if door.contender_count and request.is_exclusive and now() >= end:
                 raise timed_out(request)
             acquisition = Acquisition(session, door)
