@@ -27,7 +27,7 @@ type InstanceList struct {
 	mu sync.Mutex
 	// late has the revision at which each late lease has ended, or the highest one if it has not.
 	late map[int64]int64
-	// lateAt is when late was last known to be current. With an older server, which sends no heartbeats, it is the highest time.
+	// lateAt is when the last read was sent that returned the same leases as late.
 	lateAt time.Duration
 	// decoded has the instances of the last list, by the keys that the cache had then.
 	decoded map[*mvccpb.KeyValue]Instance
@@ -148,37 +148,58 @@ func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {
 
 func (l *InstanceList) followLate(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := l.watchLeases(ctx); sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
+		if err := l.watchLeases(ctx); !errors.Is(err, context.Canceled) && sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
 			l.client.log.Warn("cannot follow the leases of a service", "service", l.service, "error", err)
 		}
 	}
 }
 
+// watchLeases returns context.Canceled if the watch is behind, and must start again.
 func (l *InstanceList) watchLeases(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	isFirst := true
-	for changes, err := range l.client.watchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}, l.confirmLate) {
+	for changes, err := range l.client.WatchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}) {
 		if err != nil {
 			return err
 		} else if !isFirst && !changes.HistoryLost && !changes.Reconnected {
 			l.changeLate(func() { l.noteLeases(changes.Leases) })
 			continue
 		}
+		sent := now()
 		late, err := l.readLate(ctx)
 		// The copy must have lost the keys of the late leases that have ended.
 		if err := cmp.Or(err, l.keys.refresh(ctx)); err != nil {
 			return err
 		}
-		l.changeLate(func() { l.late = late })
+		l.changeLate(func() { l.late, l.lateAt = late, sent })
+		if isFirst {
+			go func() {
+				defer cancel()
+				l.confirmLate(ctx)
+			}()
+		}
 		isFirst = false
 	}
 	return nil
 }
 
-func (l *InstanceList) confirmLate(hasHeartbeats bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.lateAt = now(); !hasHeartbeats {
-		l.lateAt = math.MaxInt64
+// confirmLate returns when a read differs from the copy. A lease becomes late without a new revision, and heartbeats do not show how far
+// their watch has got.
+func (l *InstanceList) confirmLate(ctx context.Context) {
+	for isSame := true; isSame && sleep(ctx, comparisonInterval); {
+		sent := now()
+		late, err := l.readLate(ctx)
+		if err != nil {
+			continue
+		}
+		l.mu.Lock()
+		known := maps.Clone(l.late)
+		maps.DeleteFunc(known, func(_, end int64) bool { return end != math.MaxInt64 })
+		if isSame = maps.Equal(known, late); isSame {
+			l.lateAt = max(l.lateAt, sent)
+		}
+		l.mu.Unlock()
 	}
 }
 

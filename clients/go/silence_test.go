@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	tenure "github.com/tenure/tenure/clients/go"
+	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 // silencer numbers the streams of the methods with a suffix. Those up to silentUpTo carry nothing, not even their end.
@@ -127,6 +128,34 @@ func TestAServiceListLeavesASilentWatchOfLeases(t *testing.T) {
 	leases.silence()
 	must(admin.GrantDetached(ctx, tenure.Spec{TTL: time.Second, Grace: time.Hour, Keys: map[string]string{"/services/s/1": "{}"}}))(t)
 	c.until("the instance is late", func() bool { all := list.All(); return len(all) == 1 && all[0].State == tenure.InstanceLate })
+}
+
+// laggingStream has heartbeats, but no changes.
+type laggingStream struct{ grpc.ClientStream }
+
+func (s laggingStream) RecvMsg(message any) error {
+	err := s.ClientStream.RecvMsg(message)
+	if response, isOfLeases := message.(*tenurepb.WatchResponse); isOfLeases {
+		response.Leases = nil
+	}
+	return err
+}
+
+func TestHeartbeatsDoNotConfirmAServiceList(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	list := must(c.connect(clientv3.Config{DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, conn, method, options...)
+		return laggingStream{stream}, err
+	})}}).FollowService(ctx, "s"))(t)
+	must(admin.GrantDetached(ctx, tenure.Spec{TTL: time.Second, Grace: time.Hour, Keys: map[string]string{"/services/s/1": "{}"}}))(t)
+	c.until("the lease is late", func() bool {
+		return len(must(admin.List(ctx, &tenurepb.ListRequest{State: tenurepb.State_LATE}))(t)) == 1
+	})
+	lateAt := time.Now()
+	c.until("the list is confirmed", func() bool { return time.Since(lateAt) > list.Age() })
+	equal(t, list.All()[0].State, tenure.InstanceLate)
 }
 
 func TestAQuietWatchOfLeasesYieldsNothing(t *testing.T) {

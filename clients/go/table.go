@@ -64,13 +64,6 @@ type LeaseChanges struct {
 // on, none is missed. The watch waits while the cluster is unreachable. It ends with an error: that of the context, or one that
 // retries cannot fix.
 func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest) iter.Seq2[LeaseChanges, error] {
-	return c.watchLeases(ctx, filter, func(bool) {})
-}
-
-// watchLeases calls handled after the caller has handled a response, and after each heartbeat.
-func (c *Client) watchLeases(
-	ctx context.Context, filter *tenurepb.WatchRequest, handled func(hasHeartbeats bool),
-) iter.Seq2[LeaseChanges, error] {
 	type opened struct {
 		tenurepb.Leases_WatchClient
 		first *tenurepb.WatchResponse
@@ -83,7 +76,7 @@ func (c *Client) watchLeases(
 			header, _ := stream.Header()
 			hasHeartbeats := len(header.Get(heartbeatsKey)) > 0
 			receive := func() (*tenurepb.WatchResponse, error) {
-				if handled(hasHeartbeats); hasHeartbeats {
+				if hasHeartbeats {
 					defer ctx.expect(heartbeatInterval + pingTimeout)()
 				}
 				return stream.Recv()

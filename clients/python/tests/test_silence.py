@@ -121,6 +121,23 @@ def test_a_list_leaves_a_silent_watch_of_leases(client, wiretap, hasty_streams, 
         until(lambda: web.latest()[0].state is services.State.LATE)
 
 
+def test_a_list_that_misses_a_late_lease_is_not_confirmed(client, wiretap, monkeypatch, revoke_leftovers):
+    def is_late():
+        confirmed_at, state = now() - web.age, web.latest()[0].state
+        assert state is services.State.LATE or confirmed_at < late_at
+        return state is services.State.LATE
+
+    monkeypatch.setattr("tenure._recipes.following.CHECK_PAUSE", 0.1)
+    monkeypatch.setattr("tenure._leases.table.HEARTBEAT_INTERVAL", 600)
+    session = client.grant(tenure.LeaseSpec(2, grace=600, keys={"/services/web/a": '{"address": "db"}'}))
+    with services.follow(client, "web") as web:
+        wiretap.silence("Leases/Watch")
+        session.detach()
+        until(lambda: client.leases(ids=[session.id])[0].state is tenure.LeaseState.LATE)
+        late_at = now()
+        until(is_late)
+
+
 def test_quiet_copies_are_confirmed(client, monkeypatch):
     monkeypatch.setattr("tenure._recipes.following.CHECK_PAUSE", 0.1)
     monkeypatch.setattr("tenure._recipes.following._LAG_MAX", 600)

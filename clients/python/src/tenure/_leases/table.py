@@ -149,10 +149,6 @@ class LeaseWatch:
         self._is_stopped = self._has_gap = self._has_response = False
         self._reader = asyncio.Lock()
 
-    @property
-    def is_connected(self) -> bool:
-        return self._stream is not None and self._stream.is_open
-
     async def open(self) -> "LeaseWatch":
         """Waits until the server has begun."""
         try:

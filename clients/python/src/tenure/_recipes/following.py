@@ -124,21 +124,14 @@ class Feed(Generic[T]):
             for watch in watches:
                 watch.stop()
 
-    async def _keep_confirmed(
-        self,
-        key: bytes,
-        known: etcd.ResponseHeader,
-        watches: Sequence[Watch],
-        follows_rest: Callable[[], bool] = lambda: True,
-    ) -> None:
-        """Returns if the cluster continues with other data, or the copy stays behind. Raises if it is unreachable.
-
-        `follows_rest` says whether the parts of the copy that do not come from keys still get their changes.
-        """
+    async def _keep_confirmed(self, key: bytes, known: etcd.ResponseHeader, watches: Sequence[Watch]) -> None:
+        """Returns if the cluster continues with other data, or the copy stays behind. Raises if it is unreachable."""
         while True:
             await asyncio.sleep(CHECK_PAUSE)
             sent_at = now()
             try:
+                if not await self._is_rest_current():
+                    return
                 header = (await self.core.cluster.read(etcd.RangeRequest(key=key, count_only=True))).header
             except Unavailable:
                 # On a slow link, the response waits behind a large event.
@@ -147,9 +140,13 @@ class Feed(Generic[T]):
                 raise
             if header.cluster_id != known.cluster_id or header.revision < known.revision:
                 return
-            if not await _catch_up(watches, header.revision) or not follows_rest():
+            if not await _catch_up(watches, header.revision):
                 return
             known, self.confirmed_at = header, max(self.confirmed_at, sent_at)
+
+    async def _is_rest_current(self) -> bool:
+        """Checks the parts of the copy that do not come from keys."""
+        return True
 
 
 async def _catch_up(watches: Sequence[Watch], revision: int) -> bool:

@@ -1,5 +1,6 @@
 """Lists the instances of services, and keeps such a list up to date."""
 
+import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Self
@@ -19,6 +20,9 @@ from .following import Feed
 from .instances import INSTANCES, MAINTENANCE, Instance, State
 
 _Name = tuple[str, str]
+
+# How much later than a read the watch of leases may report a change.
+_LEASE_LAG_MAX = 0.5
 
 
 class Listing(Feed[list[Instance]]):
@@ -68,6 +72,14 @@ class Listing(Feed[list[Instance]]):
         leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
         return {lease.id for lease in leases if lease.state == wire.LATE}
 
+    async def _is_rest_current(self) -> bool:
+        """A lease becomes late without a new revision, and heartbeats do not show how far their watch has got."""
+        before = set(self._late)
+        late = await self._read_late()
+        if differing := (late ^ before) & (late ^ self._late):
+            await asyncio.sleep(_LEASE_LAG_MAX)
+        return differing.isdisjoint(late ^ self._late)
+
     async def _follow(self) -> None:
         leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix).open()
         try:
@@ -78,7 +90,7 @@ class Listing(Feed[list[Instance]]):
                     self._follow_keys(watches[0], self._note_instance),
                     self._follow_keys(watches[1], self._note_maintenance),
                     self._follow_leases(leases),
-                    self._keep_confirmed(self._prefix.encode(), header, watches, lambda: leases.is_connected),
+                    self._keep_confirmed(self._prefix.encode(), header, watches),
                 )
         finally:
             leases.stop()
