@@ -1,6 +1,7 @@
 //! The parts that keep a cluster safe and available. They detect silent, stalled and damaged members, move the leadership, and
 //! check changes of the membership.
 
+pub(crate) mod catch_up;
 pub(crate) mod disk_lag;
 pub(crate) mod divergence;
 pub(crate) mod early_election;

@@ -94,6 +94,8 @@ pub(crate) struct Consensus {
     /// The leader's request to take over (`TimeoutNow`). It is kept until all committed entries and snapshots are applied, because Raft
     /// forgets it if one of them changes the membership.
     called: Option<Message>,
+    /// Votes for this member that arrived before its own was durable. Raft counts the own vote at once, so it would lead too early.
+    early_votes: Vec<Message>,
 }
 
 struct Unpersisted {
@@ -144,6 +146,7 @@ impl Consensus {
             next_batch: 1,
             restored: None,
             called: None,
+            early_votes: Vec::new(),
         };
         consensus.settle_election_draw();
         consensus
@@ -221,7 +224,15 @@ impl Consensus {
         let message = from_peer(self.node.raft.id, from, message);
         if is_call && is_behind {
             self.called = Some(message);
-            return true;
+        } else {
+            self.step(message);
+        }
+        true
+    }
+
+    fn step(&mut self, message: Message) {
+        if self.is_early_vote(&message) {
+            return self.early_votes.push(message);
         }
         let was_leader = self.is_leader();
         let (notice_term, earlier_count) = (notices::term_of(&message), self.node.raft.msgs.len());
@@ -234,7 +245,6 @@ impl Consensus {
             self.postpone_first_appends();
         }
         self.settle_election_draw();
-        true
     }
 
     /// Messages to this member may be lost.
@@ -400,6 +410,7 @@ impl Consensus {
             self.restored = Some(index);
         }
         let entries = ready.take_entries();
+        let is_log_durable = entries.is_empty() && self.unpersisted.is_empty();
         let commits = self.committed() > self.node.store().hard_state.commit;
         let mut votes = false;
         if let Some(hs) = ready.hs() {
@@ -447,6 +458,11 @@ impl Consensus {
                 |message: &mut Message| message.get_msg_type() == MessageType::MsgHeartbeatResponse;
             self.messages.extend(messages.extract_if(.., is_heard));
         }
+        if is_log_durable {
+            // The fsyncs of all votes then run at the same time.
+            self.messages
+                .extend(messages.extract_if(.., |message| elections::is_request_of_successor(message)));
+        }
         self.unpersisted.push_back(Unpersisted { number, batch, votes, messages });
         self.node.advance_append_async(ready);
         self.persisted_through(None);
@@ -460,6 +476,7 @@ impl Consensus {
     /// All batches up to this one are durable.
     pub(crate) fn appended(&mut self, batch: u64) {
         self.persisted_through(Some(batch));
+        std::mem::take(&mut self.early_votes).into_iter().for_each(|vote| self.step(vote));
         self.settle_election_draw();
     }
 

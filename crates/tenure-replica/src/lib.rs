@@ -56,6 +56,7 @@ use tenure_state::refusal::Refusal;
 
 use crate::alarms::Alarms;
 use crate::cache_waits::CacheWaits;
+use crate::cluster::catch_up::CatchUp;
 use crate::cluster::disk_lag::DiskLag;
 use crate::cluster::divergence::{self, Divergence};
 use crate::cluster::early_election::EarlyElection;
@@ -134,6 +135,7 @@ pub struct Replica {
     transfer: LeadershipTransfer,
     stalls: Stalls,
     disk_lag: DiskLag,
+    catch_up: CatchUp,
     forwarding: Forwarding,
     membership_acks: MembershipAcks,
     log_loss: LogLoss,
@@ -194,6 +196,7 @@ impl Replica {
             transfer: LeadershipTransfer::new(&config),
             stalls: Stalls::new(&config),
             disk_lag: DiskLag::new(&config),
+            catch_up: CatchUp::new(&config),
             forwarding: Forwarding::new(now),
             membership_acks: MembershipAcks::default(),
             log_loss: LogLoss::default(),
@@ -290,7 +293,7 @@ impl Replica {
     }
 
     pub fn lag(&self) -> Lag {
-        self.disk_lag.lag()
+        if self.catch_up.is_stuck() { Lag::Stuck } else { self.disk_lag.lag() }
     }
 
     /// Whether this member leads, or heard from a leader within an election timeout.

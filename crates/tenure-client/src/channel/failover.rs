@@ -6,7 +6,10 @@
 
 use std::{
     future,
-    sync::{Arc, PoisonError},
+    sync::{
+        Arc, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -146,22 +149,27 @@ impl Client {
     }
 
     async fn probe_until_failure(&self, link: &Link, silence: Duration) {
-        let token = link.channel.token.clone();
-        let ask = move |mut other: Link| {
-            other.channel.token.clone_from(&token);
-            async move { other.serves().await.then_some(()) }
-        };
         loop {
             time::sleep(PROBE_INTERVAL).await;
+            let has_refused = Arc::new(AtomicBool::new(false));
+            let probed = (link.channel.clone(), Arc::clone(&has_refused));
+            let ask = move |mut other: Link| {
+                let (channel, has_refused) = probed.clone();
+                other.channel.token.clone_from(&channel.token);
+                // On a slow link, the response may wait behind a large message.
+                let is_suspect = move || has_refused.load(Ordering::Relaxed) || channel.idle() >= silence;
+                async move { (is_suspect() && other.serves().await).then_some(()) }
+            };
             let serves = async {
                 while !link.serves().await {
+                    has_refused.store(true, Ordering::Relaxed);
                     time::sleep(silence / 2).await;
                 }
             };
             tokio::select! {
                 biased;
                 () = serves => (),
-                () = self.ask_others(Some(link), silence, ask.clone()) => return self.give_up(link),
+                () = self.ask_others(Some(link), silence, ask) => return self.give_up(link),
             }
         }
     }

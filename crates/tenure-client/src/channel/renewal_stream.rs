@@ -22,6 +22,9 @@ const HEAD_STARTS_PER_PATIENCE: u32 = 6;
 const HEAD_START_MIN: Duration = Duration::from_millis(10);
 const HEAD_START_MAX: Duration = Duration::from_secs(1);
 
+/// The first pause after an error, while copies are open.
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+
 /// If nobody has answered this long after the head start, the endpoints may be proxies that have sent all attempts to a failed member.
 const PAIR_DELAY: Duration = Duration::from_secs(1);
 
@@ -103,7 +106,7 @@ impl<R: Renewal> RenewalStream<R> {
         let head_start = self.client.head_start(head_start(patience.min(self.needed_within), self.idle()));
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
         // If its login is known to be invalid, the refusal would only cost time.
-        let open = self.open.take().filter(|open| !open.link.has_refused_token());
+        let mut open = self.open.take().filter(|open| !open.link.has_refused_token());
         let first = open.as_ref().map(|open| open.link.clone()).or_else(|| self.client.current());
         let mut asked = first.clone();
         let began = Moment::now();
@@ -112,12 +115,30 @@ impl<R: Renewal> RenewalStream<R> {
             move |link| ask_other(client.clone(), cluster.clone(), link, renewal.clone())
         };
         let unanswered = Unanswered::new(&self.client, first.as_ref());
+        let mut last_error = None;
+        // An error must not cancel the copies. On slow disks, new ones would need several more fsyncs.
+        let own = async {
+            let mut pause = head_start.min(RETRY_PAUSE_MIN);
+            loop {
+                match ask_first(&self.client, open.take(), &mut asked, renewal.clone()).await {
+                    Err(error) if error.is_transient() && began.until(Moment::now()) >= head_start => {
+                        last_error = Some(error)
+                    }
+                    answered => return answered,
+                }
+                if let Some(link) = asked.take() {
+                    self.client.give_up(&link);
+                }
+                time::sleep(pause).await;
+                pause = (pause * 2).min(head_start);
+            }
+        };
         let answered = tokio::select! {
             biased;
-            answered = ask_first(&self.client, open, &mut asked, renewal) => answered,
+            answered = own => answered,
             answered = self.client.ask_others(first.as_ref(), head_start, copy.clone()) => Ok(answered),
             Some(answered) = ask_twice(&self.client, head_start + PAIR_DELAY, copy) => Ok(answered),
-            () = time::sleep(patience) => Err(timed_out(&self.client, asked.as_ref(), patience)),
+            () = time::sleep(patience) => Err(last_error.unwrap_or_else(|| timed_out(&self.client, asked.as_ref(), patience))),
         };
         unanswered.settle();
         let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));

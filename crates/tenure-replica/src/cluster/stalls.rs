@@ -33,8 +33,8 @@ pub(crate) struct Stalls {
     disk_since: Option<Nanos>,
     /// The longest time that the disk took. Older measurements count less.
     disk_took: Nanos,
-    /// Since when this leader has proposed nothing, so that the others can complete their logs before the handover.
-    leaving_since: Option<Nanos>,
+    /// The phase before a handover, and when it began.
+    leaving: Option<(Leaving, Nanos)>,
     leader: Option<StalledLeader>,
 }
 
@@ -81,9 +81,23 @@ struct StalledLeader {
     applied: u64,
 }
 
+/// How a leader with a hung disk prepares the handover. Renewals that miss its last step must wait for the successor. So that step is
+/// as late as possible, and finds the disks of the others idle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Leaving {
+    /// It proposes only renewals, while its disk gets more time.
+    Renewing,
+    /// It proposes nothing until its whole log is committed.
+    Draining,
+    /// It waits for the commit of its last step.
+    Closing,
+}
+
 /// What a stalled leader does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StalledStep {
+    /// The leader proposes the waiting renewals, and then nothing more.
+    RenewLast,
     /// The leader hands the leadership over to the member with the longest log.
     HandOver,
     /// The leader steps down, with no successor.
@@ -104,7 +118,7 @@ impl Stalls {
             given: 0,
             disk_since: None,
             disk_took: Nanos::ZERO,
-            leaving_since: None,
+            leaving: None,
             leader: None,
         }
     }
@@ -191,7 +205,7 @@ impl Stalls {
 
     /// This member does not lead, or has no other member to hand the leadership to.
     pub(crate) fn cannot_step_down(&mut self) {
-        (self.leader, self.leaving_since) = (None, None);
+        (self.leader, self.leaving) = (None, None);
     }
 
     /// Whether the others have committed entries that this leader's disk has lacked for longer than equal disks differ.
@@ -199,9 +213,14 @@ impl Stalls {
         self.outrun_since.is_some_and(|since| since + Nanos(self.election_timeout.0 / 10) <= now)
     }
 
-    /// Whether this leader must propose nothing.
+    /// Whether this leader must propose no writes.
     pub(crate) fn is_leaving(&self) -> bool {
-        self.leaving_since.is_some()
+        self.leaving.is_some()
+    }
+
+    /// Whether it must propose no renewals either.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.leaving.is_some_and(|(phase, _)| phase != Leaving::Renewing)
     }
 
     /// What this leader does about a stall. `reaches_all`: all voters respond. `is_drained`: its whole log is committed.
@@ -214,9 +233,20 @@ impl Stalls {
         let is_leaving = self.stall == Some(Stall::Disks)
             && self.is_outrun(now)
             && self.others_committed_within(self.commit_max());
-        self.leaving_since = is_leaving.then(|| self.leaving_since.unwrap_or(now));
+        self.leaving = is_leaving.then(|| match self.leaving {
+            None | Some((Leaving::Renewing, _)) if self.has_had_time(now) => (Leaving::Draining, now),
+            leaving => leaving.unwrap_or((Leaving::Renewing, now)),
+        });
+        let completed = self
+            .leaving
+            .filter(|(_, since)| is_drained || *since + self.commit_max() <= now)
+            .map(|(phase, _)| phase);
         match self.leader {
-            None if self.is_ready_to_leave(now, is_drained) || self.is_in_the_way(now, reaches_all) => {
+            None if completed == Some(Leaving::Draining) => {
+                self.leaving = Some((Leaving::Closing, now));
+                Some(StalledStep::RenewLast)
+            }
+            None if completed == Some(Leaving::Closing) || self.is_in_the_way(now, reaches_all) => {
                 // A successor that has the whole log is called at once.
                 let wait = Nanos(self.election_timeout.0 / if is_leaving && is_drained { 20 } else { 4 });
                 self.leader = Some(StalledLeader { steps_down_at: now + wait, applied: self.applied });
@@ -245,10 +275,9 @@ impl Stalls {
     }
 
     /// If the others are slow, an election is costly. So this disk gets more time.
-    fn is_ready_to_leave(&self, now: Nanos, is_drained: bool) -> bool {
-        let has_had_time = self.others_committed_within(Nanos(self.election_timeout.0 / 2))
-            || self.outrun_since.is_some_and(|since| since + self.election_timeout <= now);
-        has_had_time && self.leaving_since.is_some_and(|since| is_drained || since + self.commit_max() <= now)
+    fn has_had_time(&self, now: Nanos) -> bool {
+        self.others_committed_within(Nanos(self.election_timeout.0 / 2))
+            || self.outrun_since.is_some_and(|since| since + self.election_timeout <= now)
     }
 
     /// Whether another leader may do better, although the others do not commit quickly. If the disks of a quorum are slow, none does, and

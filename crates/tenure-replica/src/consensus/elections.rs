@@ -1,6 +1,7 @@
 //! Starts elections, and hands the leadership over.
 
-use raft::eraftpb::MessageType;
+use raft::StateRole;
+use raft::eraftpb::{Message, MessageType};
 use tenure_state::ids::MemberId;
 
 use super::{Consensus, TICKS_PER_ELECTION};
@@ -83,6 +84,15 @@ impl Consensus {
         self.node.raft.leader_id == raft::INVALID_ID && !self.is_vote_durable()
     }
 
+    pub(super) fn is_early_vote(&self, message: &Message) -> bool {
+        let raft = &self.node.raft;
+        // The vote may not even have been given to the disk yet.
+        let is_durable = self.is_vote_durable() && self.node.store().hard_state.term == raft.term;
+        message.get_msg_type() == MessageType::MsgRequestVoteResponse
+            && raft.state == StateRole::Candidate
+            && !is_durable
+    }
+
     /// Raft sends the empty entry of a new leader alone, and nothing more until it is durable. This drops those messages, which is always
     /// safe. The entry then goes out with the next proposal, and both share an fsync.
     pub(super) fn postpone_first_appends(&mut self) {
@@ -103,4 +113,9 @@ impl Consensus {
         let ticks = TICKS_PER_ELECTION + (draw % (TICKS_PER_ELECTION as u64 / 2)) as usize;
         self.node.raft.set_randomized_election_timeout(ticks);
     }
+}
+
+/// Whether this is a request for a vote after a handover. Other candidates first show that their disks work.
+pub(super) fn is_request_of_successor(message: &Message) -> bool {
+    message.get_msg_type() == MessageType::MsgRequestVote && message.context == raft::CAMPAIGN_TRANSFER
 }

@@ -9,6 +9,7 @@ use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Reconfig};
 use crate::ids::ProposalId;
 use crate::leases::lease_steps::LeaseEntry;
+use crate::leases::renewal_delay::Delay;
 use crate::message::{Message, Why};
 use crate::proposals::Taken;
 use crate::{Replica, cluster::membership_checks, forwarding, old_versions};
@@ -19,11 +20,11 @@ impl Replica {
         if !self.role.is_leader {
             return self.forward(now);
         }
-        if self.consensus.transferring().is_some() || self.stalls.is_leaving() {
+        if self.consensus.transferring().is_some() || self.stalls.is_draining() {
             return self.lease_steps.hold();
         }
         self.propose_lease_entries(now);
-        let Some(clock) = self.lease_steps.clock() else { return };
+        let Some(clock) = self.lease_steps.clock().filter(|_| !self.stalls.is_leaving()) else { return };
         if self.old_versions.needs_entry() && !self.reads.pins(self.state.compacted(), now) {
             let accepted = self.propose_command(Command::Scrub { limit: old_versions::ENTRY_LIMIT });
             self.old_versions.proposed(accepted);
@@ -62,6 +63,12 @@ impl Replica {
         self.lease_steps.stamp_now();
         self.propose_lease_entries(now);
         self.consensus.transfer(to);
+    }
+
+    pub(super) fn propose_waiting_renewals(&mut self, now: Nanos) {
+        self.renewals.limit(Delay::NONE);
+        self.propose_lease_entries(now);
+        self.turn_again = true;
     }
 
     fn propose_lease_entries(&mut self, now: Nanos) {

@@ -251,7 +251,8 @@ impl Replica {
             | Message::Renew { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexAnswer { .. } => {}
-            Message::Log { index, .. } => {
+            Message::Log { term, index } => {
+                self.catch_up.heard((term, index));
                 self.log_loss.heard(from, index, &self.state, &self.consensus);
                 if self.log_loss.has_lost(from) {
                     self.notify_log_loss(from);

@@ -43,10 +43,18 @@ impl Replica {
         let (mut writes, mut renewals) = (Vec::new(), Vec::new());
         self.proposals.expire(now, patience, |ticket| writes.push(ticket));
         writes.extend(self.membership_acks.expire(now));
-        self.renewals.expire(now.saturating_sub(patience.renewal), |ticket| renewals.push(ticket));
+        let overdue = if self.is_left_out(now) { Nanos::MAX } else { now.saturating_sub(patience.renewal) };
+        self.renewals.expire(overdue, |ticket| renewals.push(ticket));
         self.with_reads(|reads, _, out| reads.expire(since, failure, out));
         self.fail(writes, Failure::TimedOut);
         self.fail(renewals, failure);
+    }
+
+    /// Whether the others hold an election while this member's disk hangs, as after its handover. It can then answer no renewal, and on
+    /// slow disks their clients have no time to lose.
+    fn is_left_out(&self, now: Nanos) -> bool {
+        !self.consensus.is_vote_durable()
+            && self.stalls.disk_waiting(now) >= self.config.election_timeout.saturating_mul(2)
     }
 
     /// When the next write fails that an earlier leader got. None does while an entry of that leader may still be applied.
@@ -76,6 +84,7 @@ impl Replica {
             missed_election,
             self.stalls.disk_waiting(now),
         );
+        self.catch_up.measure(now, self.role, self.consensus.last());
         if self.lag() < Lag::Stuck {
             return;
         }
@@ -109,6 +118,7 @@ impl Replica {
         let (reachable, all) = self.liveness.reachable_voters(now, &self.consensus);
         match self.stalls.leader_step(now, reachable == all, self.consensus.committed() == last) {
             None => {}
+            Some(StalledStep::RenewLast) => self.propose_waiting_renewals(now),
             Some(StalledStep::HandOver) => {
                 tracing::warn!(
                     "this leader cannot commit entries: its disk or the other members do not respond"

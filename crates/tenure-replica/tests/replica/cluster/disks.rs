@@ -31,6 +31,10 @@ fn a_follower_behind_the_log_gets_a_snapshot_and_goes_on() {
     cluster.turn(leader, vec![Input::Checkpointed { applied }]);
     assert!(cluster.put(leader, "later", 0).is_ok());
     cluster.cut.clear();
+    cluster.kill(behind);
+    cluster.restart(behind);
+    cluster.run(ms(5500));
+    assert_eq!(cluster.put(behind, "too early", 0).map(drop), Err(Failure::Stuck));
     cluster.send_snapshot(leader, behind);
     cluster.run(ms(300));
     assert_eq!(cluster.nodes[&behind].installed.len(), 1);

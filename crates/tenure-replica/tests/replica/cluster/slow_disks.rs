@@ -290,3 +290,18 @@ fn leases_expire_on_time_under_a_cpu_limit_with_a_slow_disk() {
     }
     assert_eq!(late, []);
 }
+
+#[test]
+fn a_successor_collects_votes_during_its_own_fsync_but_leads_only_after_it() {
+    let mut cluster = Cluster::of(3);
+    let leader = cluster.leader();
+    let ids = [vec![leader], cluster.others(leader)].concat();
+    cluster.run(ms(50));
+    slow_down(&mut cluster, &ids[1..2], ms(600));
+    slow_down(&mut cluster, &[ids[0], ids[2]], ms(300));
+    cluster.ask(ids[0], |ticket| Input::MoveLeader { ticket, to: ids[1] });
+    cluster.run(ms(550));
+    assert!(!cluster.status(ids[1]).is_leader);
+    cluster.run(ms(100));
+    assert!(cluster.status(ids[1]).is_leader);
+}
