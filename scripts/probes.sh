@@ -37,6 +37,8 @@ start_cluster() {
 		started+=($!)
 	done
 	await "$tenure" --endpoints "${endpoints[$1]}" put ready yes
+	# Reads cost less at the leader, so both clusters need the same one.
+	await "$tenure" --endpoints "${endpoints[$1]}" move-leader n1
 }
 
 await() {

@@ -29,6 +29,7 @@ def servers(own_processes, program):
 
 def write(servers, version):
     servers.put("cache/key", version)
+    servers.put("cache/newest", "same")
     servers.put("/config/shop", json.dumps({"version": version}))
     servers.put(f"/services/shop/{version}", json.dumps({"address": "127.0.0.1", "port": 80}))
 

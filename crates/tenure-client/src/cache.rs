@@ -59,6 +59,9 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before another attempt to read all keys.
 const LOAD_PAUSE: Duration = Duration::from_secs(1);
 
+/// A copy up to this size is compared completely when its watch starts. Of a larger one, only the count and the newest key are.
+const COMPARED_BYTES_MAX: usize = 64 << 10;
+
 /// An up-to-date copy of all keys with a prefix; see [`Client::cache`]. All clones share it. The last one that is dropped ends the watch.
 #[derive(Clone)]
 #[must_use = "dropping the last clone stops the updates"]
@@ -273,6 +276,13 @@ impl Copy {
         }
     }
 
+    fn is_small(&self) -> bool {
+        self.keys
+            .values()
+            .try_fold(COMPARED_BYTES_MAX, |room, kv| room.checked_sub(kv.key.len() + kv.value.len()))
+            .is_some()
+    }
+
     fn has_reached(&self, header: &ResponseHeader) -> bool {
         self.cluster_id == header.cluster_id && self.revision >= header.revision
     }
@@ -467,8 +477,12 @@ impl Mirror {
         if is_partial {
             return Err(ClientError::WatchEnded { reason: "the data may have been replaced".to_owned() });
         }
-        let all = Get::prefix(self.prefix.clone()).revision(self.copy.borrow().revision);
-        let found = self.client.get(all.sort(SortTarget::Mod, SortOrder::Descend).limit(1)).await?;
+        let newest = {
+            let copy = self.copy.borrow();
+            let limit = if copy.is_small() { copy.keys.len() as i64 + 1 } else { 1 };
+            Get::prefix(self.prefix.clone()).revision(copy.revision).limit(limit)
+        };
+        let found = self.client.get(newest.sort(SortTarget::Mod, SortOrder::Descend)).await?;
         let keys = &self.copy.borrow().keys;
         let is_same = usize::try_from(found.count) == Ok(keys.len())
             && found.kvs.iter().all(|kv| keys.get(&kv.key) == Some(kv));

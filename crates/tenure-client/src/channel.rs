@@ -94,6 +94,8 @@ pub struct Client {
     pub(crate) lease_secret: Option<Arc<str>>,
     /// See [`Client::with_write_ids`].
     pub(crate) has_write_ids: bool,
+    /// See [`Client::for_releases`].
+    is_for_releases: bool,
     /// Shared by the clients with the same endpoints and login.
     pub(crate) doubtful_children: Arc<DoubtfulChildren>,
 }
@@ -207,6 +209,13 @@ impl Client {
         Client { has_write_ids: true, ..self.clone() }
     }
 
+    /// The same client, for transactions that give something up, such as a lock of your own design. If the client exceeds its request
+    /// rate, the cluster delays them instead of refusing them. It recognizes the releases of this crate by itself.
+    #[must_use]
+    pub fn for_releases(&self) -> Client {
+        Client { is_for_releases: true, ..self.clone() }
+    }
+
     /// The rules for a write that must not be applied twice.
     pub(crate) fn at_most_once(&self) -> Rules {
         Repeat::Never.with_id_if(self.has_write_ids)
@@ -263,6 +272,7 @@ impl Client {
             account: None,
             lease_secret: None,
             has_write_ids: false,
+            is_for_releases: false,
             doubtful_children: Arc::default(),
         })
     }

@@ -44,7 +44,7 @@ mod upgrade;
 mod user;
 mod watch;
 
-use std::{env, ffi::OsString, os::unix::ffi::OsStringExt};
+use std::{env, ffi::OsString, os::unix::ffi::OsStringExt, time::Duration};
 
 use anyhow::Result;
 use tenure_client::KeyRange;
@@ -57,6 +57,9 @@ use crate::{
     print::Out,
     serve::{self, Verb},
 };
+
+/// How long a command that is about to exit waits for each of its last writes, such as a release. That is enough for a failover.
+const CLOSING_MAX: Duration = Duration::from_secs(5);
 
 /// For the fuzz targets: whether this is a transaction.
 pub fn fuzz_txn_script(text: &str) -> bool {

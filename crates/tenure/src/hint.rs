@@ -58,6 +58,9 @@ fn of_reason(reason: Reason) -> Option<&'static str> {
              `tenure member list --serializable` work. To back up the data of one member, stop it, then use `tenure export` \
              or copy its directory"
         }
+        Reason::LeftBehind => {
+            "the disk of this member hangs or is too slow. Add the other members to --endpoints"
+        }
         Reason::LeaseNotFound => {
             "`tenure lease ls` lists the leases. Write a hex ID with all 16 digits or with 0x"
         }

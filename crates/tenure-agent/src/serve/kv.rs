@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use tenure_client::Client;
 
-use self::{batches::Batches, recent::Recent, watches::Watches};
+use self::{batches::Lane, recent::Recent, watches::Watches};
 pub(super) use self::{
     entry::Entry,
     plan::{Operation, Refusal, Verb},
@@ -27,8 +27,9 @@ pub(super) use self::{
 
 pub(super) struct Store {
     client: Client,
-    reads: Arc<Batches>,
-    writes: Arc<Batches>,
+    usual: Lane,
+    /// The cluster's rate limit does not refuse these requests.
+    releases: Lane,
     recent: Recent,
     pub(super) watches: Arc<Watches>,
 }
@@ -36,8 +37,8 @@ pub(super) struct Store {
 impl Store {
     pub(super) fn new(client: Client) -> Store {
         Store {
-            reads: Batches::new(client.clone()),
-            writes: Batches::new(client.clone()),
+            usual: Lane::new(client.clone()),
+            releases: Lane::new(client.for_releases()),
             recent: Recent::default(),
             watches: Watches::new(client.clone()),
             client,

@@ -30,6 +30,7 @@ pub(crate) struct CallChannel {
     timeout_seconds: Option<u64>,
     /// Asks a member whose disk does not keep up to refuse the request, so that another member gets it.
     pub(super) fails_over: bool,
+    pub(super) is_release: bool,
     pub(super) write_id: Option<Arc<WriteId>>,
     pub(super) activity: Option<Arc<Activity>>,
     /// Another attempt of this call may have been applied, or may be applied later.
@@ -44,6 +45,7 @@ impl CallChannel {
             token: None,
             timeout_seconds: None,
             fails_over: false,
+            is_release: false,
             write_id: None,
             activity: None,
             is_repeat: false,
@@ -93,6 +95,9 @@ impl Service<Request<Body>> for CallChannel {
         }
         if self.fails_over {
             request.headers_mut().insert("tenure-failover", HeaderValue::from_static("true"));
+        }
+        if self.is_release {
+            request.headers_mut().insert("tenure-release", HeaderValue::from_static("true"));
         }
         if let Some(activity) = self.activity.clone() {
             request = request.map(|body| observed(body, move |bytes| activity.note_sent(bytes)));

@@ -108,6 +108,7 @@ impl Call<'_> {
         let mut pause = RETRY_PAUSE_MIN;
         let mut last: Option<ClientError> = None;
         loop {
+            let began = Instant::now();
             let (error, again) = match time::timeout_at(self.until, client.link()).await {
                 Err(_) => return Err(last.unwrap_or_else(|| client.nobody_within(timeout))),
                 // Only the cluster can tell the outcome, and it may be back in time.
@@ -130,6 +131,14 @@ impl Call<'_> {
             if Instant::now() >= self.until {
                 return Err(last.unwrap_or(error));
             }
+            // A stuck member refuses slowly. If the timeout cut the next attempt short, its outcome would be unknown.
+            let is_stuck = |error: &ClientError| error.reason() == Some(Reason::LeftBehind);
+            if is_stuck(&error)
+                && last.as_ref().is_some_and(is_stuck)
+                && Instant::now() + pause + 2 * began.elapsed() >= self.until
+            {
+                return Err(error);
+            }
             last = last.filter(|last| self.has_lost_id() && last.is_unknown()).or(Some(error));
             time::sleep_until(self.until.min(Instant::now() + pause)).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
@@ -144,6 +153,7 @@ impl Call<'_> {
             if self.rules.repeat == Repeat::Harmless { Duration::ZERO } else { self.until - Instant::now() };
         let mut channel = link.channel.clone().waiting_for(waits);
         channel.fails_over = self.failovers_left > 0;
+        channel.is_release = client.is_for_releases;
         channel.write_id.clone_from(&self.id);
         channel.activity = Some(Arc::clone(&activity));
         let mut attempt = || {

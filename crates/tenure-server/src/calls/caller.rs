@@ -70,6 +70,8 @@ pub(crate) struct Caller {
     pub(crate) class: Class,
     /// The client exceeds its request rate. The service refuses the call, unless it is a release.
     pub(crate) is_over_limit: AtomicBool,
+    /// Such a call says that it is part of a release.
+    pub(crate) is_marked_as_release: AtomicBool,
     client: OnceLock<Arc<Client>>,
     subject: Mutex<Subject>,
     /// Allocated on first use, because calls without a user need none.
@@ -85,6 +87,7 @@ impl Caller {
             path,
             class,
             is_over_limit: AtomicBool::new(false),
+            is_marked_as_release: AtomicBool::new(false),
             client: OnceLock::new(),
             subject: Mutex::default(),
             missing: OnceLock::new(),

@@ -1,7 +1,7 @@
 //! Counts a call for its client, and refuses it if the client exceeds its request rate.
 //!
 //! The release of an existing lease or claim is only delayed. Renewals are not limited, and etcd's clients do not repeat a refused unlock.
-//! So the lock would stay held.
+//! So the lock would stay held. A client can also mark a call as a release, which at most doubles its rate.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,6 +58,8 @@ pub(super) fn admit(
     }
     if MAY_RELEASE.contains(&caller.path) {
         caller.is_over_limit.store(true, Ordering::Relaxed);
+        let is_marked = headers.get("tenure-release").is_some_and(|value| value == "true");
+        caller.is_marked_as_release.store(is_marked, Ordering::Relaxed);
         return Ok(());
     }
     Err(refuse(ctx, caller, client))
@@ -73,14 +75,16 @@ impl Context {
         let Some(client) = caller.client().filter(|_| caller.is_over_limit.load(Ordering::Relaxed)) else {
             return Ok(());
         };
-        let release = release().ok_or_else(|| refuse(self, caller, client))?;
-        let exists = Box::pin(async {
-            tokio::time::sleep(RELEASE_DELAY).await;
-            release.exists(&self.handle).await
-        });
-        // After a failure, the write decides. For example, the user may be allowed to write the key, but not to read it.
-        if exists.await == Ok(false) {
-            return Err(refuse(self, caller, client));
+        if !caller.is_marked_as_release.load(Ordering::Relaxed) {
+            let release = release().ok_or_else(|| refuse(self, caller, client))?;
+            let exists = Box::pin(async {
+                tokio::time::sleep(RELEASE_DELAY).await;
+                release.exists(&self.handle).await
+            });
+            // After a failure, the write decides. For example, the user may be allowed to write the key, but not to read it.
+            if exists.await == Ok(false) {
+                return Err(refuse(self, caller, client));
+            }
         }
         while !self.clients.admits_release(client) {
             Box::pin(tokio::time::sleep(RELEASE_DELAY)).await;
@@ -129,8 +133,11 @@ impl Release {
                 Ok(!handle.lease_table(query, Consistency::Linearizable).await?.1.live.is_empty())
             }
             Release::Keys(keys) => {
+                // After one linearizable read, this member is current enough for the others.
+                let mut consistency = Consistency::Linearizable;
                 for key in keys {
-                    let mut pages = handle.range(Range::plain(KeyRange::One(key)), Consistency::Linearizable);
+                    let mut pages = handle.range(Range::plain(KeyRange::One(key)), consistency);
+                    consistency = Consistency::Serializable;
                     if pages.next().await?.1.records.iter().any(|record| !record.lease.is_none()) {
                         return Ok(true);
                     }

@@ -65,7 +65,10 @@ fn a_member_whose_disk_hangs_ends_its_streams_and_refuses_what_needs_current_dat
         }
         assert_eq!(unavailable(put().await), NOT_SENT);
         assert_eq!(read(true).await.unwrap().into_inner().count, 0);
-        cluster.client_with("a", &[follower], Options::default()).status().await.unwrap();
+        let client = cluster.client_with("a", &[follower], Options::default());
+        client.status().await.unwrap();
+        let refused = client.put(Put::new("k", "w")).await.unwrap_err();
+        assert!(!refused.is_unknown(), "{refused}");
 
         cluster.repair_disk(follower);
         sleep(SECOND).await;
@@ -189,8 +192,9 @@ fn only_a_member_that_has_had_a_leader_makes_etcds_client_give_its_watch_up() {
 
 #[test]
 fn no_lock_is_at_risk_if_the_leaders_disk_hangs_and_the_others_are_slow() {
-    const TTL: Duration = Duration::from_secs(15);
-    for seed in 0..6 {
+    // The default of `lock run`.
+    const TTL: Duration = Duration::from_secs(10);
+    for seed in [1, 4, 5, 11, 14, 17, 23] {
         simulate_seed(seed, async move || {
             let cluster = TestCluster::start(3).await;
             let (leader, followers) = (cluster.leader().await, cluster.followers().await);
@@ -205,9 +209,13 @@ fn no_lock_is_at_risk_if_the_leaders_disk_hangs_and_the_others_are_slow() {
                 sleep(TTL / 3 / 18).await;
             }
             let writer = cluster.client_with("b", &followers, Options::default());
-            followers.iter().for_each(|follower| cluster.slow_disk(follower, Duration::from_millis(600)));
-            for round in 0..170 {
-                if round == 30 + seed {
+            // If the fsyncs of the followers are out of step, a commit without the leader takes up to two.
+            for (follower, drift) in followers.iter().zip([seed / 2 % 3 * 5, 0]) {
+                cluster.slow_disk(follower, Duration::from_millis(600 + drift));
+                sleep(Duration::from_millis(seed * 170 % 600)).await;
+            }
+            for round in 0..135 {
+                if round == 30 + seed % 12 {
                     cluster.hang_disk(leader);
                 }
                 if seed % 2 == 1 && round % 2 == 0 {

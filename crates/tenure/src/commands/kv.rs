@@ -49,6 +49,9 @@ pub async fn put(client: &Client, mut args: cli::Put, out: &mut Out) -> Result<(
             Err(error) if error.code() == Some(Code::PermissionDenied) => client.put(put).await,
             answered => answered,
         }
+    } else if granted.is_some() {
+        // This is a grant with a key, so it must survive a failover.
+        client.with_write_ids().put(put).await
     } else {
         client.put(put).await
     };

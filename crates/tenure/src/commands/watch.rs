@@ -1,7 +1,7 @@
 //! `watch`.
 
 use anyhow::Result;
-use tenure_client::{Client, Filter, Notice, Watch};
+use tenure_client::{Client, Filter, Get, KeyRange, Notice, Watch};
 use tokio::sync::watch::Receiver;
 
 use super::{key_range, prefix_hint};
@@ -11,12 +11,15 @@ use crate::{
     view,
 };
 
+const RECONNECTED: &str = "reconnected; no events were missed";
+
 pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<()> {
     if let Some(hint) = prefix_hint(&args.keys) {
         print::note(&format!("watching only the key {}{hint}", shown(args.keys.key.as_encoded_bytes())));
     }
     let mut left = args.count.unwrap_or(u64::MAX);
-    let mut watch = Watch::new(key_range(args.keys)?).start_revision(args.rev);
+    let range = key_range(args.keys)?;
+    let mut watch = Watch::new(range.clone()).start_revision(args.rev);
     if args.prev_kv {
         watch = watch.prev_kv();
     }
@@ -29,16 +32,29 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
             cli::Without::Delete => Filter::Nodelete,
         });
     }
-    let mut watcher = client.watch(watch).await?;
-    let mut outages = Outages::new(watcher.outage(), "reconnected; no events were missed");
+    let mut watcher = client.watch(watch.clone()).await?;
+    let mut outages = Outages::new(watcher.outage(), RECONNECTED);
     loop {
         let notice = tokio::select! {
             biased;
-            () = outages.changed() => continue,
-            notice = watcher.next() => notice?,
+            Ok(()) = outages.told.changed() => None,
+            notice = watcher.next() => Some(notice?),
         };
+        // Until the watch has passed `--rev`, its position may be in the future.
+        if outages.is_back()
+            && watcher.next_revision() != args.rev
+            && let Some(revision) = revision_before(client, &range, watcher.next_revision() - 1).await
+        {
+            print::warn(&format!(
+                "reconnected, but the data was replaced; watching after revision {revision}, so events may be missing"
+            ));
+            watcher = client.watch(watch.clone().start_revision(revision + 1)).await?;
+            outages = Outages::new(watcher.outage(), RECONNECTED);
+            continue;
+        }
         // The note about the new connection must come before its events.
         outages.tell();
+        let Some(notice) = notice else { continue };
         match notice {
             Notice::Created { .. } => (),
             Notice::Events { events, .. } => {
@@ -61,6 +77,12 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
     }
 }
 
+/// The cluster's revision, if it is lower than one that it has had.
+async fn revision_before(client: &Client, range: &KeyRange, reached: i64) -> Option<i64> {
+    let response = client.get(Get::key(range.key.clone()).count_only()).await.ok()?;
+    Some(response.header?.revision).filter(|revision| *revision < reached)
+}
+
 /// Prints a line when the connection is lost and when it is back, so that users know why there are no events.
 pub struct Outages {
     told: Receiver<Option<String>>,
@@ -80,6 +102,10 @@ impl Outages {
             std::future::pending::<()>().await;
         }
         self.tell();
+    }
+
+    fn is_back(&self) -> bool {
+        self.is_lost && self.told.borrow().is_none()
     }
 
     pub fn tell(&mut self) {

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import math
 
 from .. import _arguments as arguments
@@ -17,6 +18,8 @@ from .strict import Right
 
 # The value of a key that is being computed.
 FILLING = b"\0filling"
+# A copy up to this size is compared completely when its watch starts.
+_COMPARED_BYTES_MAX = 64 << 10
 
 
 class Mirror:
@@ -198,6 +201,9 @@ class Mirror:
         """A server that starts again without its data has the same cluster ID, and may soon have a higher revision."""
         request = etcd.RangeRequest(key=self._span[0], range_end=self._span[1], revision=self.revision, limit=1)
         request.sort_target, request.sort_order = etcd.RangeRequest.MOD, etcd.RangeRequest.DESCEND
+        sizes = itertools.accumulate(len(kv.key) + len(kv.value) for kv in self._keys.values() if kv)
+        if all(size <= _COMPARED_BYTES_MAX for size in sizes):
+            request.limit += len(self._keys)
         found = await self.cluster.read(request)
         return found.count == len(self._keys) and all(key_value(kv) == self._keys.get(kv.key) for kv in found.kvs)
 

@@ -33,8 +33,8 @@ const BODY_BYTES_MAX: usize = 4 * DATA_BYTES_MAX;
 /// Browsers send a cookie once for each domain and path that has set it. Each token can cause a read.
 const TOKENS_MAX: usize = 4;
 
-/// A visitor waits for each check, so it gives up sooner than other requests.
-const CHECK_TIME_MAX: Duration = Duration::from_secs(3);
+/// A visitor waits for each check, so all its requests together get only the time for a failover.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);

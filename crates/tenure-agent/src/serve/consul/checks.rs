@@ -2,11 +2,11 @@
 //!
 //! A response to a change waits a moment until the agent's copy of the list shows it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use hyper::{StatusCode, header::ACCEPT};
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     agent::{REGISTRATION_BYTES_MAX, unknown_service, view},
@@ -25,6 +25,10 @@ use crate::{
     },
     services::{CheckState, CheckStatus, Instance, Level, ServiceError},
 };
+
+/// During a failover, the agent accepts a registration before the cluster has it. A maintenance waits this long for it.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(5);
+const REGISTRATION_PAUSE: Duration = Duration::from_millis(250);
 
 /// Consul's words.
 const NO_REASON: &str =
@@ -156,7 +160,7 @@ async fn set_service_maintenance(
     reason: Option<&str>,
 ) -> Result<Response> {
     let changed = match reason {
-        Some(reason) => agent.services.start_maintenance(&service, &id, reason).await,
+        Some(reason) => start_maintenance(agent, &service, &id, reason).await,
         None => agent.services.end_maintenance(&service, &id).await,
     };
     match changed {
@@ -166,6 +170,22 @@ async fn set_service_maintenance(
     let is_done = |one: &CheckedInstance| one.maintenance.is_some() == reason.is_some();
     agent.catalog.wait_for_checks(&service, &id, |found| found.is_none_or(is_done)).await;
     Ok(empty())
+}
+
+async fn start_maintenance(
+    agent: &Context,
+    service: &str,
+    id: &str,
+    reason: &str,
+) -> std::result::Result<(), ServiceError> {
+    let until = Instant::now() + REGISTRATION_WAIT_MAX;
+    loop {
+        let is_last = Instant::now() >= until;
+        match agent.services.start_maintenance(service, id, reason).await {
+            Err(ServiceError::NotFound { .. }) if !is_last => sleep(REGISTRATION_PAUSE).await,
+            started => return started,
+        }
+    }
 }
 
 pub(in crate::serve) async fn pass(call: Call) -> Result<Response> {

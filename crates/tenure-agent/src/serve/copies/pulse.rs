@@ -78,10 +78,12 @@ impl Pulse {
         // A linearizable read fails without a quorum, and moves the client to a member that has one.
         let members = self.client.member_list(true).await?.members;
         let id = self.client.status().await?.leader;
-        let leader = members.iter().find(|member| member.id == id);
+        let leader = members.iter().find(|member| member.id == id).map(place);
+        // The read has shown that there is a leader. But a proxy may have sent the second request to a member that is cut off.
+        let leader = leader.or_else(|| Some(self.members.borrow().clone()?.ok()?.leader));
         let leader = leader.ok_or_else(|| Problem::unavailable("the cluster has no leader"))?;
         let voters = members.iter().filter(|member| !member.is_learner).map(place).collect();
-        Ok(Members { leader: place(leader), voters })
+        Ok(Members { leader, voters })
     }
 }
 

@@ -21,6 +21,19 @@ const OPERATIONS_MAX: usize = 128;
 /// This leaves room for three levels, or for three reads in each job.
 const GROUP_LEN_MAX: usize = 40;
 
+/// A client with its batches.
+pub(super) struct Lane {
+    pub(super) client: Client,
+    pub(super) reads: Arc<Batches>,
+    pub(super) writes: Arc<Batches>,
+}
+
+impl Lane {
+    pub(super) fn new(client: Client) -> Lane {
+        Lane { reads: Batches::new(client.clone()), writes: Batches::new(client.clone()), client }
+    }
+}
+
 pub(super) struct Batches {
     client: Client,
     /// `None` while no request is in flight. The agent's connections limit it.
@@ -34,7 +47,7 @@ struct Job {
 }
 
 impl Batches {
-    pub(super) fn new(client: Client) -> Arc<Batches> {
+    fn new(client: Client) -> Arc<Batches> {
         Arc::new(Batches { client, waiting: Mutex::default() })
     }
 

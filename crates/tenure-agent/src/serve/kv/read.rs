@@ -67,7 +67,7 @@ impl Store {
         let latest = self.watches.latest();
         let found = match selection {
             Selection::Key(key) if !is_stale => {
-                let response = self.reads.read(vec![get(selection.range()).into()]).await?;
+                let response = self.usual.reads.read(vec![get(selection.range()).into()]).await?;
                 self.recent.note_lock(key, records(&response, 0));
                 Found {
                     entries: Entry::decode(records(&response, 0)).collect(),

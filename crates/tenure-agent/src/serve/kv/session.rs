@@ -139,7 +139,7 @@ impl Store {
         let read = Get::new(Session::range(id));
         let response = match id {
             _ if is_stale => self.client.txn(Txn::new().then(read.serializable())).await?,
-            Some(_) => self.reads.read(vec![read.into()]).await?,
+            Some(_) => self.usual.reads.read(vec![read.into()]).await?,
             None => self.client.txn(Txn::new().then(read)).await?,
         };
         let sessions = records(&response, 0).iter().filter_map(Session::decode).collect();
@@ -167,7 +167,8 @@ impl Store {
 
     pub(in crate::serve) async fn destroy_session(&self, id: SessionId) -> Result<()> {
         // Otherwise, a caller could end any lease.
-        if !self.sessions(Some(id), false).await?.sessions.is_empty() {
+        let found = self.releases.reads.read(vec![Get::new(Session::range(Some(id))).into()]).await?;
+        if records(&found, 0).iter().find_map(Session::decode).is_some() {
             self.client.release_all(&[id.lease()], "the session was destroyed").await?;
         }
         Ok(())

@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicI64, Ordering},
@@ -53,6 +52,8 @@ enum State {
         since: i64,
         changed: i64,
     },
+    /// The watch has lost its stream, and has got another. The data may have been replaced meanwhile.
+    Interrupted,
     Failed(Problem),
 }
 
@@ -83,14 +84,18 @@ impl Watches {
     pub(in crate::serve) async fn changed(&self, range: &KeyRange, seen: i64) -> Result<()> {
         let sender = self.start(range);
         let mut state = sender.subscribe();
+        let is_new = matches!(*state.borrow(), State::Starting);
         let started =
             state.wait_for(|state| !matches!(state, State::Starting)).await.map(|state| state.clone());
         let since = match started.expect("this function has a sender") {
             State::Failed(problem) => return Err(problem),
+            State::Interrupted => return Ok(()),
             State::Running { since, .. } => since,
             State::Starting => unreachable!("it was waited for"),
         };
-        let is_covered = (since..=self.latest().max(since)).contains(&seen);
+        // A new watch may have started on data that has replaced what the agent has seen.
+        let reached = if is_new { since } else { self.latest().max(since) };
+        let is_covered = (since..=reached).contains(&seen);
         if !is_covered && self.differs(range, seen).await? {
             return Ok(());
         }
@@ -120,7 +125,7 @@ impl Watches {
     fn start(&self, range: &KeyRange) -> watch::Sender<State> {
         let (mut table, name) = (self.table(), (range.key.clone(), range.range_end.clone()));
         if let Some(watched) = table.watched.get_mut(&name)
-            && !matches!(*watched.state.borrow(), State::Failed(_))
+            && !matches!(*watched.state.borrow(), State::Interrupted | State::Failed(_))
         {
             watched.was_used = true;
             return watched.state.clone();
@@ -132,8 +137,8 @@ impl Watches {
         let (state, mut task) = (watch::Sender::new(State::Starting), JoinSet::new());
         let (client, watch, sender) = (self.client.clone(), Watch::new(range.clone()), state.clone());
         task.spawn(async move {
-            let Err(problem) = follow(&client, watch, &sender).await;
-            sender.send_replace(State::Failed(problem));
+            let end = follow(&client, watch, &sender).await;
+            sender.send_replace(end.map_or_else(State::Failed, |()| State::Interrupted));
         });
         table.watched.insert(name, Watched { state: state.clone(), was_used: true, _task: task });
         state
@@ -158,10 +163,19 @@ impl Table {
     }
 }
 
-async fn follow(client: &Client, watch: Watch, state: &watch::Sender<State>) -> Result<Infallible> {
+/// Returns when an outage has ended.
+async fn follow(client: &Client, watch: Watch, state: &watch::Sender<State>) -> Result<()> {
     let mut watcher = client.watch(watch).await?;
+    let mut outage = watcher.outage();
     loop {
-        match watcher.next().await? {
+        let notice = tokio::select! {
+            notice = watcher.next() => notice?,
+            Ok(()) = outage.changed() => match *outage.borrow() {
+                Some(_) => continue,
+                None => return Ok(()),
+            },
+        };
+        match notice {
             Notice::Created { revision } => {
                 drop(state.send_replace(State::Running { since: revision, changed: 0 }))
             }

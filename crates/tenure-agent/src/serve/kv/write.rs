@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::{
     Store,
-    batches::{all_records, grouped, revision, txn},
+    batches::{Lane, all_records, grouped, revision, txn},
     delays::Delay,
     entry::{Entry, Meta},
     keys::{self, HOLDER, META, SESSIONS},
@@ -48,8 +48,8 @@ impl Store {
             let trees = if is_read_only { tree_reads(operations) } else { Vec::new() };
             let reads = [key_reads(operations), trees].concat();
             let response = match batched_key(operations) {
-                Some(_) => self.reads.read(reads).await?,
-                None => self.client.txn(txn(grouped(reads))).await?,
+                Some(_) => self.lane(operations).reads.read(reads).await?,
+                None => self.lane(operations).client.txn(txn(grouped(reads))).await?,
             };
             let read_at = revision(&response);
             let snapshot = snapshot(all_records(response));
@@ -129,10 +129,18 @@ impl Store {
         }
     }
 
+    fn lane(&self, operations: &[Operation]) -> &Lane {
+        if operations.iter().any(|operation| operation.verb == Verb::Unlock) {
+            &self.releases
+        } else {
+            &self.usual
+        }
+    }
+
     async fn write(&self, txn: Txn, operations: &[Operation]) -> Result<TxnResponse> {
         match batched_key(operations) {
-            Some(key) => self.writes.write(txn, key).await,
-            None => Ok(self.client.txn(txn).await?),
+            Some(key) => self.lane(operations).writes.write(txn, key).await,
+            None => Ok(self.lane(operations).client.txn(txn).await?),
         }
     }
 

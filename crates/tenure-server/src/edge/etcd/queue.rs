@@ -138,11 +138,16 @@ impl Claim {
         let put = Put { key: self.key.clone(), value: None, lease: PutLease::Set(self.lease), prev: false };
         let rewrite = unless(rewritten(&self.key), Op::Put(put));
         let txn = if_created(&self.key, self.token, rewrite)?;
-        match self.ctx.handle.txn(txn).await {
-            Ok((header, reply)) => reply.succeeded.then_some(header).ok_or_else(expired),
-            // Waiters get their locks even if the store is full. After an error, the key would block the queue.
-            Err(Failure::Refused(Refusal::NoSpace)) => Ok(acquired),
-            Err(failure) => Err(failed(failure)),
+        // After an error, the key would block the queue. So waiters get their locks even if the store is full.
+        loop {
+            match self.ctx.handle.txn(txn.clone()).await {
+                Ok((header, reply)) => return reply.succeeded.then_some(header).ok_or_else(expired),
+                Err(Failure::Refused(Refusal::NoSpace)) => return Ok(acquired),
+                Err(failure) if is_transient(failure) || failure == Failure::TooManyRequests => {
+                    sleep(PAUSE).await
+                }
+                Err(failure) => return Err(failed(failure)),
+            }
         }
     }
 

@@ -37,6 +37,20 @@ fn all_ttl_checks_of_an_instance_must_pass() {
 }
 
 #[test]
+fn a_maintenance_waits_for_a_registration_that_the_cluster_does_not_have_yet() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        cluster.refuse("a");
+        register(&agent, json!({"Name": "web"})).await;
+        cluster.heal("a");
+        agent.put("/v1/agent/service/maintenance/web?enable=true", json!({})).await.ok();
+        wait_for_ids(&agent, "web", &["web"]).await;
+        wait_for_ids(&agent, "web?passing", &[]).await;
+    });
+}
+
+#[test]
 fn an_instance_that_stays_critical_is_deregistered_for_good() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

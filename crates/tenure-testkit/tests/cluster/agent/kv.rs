@@ -83,6 +83,26 @@ fn queries_see_the_changes_of_a_cluster_that_has_replaced_the_first() {
 }
 
 #[test]
+fn a_waiting_query_learns_that_the_data_was_replaced() {
+    // Before and after its watch has started.
+    for seconds in [0, 1] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let agent = cluster.agent("a").await;
+            for n in 0..50 {
+                assert!(put(&agent, "a", &n.to_string()).await);
+            }
+            let waiting = agent.block("/v1/kv/a?raw").await;
+            if seconds > 0 {
+                tokio::time::sleep(seconds * super::SECOND).await;
+            }
+            cluster.replace_data();
+            assert_eq!(waiting.reply().await.status, 404);
+        });
+    }
+}
+
+#[test]
 fn keys_work_while_a_member_hangs() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;
@@ -97,5 +117,26 @@ fn keys_work_while_a_member_hangs() {
             assert_eq!(waiting.reply().await.text(), at.to_string());
             cluster.resume(member);
         }
+    });
+}
+
+#[test]
+fn no_query_fails_while_a_member_behind_a_proxy_has_no_leader() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        cluster.proxy("proxy", &[]);
+        let endpoints = cluster.endpoints("a", &["proxy"]);
+        let client =
+            move || tenure_client::Client::new(&endpoints, tenure_client::Options::default()).unwrap();
+        let agent = cluster.launch_agent("a", client, |_| {});
+        agent.wait_until_healthy().await;
+        let waiting = agent.block("/v1/kv/k?raw").await;
+        let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+        cluster.partition_from(followers[0], leader);
+        cluster.partition_from(followers[0], followers[1]);
+        tokio::time::sleep(20 * super::SECOND).await;
+        assert!(put(&agent, "k", "v").await);
+        assert_ne!(waiting.reply().await.status, 500);
+        assert!(!cluster.log("a").contains("cannot use the cluster"));
     });
 }

@@ -338,3 +338,19 @@ fn an_agent_that_a_full_store_keeps_out_ends_the_sessions_of_dead_nodes() {
         .await;
     });
 }
+
+#[test]
+fn an_agent_above_the_rate_limit_releases_locks_and_destroys_sessions() {
+    simulate(async || {
+        let cluster = TestCluster::start_with(1, &["--max-client-request-rate=5"]).await;
+        let agent = cluster.agent("a").await;
+        let session = create(&agent, json!({})).await;
+        assert!(acquire(&agent, "job", &session).await);
+        let others: Vec<_> = (0..60).map(|_| agent.request("GET", "/v1/session/list").start()).collect();
+        tokio::time::sleep(SECOND).await;
+        let began = Instant::now();
+        assert!(put(&agent, &format!("job?release={session}"), "").await);
+        destroy(&agent, &session).await;
+        assert!(began.elapsed() < SECOND, "they have not competed with {} other requests", others.len());
+    });
+}

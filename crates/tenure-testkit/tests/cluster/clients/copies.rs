@@ -40,6 +40,23 @@ fn a_lower_equal_or_higher_revision_of_other_data_does_not_confirm_a_cache() {
 }
 
 #[test]
+fn a_cache_notices_other_data_with_the_same_newest_key() {
+    simulate(async || {
+        let (cluster, client) = start().await;
+        let set_up = async |value| {
+            put(&client, value).await;
+            client.put(Put::new("k2", "same")).await.unwrap();
+        };
+        set_up("old").await;
+        let cache = client.cache("k").max_stale(SECOND).open().await.unwrap();
+        replace_silently(&cluster).await;
+        set_up("new").await;
+        sleep(SECOND).await;
+        assert_eq!(cache.get("k").await.unwrap().value.unwrap().value, "new");
+    });
+}
+
+#[test]
 fn a_reader_gets_another_set_with_the_same_revision() {
     simulate(async || {
         let (cluster, client) = start().await;

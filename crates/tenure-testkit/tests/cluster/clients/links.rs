@@ -47,6 +47,19 @@ fn large_messages_cross_a_slow_link_once() {
 }
 
 #[test]
+fn a_large_event_on_a_slow_link_does_not_move_its_watch_to_another_member() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let mut watcher = cluster.client("a").watch(Watch::key("k")).await.unwrap();
+        let outage = watcher.outage();
+        cluster.throttle("a", 100_000);
+        put(&cluster.client("b"), &"v".repeat(1_000_000)).await;
+        in_time("the event arrives", next_event(&mut watcher)).await;
+        assert!(!outage.has_changed().unwrap());
+    });
+}
+
+#[test]
 fn a_watch_starts_although_responses_take_seconds() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

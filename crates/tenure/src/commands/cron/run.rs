@@ -1,6 +1,6 @@
 //! `cron run`.
 
-use std::{ffi::OsString, pin::pin, time::Duration};
+use std::{ffi::OsString, pin::pin};
 
 use anyhow::Result;
 use tenure_agent::cron::{Job, JobNotice, Missed, Run, Schedule};
@@ -14,15 +14,11 @@ use super::failure;
 use crate::{
     child::{Child, Leftovers, Signals},
     cli,
-    commands::{user_and_host, watch::Outages},
+    commands::{CLOSING_MAX, user_and_host, watch::Outages},
     exit::{self, Failure},
     hint,
     print::{self, date, shown},
 };
-
-/// After a signal, the cluster has this long to record the end of a run, and then to remove this runner from the list.
-const RECORD_WAIT_MAX: Duration = Duration::from_secs(3);
-const LEAVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The exit code for a command that cannot be started, as in a shell.
 const CANNOT_EXECUTE: i32 = 126;
@@ -62,7 +58,7 @@ pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
         }
     }
     // Otherwise, its lease expires.
-    let _ = timeout(LEAVE_WAIT_MAX, job.close()).await;
+    let _ = timeout(CLOSING_MAX, job.close()).await;
     Ok(())
 }
 
@@ -104,7 +100,7 @@ impl Runner {
                 _ = self.signals.next() => self.is_stopping = true,
             }
         }
-        if timeout(RECORD_WAIT_MAX, recorded).await.is_err() {
+        if timeout(CLOSING_MAX, recorded).await.is_err() {
             print::warn(&format!("{name}: exiting although the end of the run is not recorded"));
         }
         Ok(())

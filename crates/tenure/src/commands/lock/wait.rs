@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::{nested, progress};
 use crate::{
     cli,
-    commands::user_and_host,
+    commands::{CLOSING_MAX, user_and_host},
     duration::show,
     exit::Failure,
     lease_secret,
@@ -22,9 +22,6 @@ use crate::{
 /// The pause before a retry doubles, so that many waiters do not keep a slow cluster from recovering.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3);
-
-/// How long to wait for the server when it does not matter much any more.
-const CLOSING_MAX: Duration = Duration::from_secs(1);
 
 /// How a lock is held.
 pub enum Kind {

@@ -14,13 +14,11 @@ use super::failure;
 use crate::{
     child::{Child, Event, Leftovers, Signals, is_stop},
     cli,
+    commands::CLOSING_MAX,
     exit::{self, Failure},
     hint,
     print::{self, shown},
 };
-
-/// How long to wait for the server when the service has ended. Leaving a member that hangs takes up to 2 s.
-const CLOSING_MAX: Duration = Duration::from_secs(3);
 
 /// How many different errors are printed until the instance is registered again. Their texts can vary without end.
 const WARNINGS_MAX: usize = 8;

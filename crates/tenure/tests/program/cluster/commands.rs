@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, Endpoints, QUICK, is_secured, output_of, wait_for};
+use crate::harness::{Cluster, Endpoints, QUICK, Signal, is_secured, output_of, wait_for};
 
 fn run(endpoints: &str, arguments: &[&str]) -> Output {
     output_of(endpoints.command(arguments))
@@ -240,4 +240,18 @@ fn a_cluster_is_restored_forced_and_extended() {
     cluster.add();
     cluster.add();
     all_have(&cluster, "forced");
+}
+
+#[test]
+fn a_holder_releases_its_lock_although_its_member_has_just_begun_to_hang() {
+    let cluster = Cluster::start_durable(3, &QUICK);
+    let hung = cluster.follower();
+    let others = endpoints_but(&cluster, hung);
+    let all = format!("{},{others}", cluster.members[hung].endpoint);
+    let mut holder = all.spawn(&["lock", "run", "job", "--ttl=1h", "--", "sleep", "3600"]);
+    holder.stderr.wait_for("acquired");
+    cluster.pause(hung);
+    holder.signal(Signal::TERM);
+    holder.wait();
+    others.done(&["lock", "run", "job", "--wait=0s", "--", "true"]);
 }
