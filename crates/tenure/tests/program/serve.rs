@@ -346,7 +346,7 @@ fn a_watch_says_once_that_its_server_is_lost_and_once_that_it_is_back() {
 fn a_watch_says_that_the_data_was_replaced_and_shows_later_changes() {
     let address = free_address();
     let mut server = Dev::start_at(&address, &[]);
-    let mut watch = address.spawn(&["watch", "k", "--rev", "1"]);
+    let watch = address.spawn(&["watch", "k", "--rev", "1"]);
     address.done(&["put", "k", "old"]);
     watch.stdout.wait_for("k = old");
     server.process.signal(Signal::TERM);

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use hyper::{StatusCode, header::ACCEPT};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::{
     agent::{REGISTRATION_BYTES_MAX, unknown_service, view},
@@ -26,8 +26,8 @@ use crate::{
     services::{CheckState, CheckStatus, Instance, Level, ServiceError},
 };
 
-/// During a failover, the agent accepts a registration before the cluster has it. A maintenance waits this long for it.
-const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(5);
+/// During a failover, the agent accepts a registration before the cluster has it. A maintenance looks this often for it.
+const REGISTRATION_LOOKS: u32 = 20;
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(250);
 
 /// Consul's words.
@@ -178,14 +178,13 @@ async fn start_maintenance(
     id: &str,
     reason: &str,
 ) -> std::result::Result<(), ServiceError> {
-    let until = Instant::now() + REGISTRATION_WAIT_MAX;
-    loop {
-        let is_last = Instant::now() >= until;
+    for _ in 1..REGISTRATION_LOOKS {
         match agent.services.start_maintenance(service, id, reason).await {
-            Err(ServiceError::NotFound { .. }) if !is_last => sleep(REGISTRATION_PAUSE).await,
+            Err(ServiceError::NotFound { .. }) => sleep(REGISTRATION_PAUSE).await,
             started => return started,
         }
     }
+    agent.services.start_maintenance(service, id, reason).await
 }
 
 pub(in crate::serve) async fn pass(call: Call) -> Result<Response> {
