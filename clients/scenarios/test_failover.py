@@ -119,6 +119,15 @@ def test_a_proxy_that_keeps_using_a_silent_member(survive, balancers):
 
 
 @failover
+def test_a_command_writes_a_key_with_a_ttl_through_such_a_proxy(servers):
+    address = nginx(servers.processes, servers.addresses)
+    with servers.failure("hangs", servers.pick("follower")):
+        for number in range(4):
+            run("tenure", f"--endpoints={address}", "put", f"key{number}", "value", "--ttl=1h")
+            assert servers.get(f"key{number}") == ("value", 1)
+
+
+@failover
 def test_silent_streams_with_tls_and_a_limited_user(survive, servers, languages, tmp_path):
     run("tenure", "cert", "init", f"--dir={tmp_path}")
     run("tenure", "cert", "member", "all=127.0.0.1", f"--dir={tmp_path}")

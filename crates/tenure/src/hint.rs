@@ -59,7 +59,7 @@ fn of_reason(reason: Reason) -> Option<&'static str> {
              or copy its directory"
         }
         Reason::LeftBehind => {
-            "the disk of this member hangs or is too slow. Add the other members to --endpoints"
+            "this member has a slow disk, or is catching up. Add the other members to --endpoints"
         }
         Reason::LeaseNotFound => {
             "`tenure lease ls` lists the leases. Write a hex ID with all 16 digits or with 0x"

@@ -604,7 +604,7 @@ paths:
       summary: Check and touch a session, for nginx's `auth_request` and Traefik's `forwardAuth`
       description: >-
         The agent caches the sessions that it has checked. After its first check, it watches all sessions for changes. The status is 503
-        if its copy is too old and the cluster has not answered within 3 s. If the cache is full, other sessions are evicted.
+        if its copy is too old and the cluster has not answered within 5 s. If the cache is full, other sessions are evicted.
       x-needs: SessionToken
       security: [{session: []}, {cookie: []}]
       responses:

@@ -12,7 +12,7 @@ use tonic::{
     body::Body,
     codegen::{
         BoxFuture, Service,
-        http::{HeaderValue, Request, Response},
+        http::{HeaderValue, Request, Response, StatusCode},
     },
     transport::{self, Channel},
 };
@@ -106,10 +106,12 @@ impl Service<Request<Body>> for CallChannel {
         let (heard_at, activity) = (Arc::clone(&self.heard_at), self.activity.clone());
         let hear = move || *heard_at.lock().unwrap_or_else(PoisonError::into_inner) = Moment::now();
         Box::pin(async move {
-            let response = response.await?;
+            let mut response = response.await?;
             hear();
             // A proxy has lost its server. tonic reports that as `UNAVAILABLE`, unless it first fails to decode the error page.
-            if matches!(response.status().as_u16(), 502..=504) {
+            if matches!(response.status().as_u16(), 500 | 502..=504) {
+                // Some proxies use 500, which tonic reports as `UNKNOWN`.
+                *response.status_mut() = response.status().max(StatusCode::BAD_GATEWAY);
                 return Ok(response.map(|_| Body::empty()));
             }
             let note = move |_| {

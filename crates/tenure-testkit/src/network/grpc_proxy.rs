@@ -32,7 +32,9 @@ impl GrpcProxy {
             let proxy = Arc::clone(&self);
             let service = service_fn(move |request| {
                 let proxy = Arc::clone(&proxy);
-                async move { Ok::<_, Infallible>(proxy.forward(request).await.unwrap_or_else(bad_gateway)) }
+                async move {
+                    Ok::<_, Infallible>(proxy.forward(request).await.unwrap_or_else(|| proxy.error_page()))
+                }
             });
             let http = server::conn::http2::Builder::new(TokioExecutor::new());
             tokio::spawn(http.serve_connection(TokioIo::new(connection), service));
@@ -51,10 +53,13 @@ impl GrpcProxy {
         tokio::spawn(connection);
         Some(member.send_request(request).await.ok()?.map(Body::new))
     }
-}
 
-fn bad_gateway() -> Response<Body> {
-    let mut response = Response::new(Body::new("<html>502 Bad Gateway</html>".to_owned()));
-    *response.status_mut() = StatusCode::BAD_GATEWAY;
-    response
+    /// Real proxies differ in their status.
+    fn error_page(&self) -> Response<Body> {
+        let statuses = [StatusCode::BAD_GATEWAY, StatusCode::INTERNAL_SERVER_ERROR];
+        let status = statuses[self.call_count.load(Ordering::Relaxed) % statuses.len()];
+        let mut response = Response::new(Body::new(format!("<html>{status}</html>")));
+        *response.status_mut() = status;
+        response
+    }
 }

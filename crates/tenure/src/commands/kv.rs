@@ -32,6 +32,8 @@ pub async fn put(client: &Client, mut args: cli::Put, out: &mut Out) -> Result<(
         None => input::read_all("no value given (for an empty value, write '')")?,
     };
     let ttl = args.ttl.take().map(rounded_up);
+    // A grant with a key must survive a failover.
+    let client = if ttl.is_some() { &client.with_write_ids() } else { client };
     let name = args.key.clone();
     let wants_previous = args.prev_kv;
     // A put without a lease detaches the key from its lease. Only the previous version of the key tells from which one.
@@ -49,9 +51,6 @@ pub async fn put(client: &Client, mut args: cli::Put, out: &mut Out) -> Result<(
             Err(error) if error.code() == Some(Code::PermissionDenied) => client.put(put).await,
             answered => answered,
         }
-    } else if granted.is_some() {
-        // This is a grant with a key, so it must survive a failover.
-        client.with_write_ids().put(put).await
     } else {
         client.put(put).await
     };
