@@ -42,7 +42,10 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         let lost = pauses.iter().filter(|(from, to)| to - from > SHORT);
         let lost = covered(lost.map(|(from, to)| (from + COUNTED, *to)).collect(), send, end.at);
         let ran = end.at - send - lost;
-        let is_in_time = op.send + WAY < send + shortest(left);
+        // No renewal extends a lifetime.
+        let (granted, lifetime) = (history.leases[life].granted, history.leases[life].details.lifetime);
+        let is_over = !lifetime.is_zero() && granted + lifetime.0 <= end.at;
+        let is_in_time = !is_over && op.send + WAY < send + shortest(left);
         if ran < shortest(left)
             || (is_in_time && could_read(&history.pauses(op.member, send.saturating_sub(SEC), end.at)))
         {
