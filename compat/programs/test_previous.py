@@ -57,6 +57,8 @@ def unexplained(found: list[tuple[Step, str]], corrections: list[dict[str, str]]
 @pytest.mark.timeout(3600)
 def test_only_additions_and_corrections(processes: Processes, case: Case, old: Path, new: Path, previous_version: str) -> None:
     corrections = [entry for entry in CORRECTIONS if entry["case"] == case.name and lacks(previous_version, entry["after"])]
+    too_new = {step.command for step in case.steps if not step.exists_in(previous_version)}
+    corrections = [entry for entry in corrections if entry["step"] not in too_new]
     if problems := unexplained(list(compare(processes, case, old, new, previous_version)), corrections):
         pytest.fail("\n".join(problems), pytrace=False)
 

@@ -261,6 +261,23 @@ impl Storage {
         mut row: impl FnMut(&[u8], &[u8]) -> io::Result<()> + Send + 'static,
         done: impl FnOnce(Result<(), SnapshotError>) + Send + 'static,
     ) {
+        self.read_aside(move |store| store.read(|key, value| Ok(row(key, value)?)), done);
+    }
+
+    /// Like [`Storage::snapshot`], but without the rows that only members need.
+    pub fn backup(
+        &self,
+        mut row: impl FnMut(&[u8], &[u8]) -> io::Result<()> + Send + 'static,
+        done: impl FnOnce(Result<(), SnapshotError>) + Send + 'static,
+    ) {
+        self.read_aside(move |store| store.read_backup(|key, value| Ok(row(key, value)?)), done);
+    }
+
+    fn read_aside(
+        &self,
+        read: impl FnOnce(&Store) -> Result<(), SnapshotError> + Send + 'static,
+        done: impl FnOnce(Result<(), SnapshotError>) + Send + 'static,
+    ) {
         let store = Arc::clone(&self.store);
         let timings = Arc::clone(&self.timings);
         self.flush(Box::new(move |flushed| {
@@ -270,7 +287,7 @@ impl Storage {
             // Detached: it ends when its reader does.
             thread::spawn(move || {
                 let started = Instant::now();
-                let read = store.read::<SnapshotError>(|key, value| Ok(row(key, value)?));
+                let read = read(&store);
                 (timings.snapshot)(started.elapsed());
                 done(read);
             });

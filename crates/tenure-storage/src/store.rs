@@ -3,12 +3,14 @@
 //! Each commit is one synced transaction. LMDB also has faster modes without syncs, but after a power loss they can lose the whole
 //! file. No client waits for these commits, as the log is synced first.
 
+mod backup;
 mod defrag;
 pub(crate) mod import;
 pub(crate) mod pages;
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard};
@@ -166,17 +168,34 @@ impl Store {
         &self,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
+        self.read_before(None, |key, value, _| visit(key, value))
+    }
+
+    /// Stops before the key `end`. The visitor also gets the number of rows that this omits.
+    fn read_before<E: From<StoreError>>(
+        &self,
+        end: Option<&[u8]>,
+        mut visit: impl FnMut(&[u8], &[u8], u64) -> Result<(), E>,
+    ) -> Result<(), E> {
         let env = self.env();
         let env = env.as_ref().expect("open until it is closed");
         let error = |error| E::from(self.error("cannot read the checkpoint", error));
         let rows = database(env).map_err(error)?;
         let txn = env.read_txn().map_err(error)?;
+        let mut omitted_count = 0;
+        if let Some(end) = end {
+            let mut omitted = rows.range(&txn, &(Bound::Included(end), Bound::Unbounded)).map_err(error)?;
+            omitted_count = omitted.try_fold(0, |count, row| row.map(|_| count + 1)).map_err(error)?;
+        }
         for row in rows.iter(&txn).map_err(error)? {
             let (key, value) = row.map_err(error)?;
+            if end.is_some_and(|end| key >= end) {
+                break;
+            }
             if self.wanted.load(Ordering::Acquire) {
                 return Err(StoreError::Replaced.into());
             }
-            visit(key, value)?;
+            visit(key, value, omitted_count)?;
         }
         Ok(())
     }

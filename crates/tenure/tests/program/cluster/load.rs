@@ -294,17 +294,17 @@ impl Caller {
 
     /// Renews one lease with one key until the end of the run, and then revokes it.
     async fn keep(mut self, ttl: Duration) {
-        let mut lease = self.unique();
+        let (mut lease, mut renewed) = (self.unique(), Instant::now());
         while !matches!(self.call(Ask::Grant { lease, ttl }).await, Told::Lives { .. }) {
             // The failed attempt may still create its lease, and the checker expects one life per ID.
             lease = self.unique();
             sleep(TRY_AGAIN).await;
         }
         while !matches!(self.put(format!("lease/kept/{lease}"), lease).await, Told::Done { .. }) {
+            self.call(Ask::Renew { lease }).await;
             sleep(TRY_AGAIN).await;
         }
         self.shared.kept.lock().expect("no panics").push(lease);
-        let mut renewed = Instant::now();
         while !self.shared.is_over() {
             if renewed.elapsed() < ttl / 3 {
                 sleep(TRY_AGAIN).await;

@@ -32,7 +32,7 @@ fn members_that_are_upgraded_and_downgraded() {
 
 const HOLD: &str = "--hold-formats";
 const FINISH: [&str; 2] = ["upgrade", "finish"];
-/// A command that needs the newest format.
+/// A command that needs format 8.
 const NEW_FEATURE: [&str; 3] = ["cache", "allow", "k/"];
 
 fn holding() -> Version {
@@ -55,10 +55,16 @@ fn refuses(cluster: &Cluster, command: &[&str], text: &str) {
     });
 }
 
-fn assert_held(cluster: &Cluster) {
-    refuses(cluster, &NEW_FEATURE, "run `tenure upgrade finish`");
-    wait_for("status tells it", || cluster.run(&["status"]).2.contains("previous version are held"));
-    assert_eq!(cluster.json(&["status"])["formats_held"], true);
+/// Takes a cluster of the old version, which may already have the feature.
+fn check_of_hold(old: &Cluster) -> impl Fn(&Cluster) + use<> {
+    let lacks_feature = old.run(&NEW_FEATURE).0 != Some(0);
+    move |cluster| {
+        if lacks_feature {
+            refuses(cluster, &NEW_FEATURE, "run `tenure upgrade finish`");
+        }
+        wait_for("status tells it", || cluster.run(&["status"]).2.contains("previous version are held"));
+        assert_eq!(cluster.json(&["status"])["formats_held"], true);
+    }
 }
 
 fn finish(cluster: &Cluster) {
@@ -66,18 +72,11 @@ fn finish(cluster: &Cluster) {
     wait_for("new features work", || cluster.run(&NEW_FEATURE).0 == Some(0));
 }
 
-/// Otherwise, there is nothing to hold.
-fn has_older_format(cluster: &Cluster) -> bool {
-    cluster.run(&NEW_FEATURE).0 != Some(0)
-}
-
 #[test]
 fn a_whole_cluster_goes_back_until_the_upgrade_is_finished() {
     let (old, new) = (old(), holding());
     check_version(&old, Wanted::default(), |cluster, _| {
-        if !has_older_format(cluster) {
-            return;
-        }
+        let assert_held = check_of_hold(cluster);
         change_all(cluster, &new);
         assert_held(cluster);
         change_all(cluster, &old);
@@ -96,9 +95,7 @@ fn a_whole_cluster_goes_back_until_the_upgrade_is_finished() {
 fn a_single_server_and_its_backups_go_back_until_the_upgrade_is_finished() {
     let (old, new) = (old(), holding());
     let mut cluster = Cluster::start_as(&old, 1, &QUICK);
-    if !has_older_format(&cluster) {
-        return;
-    }
+    let assert_held = check_of_hold(&cluster);
     cluster.change(0, &new);
     cluster.done(&["put", "k", "held", "--ttl", "1h"]);
     cluster.done(&["lock", "run", "a", "--", "true"]);
@@ -123,9 +120,7 @@ fn a_single_server_and_its_backups_go_back_until_the_upgrade_is_finished() {
 #[test]
 fn an_upgrade_is_not_finished_while_a_member_hangs() {
     let mut cluster = Cluster::start_as(&old(), 3, &QUICK);
-    if !has_older_format(&cluster) {
-        return;
-    }
+    let assert_held = check_of_hold(&cluster);
     change_all(&mut cluster, &holding());
     assert_held(&cluster);
     let hung = cluster.follower();
@@ -149,4 +144,17 @@ fn a_new_cluster_holds_nothing_and_only_root_finishes_upgrades() {
     assert!(server.user("ann").fails(&FINISH).1.contains("permission denied"));
     assert_eq!(server.user("ann").json(&["status"])["members"][0]["version"], env!("CARGO_PKG_VERSION"));
     assert!(server.user("root").done(&FINISH).starts_with("nothing to finish"));
+}
+
+#[test]
+fn a_backup_after_writes_with_ids_has_the_format_of_the_previous_version() {
+    /// After the head of the file, and the lengths and the key of the first row.
+    const FORMAT_OFFSET: usize = 18;
+    let mut cluster = Cluster::start_as(&Version::current(), 1, &QUICK);
+    cluster.done(&["put", "k", "saved", "--ttl", "1h"]);
+    let backup = cluster.file("backup");
+    cluster.done(&["snapshot", "save", backup.to_str().expect("text")]);
+    assert_eq!(std::fs::read(&backup).expect("it was saved")[FORMAT_OFFSET], 7);
+    cluster.restore(&backup, &[]);
+    assert!(cluster.done(&["get", "k"]).contains("saved"));
 }

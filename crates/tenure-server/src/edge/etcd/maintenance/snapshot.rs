@@ -164,7 +164,7 @@ impl Snapshot {
         let rows = Arc::new(Mutex::new(Blobs::new(sender, PATIENCE, storage.wanted())));
         let end = Arc::clone(&rows);
         let sizes = storage.sizes();
-        storage.snapshot(
+        storage.backup(
             move |key, value| lock(&rows).row(key, value),
             move |read| {
                 let mut blobs = lock(&end);
