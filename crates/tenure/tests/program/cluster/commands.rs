@@ -248,10 +248,10 @@ fn a_holder_releases_its_lock_although_its_member_has_just_begun_to_hang() {
     let hung = cluster.follower();
     let others = endpoints_but(&cluster, hung);
     let all = format!("{},{others}", cluster.members[hung].endpoint);
-    let mut holder = all.spawn(&["lock", "run", "job", "--ttl=1h", "--", "sleep", "3600"]);
+    let mut holder = all.spawn(&["lock", "run", "a", "--ttl=1h", "--", "sleep", "3600"]);
     holder.stderr.wait_for("acquired");
     cluster.pause(hung);
     holder.signal(Signal::TERM);
     holder.wait();
-    others.done(&["lock", "run", "job", "--wait=0s", "--", "true"]);
+    others.done(&["lock", "run", "a", "--wait=0s", "--", "true"]);
 }
