@@ -273,7 +273,7 @@ pub(crate) fn create(
     let Target { root, fresh, options, on_progress } = target;
     let staging = Staging::begin(root)?;
     let mut dir = DataDir::open(&staging.path)?;
-    let import = Import::begin(&dir.checkpoint(), MAP_BYTES, true)?;
+    let import = Import::begin(dir.opened(), "checkpoint", MAP_BYTES, true)?;
     let mut rows = RowWriter { import, dir: staging.path.clone() };
     let Contents { state, id, kind, warnings, .. } = source(&mut rows, &mut Meter::new(on_progress))?;
     let Fresh { origin: Origin { cluster, member }, members } = fresh;

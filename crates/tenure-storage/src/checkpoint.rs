@@ -12,12 +12,13 @@ use tenure_replica::Input;
 use tenure_replica::effect::{Append, Checkpoint};
 use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::wal::Origin;
+use tenure_state::applied::Change;
 
 use crate::files::abort;
 use crate::incoming::Arrived;
 use crate::options::{StorageOptions, Tell, Timings};
 use crate::reserve::Reserve;
-use crate::store::{Store, StoreError};
+use crate::store::{PIECE_BYTES, Store, StoreError};
 use tenure_mailbox::{Nothing, Receiver, Sender, mailbox};
 
 /// The interval of attempts to commit on a full disk.
@@ -44,6 +45,10 @@ const SKIPS_MAX: u32 = 5;
 
 /// The memory that a log entry needs without its data.
 const ENTRY_OVERHEAD_BYTES: u64 = 128;
+
+/// LMDB writes pages before their commit only once it has 1,023, and counts a larger value than this as one page. Such values would all
+/// end in the last fsync, so each [piece](PIECE_BYTES) of them gets a commit of its own.
+const PAGE_BYTES: usize = 4096;
 
 /// Called once, when an operation has completed.
 pub type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
@@ -109,6 +114,7 @@ impl Checkpoints {
             tell,
             timings,
             merged: MergedCheckpoint::default(),
+            large_bytes: 0,
             waiting: Vec::new(),
             due: None,
             skip_count: 0,
@@ -214,6 +220,8 @@ struct Worker {
     tell: Tell,
     timings: Arc<Timings>,
     merged: MergedCheckpoint,
+    /// The size of the values in `merged` that are larger than [`PAGE_BYTES`].
+    large_bytes: usize,
     /// Requests for a commit that was not possible yet.
     waiting: Vec<Done>,
     /// When to commit.
@@ -222,7 +230,7 @@ struct Worker {
     skip_count: u32,
     /// When the memory of commits was last released.
     released: Instant,
-    /// The disk was full at the last attempt.
+    /// The disk or the map was full at the last attempt.
     full: bool,
     pending: Arc<AtomicU64>,
     left: Arc<AtomicU64>,
@@ -234,6 +242,7 @@ struct Worker {
 
 impl Worker {
     fn run(&mut self, messages: &mut Receiver<ToCheckpoint>) {
+        self.reserve.set_map_full(self.store.is_map_nearly_full());
         loop {
             let message = match self.due {
                 None => messages.recv().ok_or(Nothing::Ever),
@@ -243,12 +252,14 @@ impl Worker {
                 Ok(ToCheckpoint::Add(checkpoint, logged)) => {
                     self.logged_merged += logged;
                     self.left.fetch_sub(checkpoint.bytes(), Ordering::Relaxed);
+                    self.large_bytes += large_bytes(&checkpoint);
                     self.merged.add(checkpoint);
                     let due = Instant::now() + self.interval;
                     self.due.get_or_insert(due);
                     // On a full disk, commits are repeated at their own interval.
                     let is_full = self.merged.bytes().max(self.logged_merged) >= self.bytes_max
-                        || self.merged.ended_count() >= ENDED_MAX;
+                        || self.merged.ended_count() >= ENDED_MAX
+                        || self.large_bytes >= PIECE_BYTES;
                     if is_full && !self.full {
                         self.commit_under_load();
                     }
@@ -326,9 +337,11 @@ impl Worker {
                 Ok(()) => {}
                 Err(StoreError::Full(_)) => {
                     self.reserve.checkpoint_waits();
-                    self.full = true;
-                    self.due = Some(Instant::now() + RETRY);
-                    return;
+                    return self.retry_later();
+                }
+                Err(StoreError::MapFull(_)) => {
+                    self.reserve.set_map_full(true);
+                    return self.retry_later();
                 }
                 // The content of the disk is unknown, and LMDB must not be used after such an error.
                 Err(error) => abort("cannot commit the checkpoint", &self.store.path(), &error),
@@ -342,15 +355,29 @@ impl Worker {
         self.committed();
     }
 
+    fn retry_later(&mut self) {
+        self.full = true;
+        self.due = Some(Instant::now() + RETRY);
+    }
+
     /// Everything is committed now.
     fn committed(&mut self) {
         self.logged.fetch_sub(std::mem::take(&mut self.logged_merged), Ordering::Relaxed);
         if std::mem::take(&mut self.full) {
             self.reserve.checkpoint_done();
         }
-        (self.due, self.skip_count) = (None, 0);
+        self.reserve.set_map_full(self.store.is_map_nearly_full());
+        (self.due, self.skip_count, self.large_bytes) = (None, 0, 0);
         for done in self.waiting.drain(..) {
             done(Ok(()));
         }
     }
+}
+
+fn large_bytes(checkpoint: &Checkpoint) -> usize {
+    let sizes = checkpoint.changes.iter().filter_map(|change| match change {
+        Change::Record(record) => Some(record.key.len() + record.value.len()),
+        _ => None,
+    });
+    sizes.filter(|bytes| *bytes > PAGE_BYTES).sum()
 }

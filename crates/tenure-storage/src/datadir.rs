@@ -25,6 +25,7 @@ use tenure_replica::recover::{CHECKPOINT_FILE, WAY_OUT};
 use tenure_replica::wal::Origin;
 use thiserror::Error;
 
+use crate::dir::Dir;
 use crate::files::{private, private_dir, sync_dir};
 
 pub(crate) mod identity;
@@ -121,7 +122,7 @@ const NO_OWNER: DirIdentity = DirIdentity { origin: Origin { cluster: 0, member:
 /// A data directory that this process has locked.
 #[derive(Debug)]
 pub(crate) struct DataDir {
-    root: PathBuf,
+    root: Dir,
     pub(crate) identity: DirIdentity,
     /// The kernel releases the lock when the process ends.
     _lock: Option<File>,
@@ -137,7 +138,9 @@ impl DataDir {
             // Some file systems cannot change modes. Then `open_to_others` warns of the mode.
             let _ = fs::set_permissions(root, fs::Permissions::from_mode(0o700));
         }
+        let opened = open_dir(root)?;
         let lock = lock(root)?;
+        opened.check_in_place().map_err(io_error(root, "cannot lock"))?;
         keep_etcd_out(root);
         let path = root.join("identity");
         let identity = if path.try_exists().map_err(io_error(&path, "cannot look for it"))? {
@@ -149,7 +152,7 @@ impl DataDir {
             }
             NO_OWNER
         };
-        let dir = DataDir { root: root.to_owned(), identity, _lock: Some(lock) };
+        let dir = DataDir { root: opened, identity, _lock: Some(lock) };
         for sub in [dir.log(), dir.checkpoint()] {
             create_dir(&sub)?;
             if identity == NO_OWNER {
@@ -205,7 +208,7 @@ impl DataDir {
                 None => return Err(error),
             },
         };
-        Ok((DataDir { root: root.to_owned(), identity, _lock: lock }, damage))
+        Ok((DataDir { root: open_dir(root)?, identity, _lock: lock }, damage))
     }
 
     /// Records a start of the member, whose log begins with `segment`.
@@ -234,7 +237,7 @@ impl DataDir {
     pub(crate) fn open_to_others(&self) -> Result<Option<String>, DirError> {
         let user = user();
         let mut found = Vec::new();
-        for path in [self.root.clone(), self.log(), self.checkpoint()] {
+        for path in [self.root().to_owned(), self.log(), self.checkpoint()] {
             let meta = fs::metadata(&path).map_err(io_error(&path, "cannot look at"))?;
             let mode = meta.mode() & 0o777;
             if meta.uid() != user || mode & 0o077 != 0 {
@@ -242,7 +245,7 @@ impl DataDir {
                 found.push(format!("{path} (user {owner}, group {group}, mode {mode:03o})"));
             }
         }
-        let root = self.root.display();
+        let root = self.root().display();
         Ok((!found.is_empty()).then(|| {
             format!(
                 "other users may be able to read or change the data: {}. This is normal on Kubernetes volumes. On a machine \
@@ -269,27 +272,36 @@ impl DataDir {
     }
 
     pub(crate) fn root(&self) -> &Path {
+        self.root.path()
+    }
+
+    pub(crate) fn opened(&self) -> &Dir {
         &self.root
     }
 
+    pub(crate) fn child(&self, name: &str) -> Result<Dir, DirError> {
+        self.root.child(name).map_err(io_error(&self.root().join(name), "cannot open"))
+    }
+
+    /// Fails if what was read by its path can be from another directory.
+    pub(crate) fn check_in_place(&self) -> Result<(), DirError> {
+        self.root.check_in_place().map_err(io_error(self.root(), "cannot read"))
+    }
+
     pub(crate) fn log(&self) -> PathBuf {
-        self.root.join("log")
+        self.root().join("log")
     }
 
     pub(crate) fn checkpoint(&self) -> PathBuf {
-        self.root.join("checkpoint")
+        self.root().join("checkpoint")
     }
 
     pub(crate) fn checkpoint_file(&self) -> PathBuf {
-        self.root.join(CHECKPOINT_FILE)
+        self.root().join(CHECKPOINT_FILE)
     }
 
     pub(crate) fn incoming(&self) -> PathBuf {
-        self.root.join("incoming")
-    }
-
-    pub(crate) fn ballast(&self) -> PathBuf {
-        self.root.join("ballast")
+        self.root().join("incoming")
     }
 }
 
@@ -363,6 +375,10 @@ fn delete_files(dir: &Path) -> Result<(), DirError> {
         }
     }
     Ok(())
+}
+
+fn open_dir(path: &Path) -> Result<Dir, DirError> {
+    Dir::open(path).map_err(io_error(path, "cannot open"))
 }
 
 fn create_dir(path: &Path) -> Result<(), DirError> {

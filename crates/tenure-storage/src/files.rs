@@ -14,11 +14,6 @@ pub(crate) fn private(options: &mut OpenOptions) -> &mut OpenOptions {
     options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
 }
 
-/// Creates an empty private file, or empties an existing one.
-pub(crate) fn create_file(path: &Path) -> io::Result<File> {
-    private(OpenOptions::new().read(true).write(true).create(true).truncate(true)).open(path)
-}
-
 /// Creates a directory that only its owner can access, unless it exists.
 pub(crate) fn private_dir(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
@@ -27,12 +22,6 @@ pub(crate) fn private_dir(path: &Path) -> io::Result<()> {
 /// Makes the names in a directory durable.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
-}
-
-/// Makes the content of `file` and its name in `dir` durable.
-pub(crate) fn sync_file_in(file: &File, dir: &Path) -> io::Result<()> {
-    file.sync_all()?;
-    sync_dir(dir)
 }
 
 /// The result of removing a file that may not exist.

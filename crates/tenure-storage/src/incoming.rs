@@ -1,7 +1,6 @@
 //! Receives snapshots from other members, one at a time. Each row is checked and written to a file beside the checkpoint. When the
 //! snapshot is complete, the replica decides whether it replaces the checkpoint.
 
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tenure_replica::input::Snapshot;
@@ -11,8 +10,12 @@ use tenure_replica::snapshot::{Reader, SnapshotError};
 use tenure_replica::wal::Origin;
 use thiserror::Error;
 
+use crate::dir::Dir;
 use crate::store::import::Import;
 use crate::store::{StoreError, remove_store};
+
+/// The directory for a snapshot, in the data directory.
+const DIR: &str = "incoming";
 
 /// Why a snapshot is refused.
 #[derive(Debug, Error)]
@@ -41,7 +44,7 @@ impl From<RecoverError> for IncomingError {
 
 /// Has room for one snapshot.
 pub struct Incoming {
-    dir: PathBuf,
+    root: Dir,
     map_bytes: usize,
     sync: bool,
     origin: Origin,
@@ -76,11 +79,11 @@ pub struct Arrived {
 }
 
 impl Incoming {
-    /// Deletes files that an earlier process left in this directory.
-    pub fn new(dir: &Path, map_bytes: usize, sync: bool, origin: Origin) -> std::io::Result<Arc<Incoming>> {
-        remove_store(dir)?;
+    /// Deletes files that an earlier process left in this data directory.
+    pub fn new(root: &Dir, map_bytes: usize, sync: bool, origin: Origin) -> std::io::Result<Arc<Incoming>> {
+        remove_store(root, DIR)?;
         let slot = Mutex::new(Slot::Free);
-        Ok(Arc::new(Incoming { dir: dir.to_owned(), map_bytes, sync, origin, slot }))
+        Ok(Arc::new(Incoming { root: root.clone(), map_bytes, sync, origin, slot }))
     }
 
     /// Starts to receive a snapshot from this member. Fails if there is another snapshot.
@@ -89,7 +92,7 @@ impl Incoming {
         if !matches!(*slot, Slot::Free) {
             return Err(IncomingError::Busy);
         }
-        let import = Import::begin(&self.dir, self.map_bytes, self.sync)?;
+        let import = Import::begin(&self.root, DIR, self.map_bytes, self.sync)?;
         *slot = Slot::Occupied;
         drop(slot);
         let origin = Origin { cluster: self.origin.cluster, member };

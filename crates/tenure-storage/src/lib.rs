@@ -5,6 +5,7 @@
 pub mod backup;
 mod checkpoint;
 mod datadir;
+mod dir;
 mod error;
 mod export_format;
 mod files;
@@ -24,6 +25,7 @@ mod store;
 
 pub use checkpoint::Done;
 pub use datadir::{DirError, DirIdentity, Layout, Note, owner_of};
+pub use dir::Dir;
 pub use error::OpenError;
 pub use files::is_full;
 pub use incoming::{Arrived, Incoming, IncomingError, Receiving};

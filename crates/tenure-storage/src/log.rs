@@ -5,10 +5,10 @@
 //! A failed write or sync ends the process, because the content of the disk is unknown after it: a second fsync can succeed
 //! without having written the data. Only on a full disk does the log wait for space, as nothing was acknowledged yet.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -20,7 +20,8 @@ use tenure_replica::effect::{Append, HardState};
 use tenure_replica::wal::{Restart, WalOp, Writer};
 
 use crate::datadir::{DataDir, DirError};
-use crate::files::{abort, create_file, fill, is_full, private, sync_dir};
+use crate::dir::Dir;
+use crate::files::{abort, fill, is_full};
 use crate::options::{StorageOptions, Tell, Timings};
 use crate::reserve::{self, Reserve};
 use crate::segments;
@@ -94,33 +95,30 @@ impl Drop for Log {
 
 /// The log with its last segment open.
 pub(crate) struct OpenLog {
-    path: PathBuf,
+    dir: Dir,
     file: File,
     writer: Writer,
     sync: bool,
 }
 
 /// Creates the first segment after a start of the process. It replaces all others as soon as it has its name.
-pub(crate) fn open(log: &Path, restart: Restart, options: &StorageOptions) -> io::Result<OpenLog> {
+pub(crate) fn open(log: &Dir, restart: Restart, options: &StorageOptions) -> io::Result<OpenLog> {
     let Restart { segment, capacity, image, writer } = restart;
     let sync = !options.unsafe_no_fsync;
-    let unnamed = match reserve::find_spare(log, capacity)? {
-        Some(path) => path,
-        None => log.join(reserve::UNNAMED_SEGMENT),
-    };
-    let file = private(File::options().read(true).write(true).create(true).truncate(false)).open(&unnamed)?;
+    let unnamed = reserve::find_spare(log, capacity)?.unwrap_or_else(|| reserve::UNNAMED_SEGMENT.to_owned());
+    let file = log.open_or_create(&unnamed)?;
     // An incomplete file would keep the disk full.
     file.write_all_at(&image, 0)
         .and_then(|()| fill(&file, capacity))
-        .inspect_err(|_| _ = fs::remove_file(&unnamed))?;
+        .inspect_err(|_| _ = log.remove(&unnamed))?;
     if sync {
         file.sync_all()?;
     }
-    fs::rename(&unnamed, segments::path(log, segment))?;
+    log.rename(&unnamed, &segments::name(segment))?;
     if sync {
-        sync_dir(log)?;
+        log.sync()?;
     }
-    Ok(OpenLog { path: log.to_owned(), file, writer, sync })
+    Ok(OpenLog { dir: log.clone(), file, writer, sync })
 }
 
 struct Worker {
@@ -210,7 +208,7 @@ impl Worker {
         match op {
             WalOp::Write { segment, offset, bytes } => {
                 let file = &self.open.file;
-                let path = segments::path(&self.open.path, *segment);
+                let path = segments::path(self.open.dir.path(), *segment);
                 self.retry_while_full("cannot write to the log", &path, || file.write_all_at(bytes, *offset));
                 (self.timings.wal_write)(started.elapsed());
                 (self.timings.wal_written)(bytes.len() as u64);
@@ -219,7 +217,7 @@ impl Worker {
                 if self.open.sync
                     && let Err(error) = self.open.file.sync_data()
                 {
-                    let path = segments::path(&self.open.path, *segment);
+                    let path = segments::path(self.open.dir.path(), *segment);
                     abort("cannot sync the log", &path, &error);
                 }
                 (self.timings.wal_fsync)(started.elapsed());
@@ -231,15 +229,17 @@ impl Worker {
     }
 
     fn new_segment(&self, segment: u64, capacity: u64, head: &[u8]) -> File {
-        let dir = &self.open.path;
-        let path = segments::path(dir, segment);
+        let dir = &self.open.dir;
+        let path = segments::path(dir.path(), segment);
         let (file, unnamed) = self.reserve.take().unwrap_or_else(|| {
-            let unnamed = dir.join(reserve::UNNAMED_SEGMENT);
+            let unnamed = reserve::UNNAMED_SEGMENT;
             let file =
-                self.retry_while_full("cannot create a log segment", &unnamed, || create_file(&unnamed));
-            (file, unnamed)
+                self.retry_while_full("cannot create a log segment", &dir.path().join(unnamed), || {
+                    dir.create(unnamed)
+                });
+            (file, unnamed.to_owned())
         });
-        self.retry_while_full("cannot prepare a log segment", &unnamed, || {
+        self.retry_while_full("cannot prepare a log segment", &dir.path().join(&unnamed), || {
             fill(&file, capacity)?;
             file.write_all_at(head, 0)
         });
@@ -247,8 +247,8 @@ impl Worker {
             if self.open.sync {
                 file.sync_all()?;
             }
-            fs::rename(&unnamed, &path)?;
-            if self.open.sync { sync_dir(dir) } else { Ok(()) }
+            dir.rename(&unnamed, &segments::name(segment))?;
+            if self.open.sync { dir.sync() } else { Ok(()) }
         })();
         if let Err(error) = named {
             abort("cannot begin a log segment", &path, &error);

@@ -18,7 +18,7 @@ pub struct StorageOptions {
     pub checkpoint_interval: Duration,
     /// The size of waiting changes, or of the log entries since the last commit, that causes an earlier commit.
     pub checkpoint_bytes: u64,
-    /// The address space for the checkpoint, and so its largest size. Unused address space costs nothing.
+    /// The address space for the checkpoint, and so its largest size. It gets at most half of `ulimit -v`.
     pub map_bytes: usize,
     /// Acknowledge writes that a power loss can lose. For tests and temporary clusters.
     pub unsafe_no_fsync: bool,

@@ -4,18 +4,16 @@
 //! A background thread creates them, and recycles segments that the log no longer needs. The disk counts as full as long as one of
 //! them cannot be created.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tenure_replica::Input;
 
-use crate::files::{
-    abort, allocate, create_file, fill, free_bytes, ignore_missing, is_broken, is_full, sync_dir,
-};
+use crate::dir::Dir;
+use crate::files::{abort, allocate, fill, ignore_missing, is_broken, is_full};
 use crate::options::{StorageOptions, Tell};
 use crate::segments;
 
@@ -26,12 +24,15 @@ const PIECE_BYTES: u64 = 4 << 20;
 
 /// The name of a new segment until it is durable. The next start finds it among the spare files if the process ends before that.
 pub(crate) const UNNAMED_SEGMENT: &str = "spare-begin";
+const SPARE_PREFIX: &str = "spare-";
+const BALLAST: &str = "ballast";
 
 pub(crate) struct Reserve {
     state: Mutex<State>,
     changed: Condvar,
-    log: PathBuf,
-    ballast: PathBuf,
+    log: Dir,
+    /// Has the ballast.
+    root: Dir,
     segment_bytes: u64,
     spare_count: usize,
     ballast_bytes: u64,
@@ -40,15 +41,17 @@ pub(crate) struct Reserve {
 }
 
 struct State {
-    spares: Vec<(File, PathBuf)>,
+    spares: Vec<(File, String)>,
     /// Segments to recycle, oldest first.
     recycle: Vec<u64>,
     ballast: bool,
-    /// What was last reported to the replica. `None` before the first report: a start also reports that there is space, because an earlier
+    /// Whether the disk is full. `None` before the first report: a start also reports that there is space, because an earlier
     /// process may have raised the alarm.
     full: Option<bool>,
     /// The checkpoint could not be written, and needs all free space.
     checkpoint_waits: bool,
+    /// The checkpoint lacks address space. The replica sees this as a full disk.
+    is_map_full: bool,
     next_name: u64,
     stop: bool,
 }
@@ -57,8 +60,8 @@ impl Reserve {
     /// `old` are the segments from before this start. The first segment after the start replaces all of them, so they are recycled
     /// immediately and in any order. Otherwise, a member that crashes repeatedly could fill the disk with them.
     pub(crate) fn start(
-        log: &Path,
-        ballast: &Path,
+        log: &Dir,
+        root: &Dir,
         options: &StorageOptions,
         tell: Tell,
         old: Vec<u64>,
@@ -66,45 +69,45 @@ impl Reserve {
         let mut state = State {
             spares: Vec::new(),
             recycle: Vec::new(),
-            ballast: ballast.metadata().is_ok_and(|meta| meta.len() == options.ballast_bytes),
+            ballast: root.file_bytes(BALLAST).is_ok_and(|bytes| bytes == options.ballast_bytes),
             full: None,
             checkpoint_waits: false,
+            is_map_full: false,
             next_name: 0,
             stop: false,
         };
-        for path in list(log)? {
-            let file = File::options().read(true).write(true).open(&path)?;
-            let number =
-                path.file_name().and_then(|name| name.to_str()?.strip_prefix("spare-")?.parse().ok());
+        for name in log.names(SPARE_PREFIX)? {
+            let file = log.open_to_write(&name)?;
+            let number = name.strip_prefix(SPARE_PREFIX).and_then(|number| number.parse().ok());
             let usable = file.metadata()?.len() == options.segment_bytes;
             match number {
                 Some(number) if usable => {
                     state.next_name = state.next_name.max(number);
-                    state.spares.push((file, path));
+                    state.spares.push((file, name));
                 }
                 // Incomplete, or from a time when segments had another size.
-                _ => fs::remove_file(&path)?,
+                _ => log.remove(&name)?,
             }
         }
         for segment in old {
-            let path = segments::path(log, segment);
-            if state.spares.len() < options.spare_count && path.metadata()?.len() == options.segment_bytes {
+            let name = segments::name(segment);
+            if state.spares.len() < options.spare_count && log.file_bytes(&name)? == options.segment_bytes {
                 state.next_name += 1;
-                let spare = spare_path(log, state.next_name);
-                fs::rename(&path, &spare)?;
-                state.spares.push((File::options().read(true).write(true).open(&spare)?, spare));
+                let spare = spare_name(state.next_name);
+                log.rename(&name, &spare)?;
+                state.spares.push((log.open_to_write(&spare)?, spare));
             } else {
-                fs::remove_file(&path)?;
+                log.remove(&name)?;
             }
         }
         if !options.unsafe_no_fsync {
-            sync_dir(log)?;
+            log.sync()?;
         }
         let reserve = Arc::new(Reserve {
             state: Mutex::new(state),
             changed: Condvar::new(),
-            log: log.to_owned(),
-            ballast: ballast.to_owned(),
+            log: log.clone(),
+            root: root.clone(),
             segment_bytes: options.segment_bytes,
             spare_count: options.spare_count,
             ballast_bytes: options.ballast_bytes,
@@ -126,7 +129,7 @@ impl Reserve {
     }
 
     /// A spare file, if there is one.
-    pub(crate) fn take(&self) -> Option<(File, PathBuf)> {
+    pub(crate) fn take(&self) -> Option<(File, String)> {
         let spare = self.lock().spares.pop();
         self.changed.notify_all();
         spare
@@ -160,11 +163,29 @@ impl Reserve {
         }
     }
 
+    pub(crate) fn set_map_full(&self, is_full: bool) {
+        let mut state = self.lock();
+        if std::mem::replace(&mut state.is_map_full, is_full) == is_full {
+            return;
+        }
+        if is_full {
+            tracing::warn!(
+                "the checkpoint has used up its address space, which counts as a full disk. Raise `ulimit -v` or LimitAS, \
+                 or delete keys, compact and defragment"
+            );
+        } else {
+            tracing::info!("the checkpoint has address space again");
+        }
+        if state.full == Some(false) {
+            (self.tell)(Input::DiskSpace { full: is_full });
+        }
+    }
+
     fn give_up(&self, state: &mut State) {
         self.set_full(state, true);
         state.ballast = false;
         // It may not exist.
-        let _ = fs::remove_file(&self.ballast);
+        let _ = self.root.remove(BALLAST);
     }
 
     fn set_full(&self, state: &mut State, full: bool) {
@@ -175,15 +196,15 @@ impl Reserve {
         if full {
             let enough_bytes = self.spare_count as u64 * self.segment_bytes + self.ballast_bytes;
             tracing::warn!(
-                path = %self.log.display(),
+                path = %self.log.path().display(),
                 enough_bytes,
                 "the disk is full. It counts as full until the reserve files are complete again, which needs at most \
                  enough_bytes of free space"
             );
         } else if before.is_some() {
-            tracing::info!(path = %self.log.display(), "the disk has space again");
+            tracing::info!(path = %self.log.path().display(), "the disk has space again");
         }
-        (self.tell)(Input::DiskSpace { full });
+        (self.tell)(Input::DiskSpace { full: full || state.is_map_full });
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -217,10 +238,10 @@ impl Reserve {
                     self.set_full(&mut state, true);
                 } else if is_broken(&error) {
                     // The log is on the same disk, and may be damaged too.
-                    abort("cannot prepare spare files for the log in", &self.log, &error);
+                    abort("cannot prepare spare files for the log in", self.log.path(), &error);
                 } else {
                     // Harmless: without spare files, the log creates its segments itself.
-                    tracing::warn!(path = %self.log.display(), %error, "cannot prepare spare files");
+                    tracing::warn!(path = %self.log.path().display(), %error, "cannot prepare spare files");
                 }
                 let wait = self.changed.wait_timeout(state, RETRY);
                 state = wait.expect("nothing panics while it holds this lock").0;
@@ -234,12 +255,12 @@ impl Reserve {
             // Keeps more than `spare_count`, so that a busy log reuses files instead of creating new ones.
             let keep = state.spares.len() < 2 * self.spare_count;
             state.next_name += 1;
-            let spare = keep.then(|| spare_path(&self.log, state.next_name));
+            let spare = keep.then(|| spare_name(state.next_name));
             return Some(Task::Recycle { segment, spare });
         }
         if state.spares.len() < self.spare_count {
             state.next_name += 1;
-            return Some(Task::Spare(spare_path(&self.log, state.next_name)));
+            return Some(Task::Spare(spare_name(state.next_name)));
         }
         let wanted = self.ballast_bytes > 0 && !state.ballast && !state.checkpoint_waits;
         wanted.then_some(Task::Ballast)
@@ -248,33 +269,36 @@ impl Reserve {
     fn execute(&self, task: Task) -> io::Result<Made> {
         match task {
             Task::Recycle { segment, spare } => self.recycle_segment(segment, spare),
-            Task::Spare(path) => {
-                let file = self.create(&path, self.segment_bytes, |file| self.fill_gently(file))?;
-                Ok(Made::Spare((file, path)))
+            Task::Spare(name) => {
+                let file =
+                    self.create(&self.log, &name, self.segment_bytes, |file| self.fill_gently(file))?;
+                Ok(Made::Spare((file, name)))
             }
             Task::Ballast => {
-                self.create(&self.ballast, self.ballast_bytes, |file| allocate(file, self.ballast_bytes))?;
+                self.create(&self.root, BALLAST, self.ballast_bytes, |file| {
+                    allocate(file, self.ballast_bytes)
+                })?;
                 Ok(Made::Ballast)
             }
         }
     }
 
-    fn recycle_segment(&self, segment: u64, spare: Option<PathBuf>) -> io::Result<Made> {
-        let path = segments::path(&self.log, segment);
-        let file = File::options().read(true).write(true).open(&path)?;
+    fn recycle_segment(&self, segment: u64, spare: Option<String>) -> io::Result<Made> {
+        let name = segments::name(segment);
+        let file = self.log.open_to_write(&name)?;
         let made = match spare {
             Some(spare) if file.metadata()?.len() == self.segment_bytes => {
-                fs::rename(&path, &spare)?;
+                self.log.rename(&name, &spare)?;
                 Made::Spare((file, spare))
             }
             _ => {
-                fs::remove_file(&path)?;
+                self.log.remove(&name)?;
                 Made::Nothing
             }
         };
         // The old name must be gone durably before the file gets other content, and before the next segment is recycled.
         if self.sync {
-            sync_dir(&self.log)?;
+            self.log.sync()?;
         }
         Ok(made)
     }
@@ -303,27 +327,28 @@ impl Reserve {
     /// Creates a file whose content `write` writes. If this fails, the file does not exist.
     fn create(
         &self,
-        path: &Path,
+        dir: &Dir,
+        name: &str,
         bytes: u64,
         write: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<File> {
-        if free_bytes(&self.log)? < bytes {
+        if self.log.free_bytes()? < bytes {
             // Checked first, as otherwise a full disk would be filled and emptied every second.
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let unfinished = path.with_extension("new");
+        let unfinished = unfinished_name(name);
         let made = (|| {
-            let file = create_file(&unfinished)?;
+            let file = dir.create(&unfinished)?;
             write(&file)?;
             if self.sync {
                 file.sync_all()?;
             }
-            fs::rename(&unfinished, path)?;
+            dir.rename(&unfinished, name)?;
             Ok(file)
         })();
         if made.is_err() {
             // Frees the space.
-            let _ = fs::remove_file(&unfinished);
+            let _ = dir.remove(&unfinished);
         }
         made
     }
@@ -333,27 +358,31 @@ enum Task {
     /// Make it a spare file with this name, or delete it.
     Recycle {
         segment: u64,
-        spare: Option<PathBuf>,
+        spare: Option<String>,
     },
-    Spare(PathBuf),
+    Spare(String),
     Ballast,
 }
 
 enum Made {
-    Spare((File, PathBuf)),
+    Spare((File, String)),
     Ballast,
     Nothing,
 }
 
-fn spare_path(log: &Path, number: u64) -> PathBuf {
-    log.join(format!("spare-{number:016}"))
+fn spare_name(number: u64) -> String {
+    format!("{SPARE_PREFIX}{number:016}")
+}
+
+fn unfinished_name(name: &str) -> String {
+    format!("{name}.new")
 }
 
 /// A spare file from before this start with this size.
-pub(crate) fn find_spare(log: &Path, capacity: u64) -> io::Result<Option<PathBuf>> {
-    for path in list(log)? {
-        if path.extension().is_none() && path.metadata()?.len() == capacity {
-            return Ok(Some(path));
+pub(crate) fn find_spare(log: &Dir, capacity: u64) -> io::Result<Option<String>> {
+    for name in log.names(SPARE_PREFIX)? {
+        if !name.contains('.') && log.file_bytes(&name)? == capacity {
+            return Ok(Some(name));
         }
     }
     Ok(None)
@@ -364,29 +393,17 @@ const START_BYTES: u64 = 256 << 10;
 
 /// Makes room for a start on a full disk: deletes the ballast, then spare files that do not fit the first segment. They are created
 /// again once there is space.
-pub(crate) fn make_room(log: &Path, ballast: &Path, capacity: u64) -> io::Result<()> {
+pub(crate) fn make_room(log: &Dir, root: &Dir, capacity: u64) -> io::Result<()> {
     let fitting = find_spare(log, capacity)?;
     let needed = START_BYTES + if fitting.is_some() { 0 } else { capacity };
     // The first one exists only if a process was killed while it created a ballast, so it is incomplete.
-    let ballasts = [ballast.with_extension("new"), ballast.to_owned()];
-    let spares = list(log)?.into_iter().filter(|path| Some(path) != fitting.as_ref());
-    for path in ballasts.into_iter().chain(spares) {
-        if free_bytes(log)? >= needed {
+    let ballasts = [(root, unfinished_name(BALLAST)), (root, BALLAST.to_owned())];
+    let spares = log.names(SPARE_PREFIX)?.into_iter().filter(|name| Some(name) != fitting.as_ref());
+    for (dir, name) in ballasts.into_iter().chain(spares.map(|name| (log, name))) {
+        if log.free_bytes()? >= needed {
             break;
         }
-        ignore_missing(fs::remove_file(&path))?;
+        ignore_missing(dir.remove(&name))?;
     }
     Ok(())
-}
-
-fn list(log: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut spares = Vec::new();
-    for entry in fs::read_dir(log)? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with("spare-") {
-            spares.push(entry.path());
-        }
-    }
-    spares.sort();
-    Ok(spares)
 }

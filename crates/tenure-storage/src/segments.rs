@@ -8,7 +8,11 @@ use tenure_replica::recover::SegmentFile;
 use tenure_replica::wal::HEADER_BYTES;
 
 pub(crate) fn path(log: &Path, number: u64) -> PathBuf {
-    log.join(format!("{number:016}.wal"))
+    log.join(name(number))
+}
+
+pub(crate) fn name(number: u64) -> String {
+    format!("{number:016}.wal")
 }
 
 /// All segments in the directory of the log, sorted by number. Ignores other spellings of a number, as two files with the same

@@ -77,6 +77,7 @@ impl Storage {
         let sync = !options.unsafe_no_fsync;
         // Before LMDB opens its file: LMDB does not check it, and would crash on damage that is reported here.
         let mut recovered = load(&dir, progress)?;
+        dir.check_in_place()?;
         let mut first_members = Vec::new();
         if dir.identity.boot == 0 {
             first_members = owner::claim(&mut dir, &recovered, fresh)?;
@@ -87,27 +88,29 @@ impl Storage {
             }
         }
         let origin = dir.identity.origin;
-        let store = Store::open(&dir.checkpoint(), options.map_bytes, sync)?;
+        let store = Store::open_in(dir.child("checkpoint")?, options.map_bytes, sync)?;
         if !first_members.is_empty() {
             store.begin(origin, first_members)?;
             recovered = load(&dir, progress)?;
         }
-        let incoming = Incoming::new(&dir.incoming(), options.map_bytes, sync, origin).map_err(|error| {
+        let incoming = Incoming::new(dir.opened(), options.map_bytes, sync, origin).map_err(|error| {
             OpenError::Io { path: dir.incoming(), what: "cannot empty the directory", error }
         })?;
         let settings = Settings { origin, segment_bytes: options.segment_bytes, salt: rand::random::<u32>() };
-        let log_dir = dir.log();
-        let io_error = |error| OpenError::Io { path: log_dir.clone(), what: "cannot begin the log", error };
-        let old_segments = segments::list(&log_dir).map_err(io_error)?;
+        let log_dir = dir.child("log")?;
+        let io_error =
+            |error| OpenError::Io { path: log_dir.path().to_owned(), what: "cannot begin the log", error };
+        let old_segments = segments::list(log_dir.path()).map_err(io_error)?;
+        dir.check_in_place()?;
         let old_segments = old_segments.into_iter().map(|(number, _)| number).collect();
         let restart = recovered.restart(settings);
         let first_segment = restart.segment;
-        reserve::make_room(&log_dir, &dir.ballast(), restart.capacity).map_err(io_error)?;
+        reserve::make_room(&log_dir, dir.opened(), restart.capacity).map_err(io_error)?;
         let open_log = log::open(&log_dir, restart, options).map_err(io_error)?;
         force::remember(&dir, options.force_new_cluster.is_some())?;
         dir.started(first_segment)?;
         let (reserve, reserve_thread) =
-            Reserve::start(&log_dir, &dir.ballast(), options, Arc::clone(&tell), old_segments)
+            Reserve::start(&log_dir, dir.opened(), options, Arc::clone(&tell), old_segments)
                 .map_err(io_error)?;
         let store = Arc::new(store);
         let timings = Arc::new(timings);

@@ -8,15 +8,15 @@ mod defrag;
 pub(crate) mod import;
 pub(crate) mod pages;
 
-use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Once, RwLock, RwLockReadGuard};
 
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, EnvOpenOptions, MdbError, WithoutTls};
+use rustix::process::{Resource, getrlimit};
 use tenure_replica::effect::Checkpoint;
 use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::row::RowKey;
@@ -24,18 +24,18 @@ use tenure_replica::wal::Origin;
 use tenure_state::members::Member;
 use thiserror::Error;
 
-use crate::files::{
-    abort, allocate, free_bytes, ignore_missing, is_broken, is_full, private, private_dir, sync_dir,
-};
+use crate::dir::Dir;
+use crate::files::{abort, allocate, free_bytes, ignore_missing, is_broken, is_full};
 use crate::os;
 
 const FILE: &str = "data.mdb";
+const LOCK_FILE: &str = "lock.mdb";
 /// The size of LMDB's lock file with its default number of readers.
 const LOCK_BYTES: u64 = 8192;
 /// The smallest address space that is worth trying.
 const MAP_BYTES_MIN: usize = 1 << 26;
 /// Large writes are synced in pieces of this size. The log is on the same disk, and its fsync waits for the piece that is being synced.
-const PIECE_BYTES: usize = 4 << 20;
+pub(crate) const PIECE_BYTES: usize = 4 << 20;
 /// What a row adds to a piece besides its data. Small rows are often on different pages.
 const ROW_OVERHEAD_BYTES: usize = 100;
 
@@ -55,7 +55,8 @@ pub enum StoreError {
 
 /// The open database. Reads and commits run concurrently. Only reopening the file excludes both.
 pub(crate) struct Store {
-    dir: PathBuf,
+    dir: Dir,
+    warned_of_move: Once,
     map_bytes: usize,
     sync: bool,
     /// `None` only while the file is replaced.
@@ -82,10 +83,15 @@ type Rows<'e> = Database<'e, Bytes, Bytes>;
 
 impl Store {
     pub(crate) fn open(dir: &Path, map_bytes: usize, sync: bool) -> Result<Store, StoreError> {
-        create_if_new(dir, map_bytes, sync)?;
-        let env = open_env(dir, map_bytes, sync)?;
+        let dir = Dir::open(dir).map_err(|error| store_error(dir, "cannot open", error.into()))?;
+        Store::open_in(dir, map_bytes, sync)
+    }
+
+    pub(crate) fn open_in(dir: Dir, map_bytes: usize, sync: bool) -> Result<Store, StoreError> {
+        create_if_new(&dir, map_bytes, sync)?;
+        let env = open_env(&dir, map_bytes, sync)?;
         let wanted = Arc::default();
-        Ok(Store { dir: dir.to_owned(), map_bytes, sync, env: RwLock::new(Some(env)), wanted })
+        Ok(Store { dir, warned_of_move: Once::new(), map_bytes, sync, env: RwLock::new(Some(env)), wanted })
     }
 
     pub(crate) fn wanted(&self) -> Wanted {
@@ -93,7 +99,7 @@ impl Store {
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        self.dir.join(FILE)
+        self.dir.path().join(FILE)
     }
 
     /// Writes everything in one transaction, which is durable when this returns. If it fails, nothing has changed.
@@ -105,6 +111,12 @@ impl Store {
     /// Frees the memory that a commit used: the mapped pages that it touched, which count as memory of this process, and LMDB's copies
     /// of the pages that it wrote. The next commit maps its pages again, with one page fault for many pages.
     pub(crate) fn release(&self) {
+        if let Err(error) = self.dir.check_in_place() {
+            let path = self.dir.path().display();
+            return self
+                .warned_of_move
+                .call_once(|| tracing::warn!(%path, %error, "still writing to the original directory"));
+        }
         // If a snapshot is being read, a later commit frees the memory.
         if let Ok(mut open) = self.env.try_write() {
             self.reopen(&mut open, || Ok(()));
@@ -132,7 +144,8 @@ impl Store {
         let mut merged = MergedCheckpoint::default();
         merged.add(Checkpoint::first(members));
         self.commit(origin, &merged)?;
-        sync_dir(&self.dir)
+        self.dir
+            .sync()
             .map_err(|error| self.error("cannot sync the directory of the checkpoint", error.into()))
     }
 
@@ -202,7 +215,16 @@ impl Store {
 
     /// The size of the file.
     pub(crate) fn bytes(&self) -> u64 {
-        self.path().metadata().map_or(0, |meta| meta.len())
+        self.dir.file_bytes(FILE).unwrap_or(0)
+    }
+
+    /// Whether the rows take over three quarters of the address space. The rest is a reserve, because even deletions need new pages.
+    pub(crate) fn is_map_nearly_full(&self) -> bool {
+        let env = self.env();
+        let env = env.as_ref().expect("open until it is closed");
+        let rows = env.unnamed_database_stat();
+        let page_count = rows.branch_pages + rows.leaf_pages + rows.overflow_pages;
+        page_count * rows.page_size as usize > env.info().map_size / 4 * 3
     }
 
     fn env(&self) -> RwLockReadGuard<'_, Option<Env>> {
@@ -244,43 +266,50 @@ fn is_short_write(error: &io::Error, path: &Path) -> bool {
 
 /// Creates the database if it does not exist. LMDB creates its file in two steps without a sync, so a power loss could leave an
 /// unreadable file. So the file is created in another directory, and moved here when it is durable.
-fn create_if_new(dir: &Path, map_bytes: usize, sync: bool) -> Result<(), StoreError> {
-    let (path, aside) = (dir.join(FILE), dir.join("new"));
+fn create_if_new(dir: &Dir, map_bytes: usize, sync: bool) -> Result<(), StoreError> {
+    const ASIDE: &str = "new";
+    let path = dir.path().join(FILE);
     let error = |error| store_error(&path, "cannot make the checkpoint", heed::Error::Io(error));
-    remove_store(&aside).map_err(error)?;
+    remove_store(dir, ASIDE).map_err(error)?;
     // Left by a process that was killed while it defragmented the file, and possibly as large as the checkpoint.
-    ignore_missing(std::fs::remove_file(dir.join(defrag::COPY))).map_err(error)?;
-    if path.try_exists().map_err(error)? {
-        return Ok(());
+    ignore_missing(dir.remove(defrag::COPY)).map_err(error)?;
+    match dir.file_bytes(FILE) {
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
+        found => return found.map(drop).map_err(error),
     }
-    private_dir(&aside).map_err(error)?;
+    let aside = dir.create_child(ASIDE).map_err(error)?;
     open_env(&aside, map_bytes, sync)?.prepare_for_closing().wait();
-    let made = aside.join(FILE);
     (|| {
         if sync {
-            File::open(&made)?.sync_all()?;
+            aside.open_to_read(FILE)?.sync_all()?;
         }
-        std::fs::rename(&made, &path)?;
+        aside.move_to(FILE, dir)?;
         if sync {
-            sync_dir(dir)?;
+            dir.sync()?;
         }
-        remove_store(&aside)
+        remove_store(dir, ASIDE)
     })()
     .map_err(error)
 }
 
 /// Deletes a directory with a database, if it exists.
-pub(crate) fn remove_store(aside: &Path) -> io::Result<()> {
-    ignore_missing(std::fs::remove_file(aside.join(FILE)))?;
-    ignore_missing(std::fs::remove_file(aside.join("lock.mdb")))?;
-    ignore_missing(std::fs::remove_dir(aside))
+pub(crate) fn remove_store(parent: &Dir, name: &str) -> io::Result<()> {
+    ignore_missing(parent.child(name).and_then(|dir| {
+        ignore_missing(dir.remove(FILE))?;
+        ignore_missing(dir.remove(LOCK_FILE))?;
+        parent.remove_child(name)
+    }))
 }
 
 /// LMDB extends its lock file and writes to it through a memory map, so a full disk would kill the process with SIGBUS. Allocating the
 /// space before returns an error instead.
-fn allocate_lock(dir: &Path) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    allocate(&private(options.write(true).create(true)).open(dir.join("lock.mdb"))?, LOCK_BYTES)
+fn allocate_lock(dir: &Dir) -> io::Result<()> {
+    allocate(&dir.open_or_create(LOCK_FILE)?, LOCK_BYTES)
+}
+
+/// Half of `ulimit -v`. A map that took all that is left would make later allocations and new threads fail.
+fn map_bytes_max() -> usize {
+    getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes / 2).ok()).unwrap_or(usize::MAX)
 }
 
 /// Opens the database with `map_bytes` of address space, or with less if the process may not use so much.
@@ -288,22 +317,23 @@ fn allocate_lock(dir: &Path) -> io::Result<()> {
     unsafe_code,
     reason = "LMDB maps its file into memory, which is safe only under the conditions below"
 )]
-fn open_env(dir: &Path, map_bytes: usize, sync: bool) -> Result<Env, StoreError> {
-    let path = dir.join(FILE);
-    allocate_lock(dir)
-        .map_err(|error| store_error(&path, "cannot open the checkpoint", heed::Error::Io(error)))?;
-    let mut map_bytes = map_bytes.next_multiple_of(1 << 16);
+fn open_env(dir: &Dir, map_bytes: usize, sync: bool) -> Result<Env, StoreError> {
+    let path = dir.path().join(FILE);
+    let failed = |error| store_error(&path, "cannot open the checkpoint", heed::Error::Io(error));
+    // LMDB takes only a path. So the path is checked before LMDB opens it, and again before any row is written.
+    allocate_lock(dir).and_then(|()| dir.check_in_place()).map_err(failed)?;
+    let mut map_bytes = map_bytes.min(map_bytes_max());
     loop {
         let mut options = EnvOpenOptions::new().read_txn_without_tls();
-        options.map_size(map_bytes);
+        options.map_size(map_bytes.next_multiple_of(1 << 16));
         if !sync {
             // SAFETY: the flag is unsafe because a power loss can damage the file. The option for it says so.
             unsafe { options.flags(heed::EnvFlags::NO_SYNC) };
         }
         // SAFETY: a memory map is undefined behaviour if anything but LMDB changes the file. The lock of the data directory
         // excludes other servers, heed refuses to open a file twice in one process, and other users have no access.
-        match unsafe { options.open(dir) } {
-            Ok(env) => return Ok(env),
+        match unsafe { options.open(dir.path()) } {
+            Ok(env) => return dir.check_in_place().map(|()| env).map_err(failed),
             Err(heed::Error::Io(error))
                 if error.kind() == io::ErrorKind::OutOfMemory && map_bytes / 2 >= MAP_BYTES_MIN =>
             {
@@ -352,7 +382,8 @@ mod tests {
     fn the_file_can_be_closed_while_threads_end_that_have_read_it() {
         const READERS: usize = 8;
         let dir = tempfile::tempdir().expect("a place for temporary files");
-        let open = || open_env(dir.path(), 1 << 26, false).expect("there is space");
+        let opened = Dir::open(dir.path()).expect("it exists");
+        let open = || open_env(&opened, 1 << 26, false).expect("there is space");
         // The crash happened after about 6,000 rounds.
         for _ in 0..10_000 {
             let (env, have_read) = (open(), AtomicUsize::new(0));

@@ -89,7 +89,8 @@ struct Node {
 /// For members that receive no snapshots.
 fn nowhere() -> Arc<Incoming> {
     let origin = tenure_replica::wal::Origin { cluster: CLUSTER, member: 0 };
-    Incoming::new(std::path::Path::new("/proc/nowhere/incoming"), 1 << 26, true, origin).unwrap()
+    let deleted = tenure_storage::Dir::open(tempfile::tempdir().unwrap().path()).unwrap();
+    Incoming::new(&deleted, 1 << 26, true, origin).unwrap()
 }
 
 fn listener() -> (TcpListener, String) {

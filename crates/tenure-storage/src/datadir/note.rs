@@ -1,32 +1,31 @@
 //! Small text files in which a member remembers something for its next start. Older versions ignore them, and a member starts without
 //! them.
 
-use std::fs;
-use std::io::Write as _;
-use std::path::PathBuf;
+use std::io::{self, Write as _};
 
 use tenure_replica::checksum::crc32c;
 
 use super::{DirError, io_error};
-use crate::files::{create_file, ignore_missing, sync_dir};
+use crate::dir::Dir;
+use crate::files::ignore_missing;
 
 /// A file in the data directory that is always replaced as a whole.
 #[derive(Clone, Debug)]
 pub struct Note {
-    pub(super) root: PathBuf,
+    pub(super) root: Dir,
     pub(super) name: &'static str,
 }
 
 impl Note {
     /// `None` if the file is missing. A file that is damaged or cannot be read counts as missing, with a warning.
     pub fn read(&self) -> Option<String> {
-        let path = self.root.join(self.name);
+        let path = self.root.path().join(self.name);
         let checked = |text: String| {
             let (body, _) = text.rsplit_once("crc ")?;
             (sealed(body) == text).then(|| body.to_owned())
         };
-        let body = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+        let body = match self.root.open_to_read(self.name).and_then(io::read_to_string) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             text => text.ok().and_then(checked),
         };
         if body.is_none() {
@@ -42,18 +41,19 @@ impl Note {
 
     /// Writes a text that has its own checksum.
     pub(super) fn replace(&self, text: &str) -> Result<(), DirError> {
-        let path = self.root.join(self.name);
-        let next = path.with_extension("new");
-        let mut file = create_file(&next).map_err(io_error(&next, "cannot create"))?;
+        let path = self.root.path().join(self.name);
+        let next_name = format!("{}.new", self.name);
+        let next = self.root.path().join(&next_name);
+        let mut file = self.root.create(&next_name).map_err(io_error(&next, "cannot create"))?;
         file.write_all(text.as_bytes()).map_err(io_error(&next, "cannot write"))?;
         file.sync_all().map_err(io_error(&next, "cannot sync"))?;
-        fs::rename(&next, &path).map_err(io_error(&path, "cannot rename to it"))?;
-        sync_dir(&self.root).map_err(io_error(&self.root, "cannot sync"))
+        self.root.rename(&next_name, self.name).map_err(io_error(&path, "cannot rename to it"))?;
+        self.root.sync().map_err(io_error(self.root.path(), "cannot sync"))
     }
 
     pub(super) fn remove(&self) -> Result<(), DirError> {
-        let path = self.root.join(self.name);
-        ignore_missing(fs::remove_file(&path)).map_err(io_error(&path, "cannot remove"))
+        let path = self.root.path().join(self.name);
+        ignore_missing(self.root.remove(self.name)).map_err(io_error(&path, "cannot remove"))
     }
 }
 
@@ -63,12 +63,14 @@ fn sealed(body: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
     fn a_damaged_note_counts_as_missing() {
         let dir = tempfile::tempdir().expect("a directory");
-        let note = Note { root: dir.path().to_owned(), name: "note" };
+        let note = Note { root: Dir::open(dir.path()).expect("it exists"), name: "note" };
         assert_eq!(note.read(), None);
         note.write("12 34\n").expect("space");
         assert_eq!(note.read().as_deref(), Some("12 34\n"));

@@ -26,6 +26,8 @@ use crate::store::import::Import;
 use crate::store::pages::{Met, walk};
 
 mod install;
+mod large;
+mod moved;
 mod upgrade;
 
 /// The deadline of every wait.
@@ -1091,7 +1093,8 @@ fn a_snapshot_for_a_disk_without_any_space_is_refused_and_ends_no_process() {
     std::fs::create_dir(&place).expect("a directory");
     let mut filler = File::create(disk.0.path().join("filler")).expect("a file");
     while io::Write::write_all(&mut filler, &[0; 4096]).is_ok() {}
-    let begun = Import::begin(&place, 1 << 26, true).map(drop);
+    let root = crate::Dir::open(disk.0.path()).expect("it is mounted");
+    let begun = Import::begin(&root, "incoming", 1 << 26, true).map(drop);
     assert!(matches!(begun, Err(StoreError::Full(_))), "{begun:?}");
 }
 

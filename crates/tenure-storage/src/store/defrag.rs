@@ -1,14 +1,14 @@
 //! Frees unused disk space: replaces the file by a copy without free pages.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::os::fd::OwnedFd;
 use std::sync::TryLockError;
 
 use heed::CompactionOption;
 
-use crate::files::{create_file, is_full, sync_dir, sync_file_in};
-use crate::store::{Env, PIECE_BYTES, Store, StoreError};
+use crate::files::is_full;
+use crate::store::{Env, FILE, PIECE_BYTES, Store, StoreError};
 
 /// The copy, until it replaces the file.
 pub(super) const COPY: &str = "data.new";
@@ -18,7 +18,6 @@ impl Store {
     /// the database is unchanged.
     pub(crate) fn defragment(&self) -> Result<(), StoreError> {
         let path = self.path();
-        let copy = self.dir.join(COPY);
         // Does not wait for a reader: a snapshot can take very long, and this thread also writes the checkpoints.
         let mut open = match self.env.try_write() {
             Ok(open) => open,
@@ -26,21 +25,24 @@ impl Store {
             Err(TryLockError::Poisoned(_)) => unreachable!("nothing panics while it holds this lock"),
         };
         let env = open.as_ref().expect("open until it is closed");
-        let copied = create_file(&copy).and_then(|mut file| {
+        let copied = self.dir.create(COPY).and_then(|mut file| {
             copy_in_pieces(env, &mut file)?;
-            sync_file_in(&file, &self.dir)
+            file.sync_all()?;
+            self.dir.sync()?;
+            // Otherwise, LMDB could not open the copy.
+            self.dir.check_in_place()
         });
         if let Err(error) = copied {
             // Frees the space.
-            let _ = fs::remove_file(&copy);
+            let _ = self.dir.remove(COPY);
             if is_full(&error) {
                 return Err(StoreError::Full(path));
             }
             return Err(StoreError::Failed { path, what: "cannot copy it", error: error.to_string() });
         }
         self.reopen(&mut open, || {
-            fs::rename(&copy, &path)?;
-            sync_dir(&self.dir)
+            self.dir.rename(COPY, FILE)?;
+            self.dir.sync()
         });
         Ok(())
     }
@@ -54,11 +56,15 @@ fn copy_in_pieces(env: &Env, file: &mut File) -> io::Result<()> {
         let copying = thread.spawn_scoped(scope, || {
             env.copy_to_file(&mut File::from(OwnedFd::from(writer)), CompactionOption::Enabled)
         })?;
-        // An error closes the pipe, which ends the other thread.
-        let written = write_in_pieces(reader, file);
+        let written = write_or_drain(reader, file);
         let copied = copying.join().expect("LMDB does not panic");
         written.and(copied.map_err(|error| io::Error::other(error.to_string())))
     })
+}
+
+/// Reads to the end even after an error. If the pipe were closed, LMDB would wait for SIGPIPE, which macOS discards.
+fn write_or_drain(mut reader: impl Read, file: &mut File) -> io::Result<()> {
+    write_in_pieces(&mut reader, file).inspect_err(|_| _ = io::copy(&mut reader, &mut io::sink()))
 }
 
 fn write_in_pieces(mut reader: impl Read, file: &mut File) -> io::Result<()> {
@@ -71,5 +77,18 @@ fn write_in_pieces(mut reader: impl Read, file: &mut File) -> io::Result<()> {
             return Ok(());
         }
         file.sync_data()?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pipe_is_drained_after_a_failed_write() {
+        let mut read_only = File::open("/dev/null").expect("it exists");
+        let mut pipe = io::repeat(1).take(3 * PIECE_BYTES as u64);
+        assert!(write_or_drain(&mut pipe, &mut read_only).is_err());
+        assert_eq!(pipe.limit(), 0);
     }
 }

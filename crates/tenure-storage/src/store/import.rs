@@ -1,7 +1,6 @@
 //! Writes the rows of a snapshot or a backup to a new database, which may replace the open one.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use heed::PutFlags;
@@ -9,16 +8,16 @@ use tenure_replica::membership::Membership;
 use tenure_replica::row::{self, Head, RowKey};
 use tenure_replica::wal::Origin;
 
-use super::{Env, FILE, Store, StoreError, database, open_env, remove_store, store_error};
-use crate::files::{private_dir, sync_dir, sync_file_in};
-
-/// The size of a transaction. Each is synced, so that the log, which is on the same disk, never waits long.
-const BATCH_BYTES: usize = 16 << 20;
+use super::{Env, FILE, PIECE_BYTES, Store, StoreError, database, open_env, remove_store, store_error};
+use crate::dir::Dir;
 
 /// A new database. Its files are deleted when this is dropped, unless they were moved or kept.
 pub(crate) struct Import {
-    dir: PathBuf,
-    env: Option<Env>,
+    parent: Dir,
+    name: &'static str,
+    dir: Dir,
+    map_bytes: usize,
+    sync: bool,
     /// Keys and values that are not written yet, without gaps. `rows` has their lengths.
     batch: Vec<u8>,
     rows: Vec<(usize, usize)>,
@@ -26,15 +25,38 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    /// Creates an empty database in this directory, and deletes an existing one.
-    pub(crate) fn begin(dir: &Path, map_bytes: usize, sync: bool) -> Result<Import, StoreError> {
-        let failed = |error| store_error(dir, "cannot make the directory", heed::Error::Io(error));
-        remove_store(dir).and_then(|()| private_dir(dir)).map_err(failed)?;
+    /// Creates an empty database in the directory `name`, and deletes an existing one.
+    pub(crate) fn begin(
+        parent: &Dir,
+        name: &'static str,
+        map_bytes: usize,
+        sync: bool,
+    ) -> Result<Import, StoreError> {
+        let failed = |error| {
+            store_error(&parent.path().join(name), "cannot make the directory", heed::Error::Io(error))
+        };
+        let dir = remove_store(parent, name).and_then(|()| parent.create_child(name)).map_err(failed)?;
         // Created first, so that the files are deleted if the database cannot be opened.
-        let mut import =
-            Import { dir: dir.to_owned(), env: None, batch: Vec::new(), rows: Vec::new(), is_kept: false };
-        import.env = Some(open_env(dir, map_bytes, sync)?);
+        let import = Import {
+            parent: parent.clone(),
+            name,
+            dir,
+            map_bytes,
+            sync,
+            batch: Vec::new(),
+            rows: Vec::new(),
+            is_kept: false,
+        };
+        import.open()?;
         Ok(import)
+    }
+
+    /// Maps only what the next transaction needs, because the checkpoint may have half of the address space.
+    fn open(&self) -> Result<Env, StoreError> {
+        let file_bytes = self.dir.file_bytes(FILE).unwrap_or(0) as usize;
+        // Rows fill at least a third of their pages.
+        let needed = file_bytes + 4 * self.batch.len().max(PIECE_BYTES);
+        open_env(&self.dir, needed.min(self.map_bytes), self.sync)
     }
 
     /// Adds a row, whose key must be greater than all before.
@@ -42,7 +64,7 @@ impl Import {
         self.batch.extend_from_slice(key);
         self.batch.extend_from_slice(value);
         self.rows.push((key.len(), value.len()));
-        if self.batch.len() >= BATCH_BYTES { self.write(None) } else { Ok(()) }
+        if self.batch.len() >= PIECE_BYTES { self.write(None) } else { Ok(()) }
     }
 
     /// Replaces the rows that describe the others, such as their owner and applied index, and makes everything durable.
@@ -54,17 +76,16 @@ impl Import {
         is_installed: bool,
     ) -> Result<(), StoreError> {
         self.write(Some((origin, head, membership, is_installed)))?;
-        if let Some(env) = self.env.take() {
-            env.prepare_for_closing().wait();
-        }
         let path = self.path();
-        File::open(&path)
-            .and_then(|file| sync_file_in(&file, &self.dir))
+        self.dir
+            .open_to_read(FILE)
+            .and_then(|file| file.sync_all())
+            .and_then(|()| self.dir.sync())
             .map_err(|error| store_error(&path, "cannot sync", heed::Error::Io(error)))
     }
 
     fn write(&mut self, last: Option<(Origin, &Head, &Membership, bool)>) -> Result<(), StoreError> {
-        let env = self.env.as_ref().expect("open until it is finished");
+        let env = &self.open()?;
         let written = (|| {
             let rows = database(env)?;
             let mut txn = env.write_txn()?;
@@ -106,19 +127,18 @@ impl Import {
     }
 
     pub(crate) fn path(&self) -> PathBuf {
-        self.dir.join(FILE)
+        self.dir.path().join(FILE)
     }
 }
 
 impl Drop for Import {
     fn drop(&mut self) {
         // If files cannot be deleted now, the next use of this directory deletes them.
-        self.env = None;
         if self.is_kept {
             return;
         }
-        if let Err(error) = remove_store(&self.dir) {
-            tracing::warn!(dir = %self.dir.display(), %error, "cannot delete the remains of a snapshot");
+        if let Err(error) = remove_store(&self.parent, self.name) {
+            tracing::warn!(dir = %self.dir.path().display(), %error, "cannot delete the remains of a snapshot");
         }
     }
 }
@@ -131,9 +151,9 @@ impl Store {
         let mut open = self.env.write().expect("nothing panics while it holds this lock");
         self.wanted.store(false, Ordering::Release);
         self.reopen(&mut open, || {
-            fs::rename(import.path(), self.path())?;
-            sync_dir(&self.dir)?;
-            sync_dir(&import.dir)
+            import.dir.move_to(FILE, &self.dir)?;
+            self.dir.sync()?;
+            import.dir.sync()
         });
     }
 }

@@ -134,24 +134,30 @@ impl Disk {
                 self.change(call, |_, _| vec![Write::Reserved(length)])
             }
             "fsync" | "fdatasync" => self.sync(call),
-            "rename" => {
+            "rename" | "renameat" => {
                 let [from, to] = self.paths(call).try_into().expect("two names");
                 let Some(file) = self.names.get(&from).copied() else { return false };
                 self.rename(call, Some(from), Some((to, file)))
             }
-            "unlink" => {
+            "unlink" | "unlinkat" => {
                 let [path] = self.paths(call).try_into().expect("one name");
                 self.names.contains_key(&path) && self.rename(call, Some(path), None)
             }
             // Directories exist if they contain files.
-            "mkdir" | "rmdir" => false,
+            "mkdir" | "mkdirat" | "rmdir" => false,
             other => panic!("what does {other} do to a disk?"),
         }
     }
 
+    /// A name is relative to the directory in the argument before it.
     fn paths(&self, call: &Call) -> Vec<PathBuf> {
         let text = |bytes| PathBuf::from(String::from_utf8(bytes).expect("paths of the test are text"));
-        strings(&call.arguments).into_iter().map(text).collect()
+        let (mut paths, mut base) = (Vec::new(), Path::new(""));
+        for argument in call.arguments.split(',').map(str::trim) {
+            paths.extend(strings(argument).into_iter().map(|name| base.join(text(name))));
+            base = if let Some(Open::Dir(dir)) = self.open.get(argument) { dir } else { Path::new("") };
+        }
+        paths
     }
 
     fn open(&mut self, call: &Call) -> bool {

@@ -106,6 +106,7 @@ const UNSAFE: &[(&str, &str)] = &[
     ),
     ("crates/tenure/src/child/sys.rs", "ignored signals and inherited descriptors have no safe functions"),
     ("crates/tenure/src/os/linux.rs", "real-time signals and code between fork and exec"),
+    ("crates/tenure/src/os/linux/reservations.rs", "the allocators need their options before `main`"),
     ("crates/tenure/src/os/portable.rs", "the group and session of any process"),
     ("crates/tenure-storage/src/os/linux.rs", "returning mapped pages and the memory of the C library"),
     ("crates/tenure-agent/src/os/linux.rs", "the local address of a datagram has no safe functions"),

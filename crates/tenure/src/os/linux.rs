@@ -1,5 +1,6 @@
 //! Linux has `/proc`, subreapers and descriptors for processes.
 
+mod reservations;
 mod usage;
 
 use std::{

@@ -8,6 +8,8 @@ mod kill;
 mod old_data;
 mod refusals;
 mod syscalls;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod ulimits;
 
 fn in_full() -> bool {
     crate::harness::in_full("TENURE_CRASH")

@@ -1,6 +1,6 @@
 //! Finds the memory limit of this process in the control groups of Linux, in both versions.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The lowest limit of the group of this process and of its parents. `read` returns the content of a file.
 pub(super) fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
@@ -18,11 +18,17 @@ pub(super) fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64
         })?;
         // A container sees only a part of the tree.
         let mut place = place.split(' ').skip(3);
-        let (root, mounted_at) = (place.next()?, Path::new(place.next()?));
+        let (root, mounted_at) = (unescape(place.next()?), unescape(place.next()?));
         let visible = group.strip_prefix(root).ok()?.ancestors();
         visible.filter_map(|group| limit_in(&mounted_at.join(group), &read)).min()
     });
     limits.min()
+}
+
+/// `mountinfo` has octal escapes for four characters, and `/proc/self/cgroup` has none. The names of systemd often contain a backslash.
+fn unescape(path: &str) -> PathBuf {
+    // The backslash comes last, so that it cannot begin another escape.
+    path.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", r"\").into()
 }
 
 fn limit_in(group: &Path, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
@@ -68,5 +74,11 @@ mod tests {
         let stat = ("/cg/memory/memory.stat", "cache 1\nhierarchical_memory_limit 700");
         assert_eq!(limit(groups, mounts, &[own, stat]), Some(700));
         assert_eq!(limit("", "", &[own]), None);
+    }
+
+    #[test]
+    fn the_escapes_of_mountinfo_are_decoded() {
+        let mounts = r"30 24 0:26 /a\134x2db\134040 /my\040cg rw - cgroup2 cgroup2 rw";
+        assert_eq!(limit(r"0::/a\x2db\040/c", mounts, &[("/my cg/c/memory.max", "300")]), Some(300));
     }
 }

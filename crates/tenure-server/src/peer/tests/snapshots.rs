@@ -38,7 +38,7 @@ fn taker_that_waits(dir: &std::path::Path, snapshot_stall_max: Duration) -> (Nod
 
 pub(super) fn taker_on(listener: TcpListener, dir: &std::path::Path, me: Me) -> (Node, Arc<Incoming>) {
     let origin = Origin { cluster: CLUSTER, member: me.member.0 };
-    let incoming = Incoming::new(&dir.join("incoming"), 1 << 26, true, origin).unwrap();
+    let incoming = Incoming::new(&tenure_storage::Dir::open(dir).unwrap(), 1 << 26, true, origin).unwrap();
     (Node::start_taking(listener, me, Arc::clone(&incoming)), incoming)
 }
 
