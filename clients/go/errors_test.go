@@ -1,4 +1,4 @@
-// Refusals that no current server sends.
+// Refusals that the servers of the other tests do not send.
 
 package tenure
 
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
@@ -25,5 +26,12 @@ func TestTheMessageOfARefusalCountsOnlyWithoutAReason(t *testing.T) {
 		if err := refused(Spec{Resource: "r"}, refusal); errors.Is(err, ErrLocked) != test.isLocked {
 			t.Errorf("%v became %v", refusal, err)
 		}
+	}
+}
+
+func TestALackOfMemoryIsNeitherRepeatedNorAFullStore(t *testing.T) {
+	err := status.Error(codes.ResourceExhausted, "tenure: not enough memory for the response")
+	if new(Client).isTransient(err) || errors.Is(typed(err), ErrStoreFull) {
+		t.Errorf("%v is transient, or a full store", typed(err))
 	}
 }

@@ -53,6 +53,7 @@ fn of_reason(reason: Reason) -> Option<&'static str> {
             "if the quota or the memory of a member is used up: delete keys, then `tenure compact`. If a disk is full: free \
              space on it. `tenure status` shows the alarm. If it stays although there is room, run `tenure alarm disarm`"
         }
+        Reason::NotEnoughMemory => "ask for fewer keys at once, or raise the memory limit of the member",
         Reason::NoLeader => {
             "start the members that are down (`tenure status`). Without a leader, only `tenure get --serializable` and \
              `tenure member list --serializable` work. To back up the data of one member, stop it, then use `tenure export` \
@@ -143,6 +144,7 @@ mod tests {
             ("etcdserver: no leader", "tenure export"),
             ("etcdserver: requested lease not found", "16 digits"),
             ("etcdserver: mvcc: database space exceeded", "tenure alarm disarm"),
+            ("tenure: not enough memory for the response", "fewer keys"),
             ("etcdserver: unhealthy cluster", "tenure status"),
         ] {
             assert!(of(&server(message)).is_some_and(|hint| hint.contains(word)), "{message}");

@@ -171,3 +171,15 @@ impl From<WebSessionError> for Problem {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_memory_is_neither_a_full_store_nor_worth_a_retry() {
+        let message = "tenure: not enough memory for the response".to_owned();
+        let problem = Problem::from(ClientError::Server { code: Code::ResourceExhausted, message });
+        assert_eq!(problem.status, StatusCode::PAYLOAD_TOO_LARGE);
+    }
+}

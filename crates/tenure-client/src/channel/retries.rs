@@ -76,3 +76,18 @@ pub(super) fn is_limited(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted
         && Reason::of_message(status.message()) == Some(Reason::TooManyRequests)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ClientError;
+
+    #[test]
+    fn a_request_that_does_not_fit_the_memory_is_not_repeated() {
+        let status = Status::resource_exhausted("tenure: not enough memory for the response");
+        let verdict = Verdict::of(&status, true);
+        assert!(!verdict.leaves_member && !verdict.is_untouched);
+        let error = ClientError::Server { code: status.code(), message: status.message().to_owned() };
+        assert_eq!((error.reason(), error.is_transient()), (Some(Reason::NotEnoughMemory), false));
+    }
+}

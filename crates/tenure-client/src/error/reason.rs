@@ -90,6 +90,8 @@ pub enum Reason {
     AuthWasEnabled,
     /// The member's disk does not keep up with the cluster. It has ended a watch, or has not executed the request.
     LeftBehind,
+    /// The request or its response does not fit the memory of the member. It is not repeated, because it would burden the others too.
+    NotEnoughMemory,
 }
 
 /// The messages of servers. Those of etcd lack their [prefixes](without_prefixes).
@@ -213,6 +215,9 @@ impl Reason {
 
     /// The reason of one message of a server.
     pub(crate) fn of_message(message: &str) -> Option<Reason> {
+        if message.starts_with("tenure: not enough memory") {
+            return Some(Reason::NotEnoughMemory);
+        }
         let message = without_prefixes(message);
         look_up(|known| message == known)
     }

@@ -1,4 +1,5 @@
-//! No request makes a member panic. The requests are generated from the descriptors, so a new method needs no code here.
+//! No request makes a member panic, or exceed a hard memory limit. The requests are generated from the descriptors, so a new method needs
+//! no code here.
 //!
 //! A seed fixes the choices, but not the timing, nor the IDs that the server draws. So a failure also prints the last requests.
 

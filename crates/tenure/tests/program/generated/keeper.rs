@@ -19,6 +19,9 @@ const KEEPER: &str = "keeper";
 
 const FLAGS: [&str; 2] = ["--bcrypt-cost=4", "--strict-reconfig-check=false"];
 
+/// The hard limit of each member.
+const MEMORY_MIB: u64 = 512;
+
 /// What requests can refer to. No list is empty.
 #[derive(Default)]
 pub struct Known {
@@ -46,7 +49,7 @@ pub struct Keeper {
 
 impl Keeper {
     pub fn start(size: usize) -> Keeper {
-        let cluster = Cluster::start_durable(size, &FLAGS);
+        let cluster = Cluster::start_within(MEMORY_MIB, size, &FLAGS);
         let (client, unused_addresses) = (cluster.user(KEEPER).client(), [(); 3].map(|()| free_address()));
         Keeper { wants_auth: false, known: Known::default(), cluster, client, unused_addresses, auth: None }
     }
@@ -131,7 +134,9 @@ impl Keeper {
         if let Some(at) = self.cluster.members.iter().position(|own| !self.known.members.contains(&own.id)) {
             // The harness adds members without a login.
             self.client.auth_disable().await?;
-            assert_no_panic(&self.cluster.ends(at).1);
+            let (status, log) = self.cluster.ends(at);
+            assert_no_panic(&log);
+            assert!(status.code().is_some(), "a member aborted: {log}");
             self.cluster.members.remove(at);
             self.cluster.add();
             self.connect();
@@ -224,8 +229,8 @@ impl Keeper {
 }
 
 fn assert_no_panic(log: &str) {
-    if let Some(at) = log.find("panicked") {
-        panic!("a member {:.1000}", &log[at..]);
+    if let Some(at) = log.find("panicked").or_else(|| log.find("memory allocation of")) {
+        panic!("a member failed: {:.1000}", &log[at..]);
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Cluster {
     flags: Vec<String>,
     /// Number of members that were ever created.
     created_count: usize,
+    /// `ulimit -d` of each member.
+    memory_kib: Option<u64>,
     dir: TempDir,
 }
 
@@ -48,6 +50,11 @@ impl Cluster {
         Cluster::start_as(&Version::current(), size, flags)
     }
 
+    /// A durable cluster whose members abort if they need more memory.
+    pub fn start_within(memory_mib: u64, size: usize, flags: &[&str]) -> Cluster {
+        Cluster { memory_kib: Some(memory_mib << 10), ..Cluster::stopped(size, flags) }.form()
+    }
+
     pub fn start_as(version: &Version, size: usize, flags: &[&str]) -> Cluster {
         let member = |number| Member { version: version.clone(), ..Member::new(&format!("n{number}")) };
         Cluster::start_of((1..=size).map(member).collect(), flags)
@@ -56,17 +63,26 @@ impl Cluster {
     pub fn start_of(members: Vec<Member>, flags: &[&str]) -> Cluster {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let dir = tempfile::tempdir().expect("a directory");
-        let mut cluster = Cluster { created_count: members.len(), members, flags, dir };
-        cluster.start_stopped(&[&cluster.initial_flag()]);
-        secure(&cluster);
-        cluster
+        Cluster { created_count: members.len(), memory_kib: None, members, flags, dir }.form()
+    }
+
+    fn form(mut self) -> Cluster {
+        self.start_stopped(&[&self.initial_flag()]);
+        secure(&self);
+        self
     }
 
     /// Members that have never been started.
     pub fn stopped(size: usize, flags: &[&str]) -> Cluster {
         let members = (1..=size).map(|number| Member::new(&format!("n{number}"))).collect();
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        Cluster { created_count: size, members, flags, dir: tempfile::tempdir().expect("a directory") }
+        Cluster {
+            created_count: size,
+            memory_kib: None,
+            members,
+            flags,
+            dir: tempfile::tempdir().expect("a directory"),
+        }
     }
 
     pub fn initial_flag(&self) -> String {
@@ -100,7 +116,16 @@ impl Cluster {
         flags.extend(["--", "--peer-"].into_iter().flat_map(tls_flags));
         flags.extend(self.flags.iter().chain(&member.version.flags).cloned());
         flags.extend(more.iter().map(|flag| (*flag).to_owned()));
-        ServerProcess::spawn_as(program(&member.version.program, &[]), dir, &flags)
+        let command = match self.memory_kib {
+            None => program(&member.version.program, &[]),
+            Some(kib) => {
+                // macOS may refuse the limit.
+                let mut shell = program("sh", &["-c", &format!("ulimit -d {kib}; exec \"$0\" \"$@\"")]);
+                shell.arg(&member.version.program);
+                shell
+            }
+        };
+        ServerProcess::spawn_as(command, dir, &flags)
     }
 
     pub fn data_dir(&self, at: usize) -> PathBuf {
