@@ -36,8 +36,9 @@ def full_values() -> Any:
 
 
 def write_values(plane: ControlPlane, **changes: Any) -> None:
-    """Writes the values of the page. Restarts do not pause, unless a test asks for that."""
-    (plane.directory / "values.yaml").write_text(json.dumps({**full_values(), "extraArgs": SMALL_FILES, "dnsCacheSeconds": 0, **changes}))
+    """Writes the values of the page. Restarts do not pause, and sizes only warn, unless a test asks for that."""
+    values = {**full_values(), "extraArgs": SMALL_FILES, "dnsCacheSeconds": 0, "strictSizes": False, **changes}
+    (plane.directory / "values.yaml").write_text(json.dumps(values))
 
 
 def prepare(plane: ControlPlane) -> None:

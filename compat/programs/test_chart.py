@@ -94,15 +94,16 @@ def test_an_upgrade_without_changes_renders_the_same_objects():
         ("image.repository=", "set image.repository"),
         ("image.repository=registry/tenure:0.1.0", "to image.tag"),
         ("image.repository=tenure@sha256:00", "to image.tag"),
-        ("quotaMiB=8192", "raise resources.limits.memory to 25600Mi"),
+        ("quotaMiB=4096", "raise resources.limits.memory to 10438Mi"),
+        ("quotaMiB=4096,typicalValueBytes=8192,resources.limits.memory=256Mi", "raise resources.limits.memory to 321Mi"),
         ("resources.limits.memory=1G", "a memory limit of 1G is too low"),
         ("resources.limits.memory=2048m", "a memory limit of 2048m is too low"),
         ("storage.size=100Mi", "raise storage.size"),
         ("quotaMiB=8192,resources.limits.memory=25Gi", "a volume of 8Gi cannot hold"),
-        ("resources.limits.memory=2559Mi", "raise resources.limits.memory to 2560Mi"),
+        ("resources.limits.memory=1377Mi", "raise resources.limits.memory to 1378Mi"),
         ("storage.size=3071Mi", "raise storage.size, or expand existing claims, to 3072Mi"),
         ("backup.hours=3", "too small for 41 backups of 512 MiB"),
-        ("allowUndersized=true,resources.limits.memory=1G", "a memory limit of 1G is too low"),
+        ("strictSizes=false,resources.limits.memory=1M", "a memory limit of 1M is too low"),
         ("backup.days=-1", "/backup/days"),
         ("backup.upload.destination=s3:backups", "set backup.upload.image"),
         ("backup.upload.destination=backups", "/backup/upload/destination"),
@@ -136,13 +137,24 @@ def test_bad_values_are_refused(setting, message):
 
 @pytest.mark.parametrize("limit", ["1Gi", "1.5Gi", "1100M", "2e9", 2**31, None])
 def test_memory_limits_can_have_any_form(limit):
-    members = rendered({**full_values(), "resources": {"limits": {"memory": limit}}}, "--is-upgrade")["StatefulSet", "tenure"]
+    members = rendered({**FORMS["default"], "resources": {"limits": {"memory": limit}}})["StatefulSet", "tenure"]
     assert members["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"].get("memory") == limit
 
 
-@pytest.mark.parametrize("flag", ["--is-upgrade", "--set=allowUndersized=true", AS_ARGO_CD])
-def test_only_new_installations_need_room_for_a_full_store(flag):
+@pytest.mark.parametrize("flag", ["--set=strictSizes=false", "--set=strictSizes=null,typicalValueBytes=null", "--set=allowUndersized=true"])
+def test_only_strict_sizes_need_room_for_a_full_store(flag):
     render(full_values(), flag, "--set=resources.limits.memory=1Gi,storage.size=768Mi,backup.storage.size=1Gi")
+
+
+@pytest.mark.parametrize(
+    "setting", ["resources.limits.memory=512Mi", "quotaMiB=1024", "storage.size=2Gi", "backup.enabled=true,backup.keep=48"]
+)
+def test_estimates_refuse_nothing_by_default(setting):
+    render(FORMS["default"], "--set", setting)
+
+
+def test_only_the_guide_compacts_when_full():
+    assert ["TENURE_COMPACT_WHEN_FULL" in render(FORMS[form]) for form in ("default", "documented")] == [False, True]
 
 
 @pytest.mark.parametrize(
@@ -156,7 +168,7 @@ def test_only_new_installations_need_room_for_a_full_store(flag):
     ],
 )
 def test_members_request_the_memory_of_a_full_store(setting, request_):
-    members = rendered(full_values(), "--is-upgrade", "--set", setting)["StatefulSet", "tenure"]
+    members = rendered(FORMS["default"], "--set", setting)["StatefulSet", "tenure"]
     assert members["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["memory"] == request_
 
 
@@ -306,7 +318,7 @@ def test_the_api_server_accepts_all_forms_as_restricted(plane):
 def test_the_trial_runs_as_a_user_and_leaves_nothing(plane, kubelet):
     start, remove = blocks("Try it")
     small = "helm install small deploy/helm/tenure -n new --create-namespace --set image.repository=tenure,storage.size=1Gi"
-    assert "a full store would not fit" in plane.refusal(small)
+    assert "a full store would not fit" in plane.refusal(f"{small},strictSizes=true")
     assert plane.sh(start).count("follower") == 2
     assert plane.sh("kubectl exec trial-tenure-0 -- id -u") == "10001\n"
     assert "TENURE_AUTO_COMPACTION_RETENTION=1h" in plane.sh("kubectl exec trial-tenure-0 -- env").split()

@@ -242,7 +242,7 @@ def test_a_release_of_the_previous_chart_keeps_its_values_and_registrations(plan
     kubelet.images["registry.example.com/tenure:0.1.0"] = program("tenure", pytestconfig.getoption("previous"))
     plane.sh(f"mkdir old; git -C {ROOT} archive {previous_version} deploy/helm | tar -x -C old")
     prepare(plane)
-    values = {key: value for key, value in full_values().items() if key != "backup"}
+    values = {key: value for key, value in full_values().items() if key not in ("backup", "strictSizes", "compactWhenFull")}
     values |= {"members": 1, "extraArgs": SMALL_FILES, "resources": {"limits": {"memory": "1Gi"}}, "storage": {"size": "768Mi"}}
     values["backup"] = {"enabled": True, "keep": 1, "storage": {"size": "1Gi"}}
     if previous_version != "e668221":

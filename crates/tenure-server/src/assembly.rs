@@ -106,7 +106,10 @@ impl<I: Io> Parts<'_, I> {
 
         let (stopping, stopped) = watch::channel(false);
         let compactor = config.auto_compaction.map(|rule| Arc::new(Compactor::new(rule)));
-        let forecast = Arc::new(Forecast::new(config.quota_bytes, compactor.clone()));
+        let forecast = Arc::new(
+            Forecast::new(config.quota_bytes, compactor.clone())
+                .compacting_when_full(config.compacts_when_full),
+        );
         let context = Context {
             handle: handle.clone(),
             identity: Arc::clone(&identity),
@@ -122,7 +125,6 @@ impl<I: Io> Parts<'_, I> {
                 request_timeout: config.request_timeout(),
                 quota_bytes: config.quota_bytes,
                 max_learners: config.max_learners,
-                size_in_use_min: config.is_etcd.into(),
             },
             stopping: stopped,
             storage: self.storage,

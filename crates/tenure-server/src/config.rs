@@ -94,6 +94,7 @@ pub struct Config {
     pub keepalive_timeout: Duration,
     pub watch_progress_interval: Duration,
     pub auto_compaction: Option<AutoCompaction>,
+    pub compacts_when_full: bool,
 
     /// Maximum time until a change is in the checkpoint.
     pub checkpoint_interval: Duration,
@@ -121,8 +122,6 @@ pub struct Config {
     pub auth: AuthConfig,
     pub log: LogConfig,
     pub audit: Option<AuditConfig>,
-    /// The program runs under the name `etcd`.
-    pub is_etcd: bool,
 }
 
 /// A member as `--initial-cluster` names it.

@@ -136,8 +136,6 @@ pub(crate) struct Limits {
     /// The quota, for the response to `Status`. The replica enforces it.
     pub(crate) quota_bytes: u64,
     pub(crate) max_learners: u32,
-    /// The least `dbSizeInUse` that `Status` reports. JSON omits 0, but on etcd even an empty store has this field.
-    pub(crate) size_in_use_min: u64,
 }
 
 impl Default for Limits {
@@ -150,7 +148,6 @@ impl Default for Limits {
             request_timeout: Duration::from_secs(7),
             quota_bytes: 2 << 30,
             max_learners: 1,
-            size_in_use_min: 0,
         }
     }
 }

@@ -6,6 +6,7 @@ use tenure_replica::Replica;
 use tenure_state::command::RECEIPTS_FORMAT;
 use tenure_state::ids::Nanos;
 
+use crate::pressure::Pressure;
 use crate::recent_waits::RecentWaits;
 
 #[derive(Debug, Default)]
@@ -15,6 +16,7 @@ pub(crate) struct Glimpse {
     receipt_count: AtomicU64,
     is_starting: AtomicBool,
     pub(crate) cache_waits: RecentWaits,
+    pub(crate) pressure: Pressure,
 }
 
 impl Glimpse {
@@ -23,6 +25,7 @@ impl Glimpse {
         self.entry_format.store(replica.state().format(), Ordering::Relaxed);
         self.receipt_count.store(replica.state().receipt_count(), Ordering::Relaxed);
         self.is_starting.store(replica.is_starting(), Ordering::Relaxed);
+        self.pressure.measure(replica.state());
     }
 
     /// What a member notes about leases has this time, so that it fits into their timelines. On a follower, it is up to 200 ms behind.

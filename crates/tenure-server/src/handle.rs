@@ -183,6 +183,7 @@ impl Handle {
     /// Proposes a change and waits until it is applied. `response` takes the response and the revision after the change out of a
     /// reply. The header has this revision, and not a later one.
     async fn write<T>(&self, write: Write, response: fn(Reply) -> Option<(Revision, T)>) -> Answered<T> {
+        self.glimpse().pressure.admit(&write).await;
         let ticket = self.ticket();
         let response = |answer| if let Answer::Applied(reply) = answer { response(reply) } else { None };
         let mut input = match self.write_id.as_deref() {

@@ -12,6 +12,7 @@ pub mod config;
 mod denied_renewals;
 mod discovery;
 mod driver;
+mod early_compaction;
 mod edge;
 mod etcd_lines;
 #[doc(hidden)]
@@ -33,6 +34,7 @@ mod os;
 mod outgoing;
 mod peer;
 mod pem;
+mod pressure;
 mod publisher;
 mod quota_warning;
 mod recent_waits;

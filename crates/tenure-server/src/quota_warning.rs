@@ -31,12 +31,17 @@ pub(crate) struct Forecast {
     /// 0 is no quota.
     quota_bytes: u64,
     compactor: Option<Arc<Compactor>>,
+    compacts_when_full: bool,
     trend: Mutex<Trend>,
 }
 
 impl Forecast {
     pub(crate) fn new(quota_bytes: u64, compactor: Option<Arc<Compactor>>) -> Forecast {
-        Forecast { quota_bytes, compactor, trend: Mutex::default() }
+        Forecast { quota_bytes, compactor, ..Forecast::default() }
+    }
+
+    pub(crate) fn compacting_when_full(self, compacts_when_full: bool) -> Forecast {
+        Forecast { compacts_when_full, ..self }
     }
 
     /// Samples the size of the store until the loop has ended.
@@ -72,6 +77,7 @@ impl Forecast {
         let outlook = match left {
             _ if status.is_out_of_space => "Writes that need space are refused".to_owned(),
             Some(left) => format!("At the recent rate, it will be full in {}", roughly(left)),
+            None if self.compacts_when_full => "The oldest history is compacted before it is full".to_owned(),
             None if self.trend().time_for(1).is_some() => {
                 "At the recent rate, the retention keeps it from filling up".to_owned()
             }
@@ -120,7 +126,7 @@ impl Forecast {
     }
 
     /// The bytes in use at which writes are refused. 0 is no limit.
-    fn limit(&self, status: &Status) -> u64 {
+    pub(crate) fn limit(&self, status: &Status) -> u64 {
         let quota = Some(self.quota_bytes).filter(|bytes| *bytes > 0);
         quota.into_iter().chain(status.memory_quota_bytes).min().unwrap_or(0)
     }
@@ -139,6 +145,9 @@ impl Forecast {
             return Some(Duration::ZERO);
         }
         match &self.compactor {
+            _ if self.compacts_when_full => {
+                self.trend().time_for_living(free_bytes + status.stats.history_bytes())
+            }
             Some(compactor) => {
                 self.trend().time_with(compactor.rule, compactor.history_age(), status, free_bytes)
             }
@@ -215,6 +224,13 @@ mod tests {
         for second in 0..=40 {
             forecast.trend().add(Duration::from_secs(second), &status(799_960 + second, 200_000));
         }
+    }
+
+    #[test]
+    fn history_does_not_fill_a_store_that_compacts_when_full() {
+        let forecast = Forecast::new(1_000_000, None).compacting_when_full(true);
+        grow(&forecast);
+        assert_eq!(forecast.time_left(&status(800_000, 200_000)), None);
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::capacity;
 use crate::clock;
 use crate::config::{Config, ListenUrl};
 use crate::driver::io::SystemIo;
+use crate::early_compaction;
 use crate::etcd_lines;
 use crate::handle::Handle;
 use crate::http::Front;
@@ -155,10 +156,15 @@ impl Server {
         let beside = {
             let compaction =
                 OptionFuture::from(compactor.map(|it| it.run(handle.clone(), storage.retention())));
+            let early = OptionFuture::from(
+                config
+                    .compacts_when_full
+                    .then(|| early_compaction::run(handle.clone(), Arc::clone(&forecast))),
+            );
             let sizes = show_sizes(storage, Arc::clone(&metrics));
             let quota = forecast.run(handle.clone(), Arc::clone(&metrics));
             async move {
-                tokio::join!(compaction, sizes, quota, publisher.publish_and_log());
+                tokio::join!(compaction, early, sizes, quota, publisher.publish_and_log());
             }
         };
         let background = background(beside, stopping.subscribe())?;

@@ -10,7 +10,7 @@
 #
 # - `helm template`: first render with `--no-hooks`. When all members are ready, render with `--show-only templates/formed.yaml` instead.
 # - Argo CD uses `helm template`, so it repeats the hooks at each sync, and skips the checks and the backup before an upgrade.
-#   The chart cannot tell an installation from an upgrade there. So it accepts sizes below those of quotaMiB, and members request 512Mi.
+#   The chart cannot tell an installation from an upgrade there. So members request 512Mi.
 # - Flux: set the timeout of the HelmRelease to 15m. The restart of each member takes about a minute.
 # - OpenShift: set the three IDs in podSecurityContext to null.
 # - Service meshes: a sidecar can keep the chart's Jobs from finishing, which blocks the installation and backups. Turn it off with
@@ -46,14 +46,19 @@ zoneSpread: ScheduleAnyway
 dnsCacheSeconds: 30
 # How long the history of keys is kept, such as 30m, 1h or 7d.
 retention: 1h
+# Deletes the oldest history earlier if the store is nearly full, instead of refusing writes.
+compactWhenFull: false
 # The limit for keys, leases and history. A full store needs:
-# - resources.limits.memory: three times the quota, plus 1 GiB
+# - resources.limits.memory: about 2.5 times the quota, plus 86 MiB, or less with typicalValueBytes
 # - storage.size: five times the quota, plus 512 MiB, for the data, a second copy during a snapshot or a restore, and the log
 # - backup.storage.size: the quota for each backup that is kept, and for three more
-# With less, the chart refuses a new installation, and warns at an upgrade.
+# With less, the chart warns. It refuses a volume below the quota plus 256 MiB, and a memory limit below both 64 MiB and twice the quota.
 quotaMiB: 512
-# Also only warns at an installation. `helm template` counts as one, unless it has `--is-upgrade`. The chart always refuses a memory
-# limit below twice the quota, and a volume below the quota plus 256 MiB.
+# The size of most values, only for this estimate. Values over 256 bytes can leave memory. Keep 0 if the store has mostly leases.
+typicalValueBytes: 0
+# Refuses an installation or upgrade instead of warning.
+strictSizes: false
+# Turns strictSizes off.
 allowUndersized: false
 # More flags of `tenure serve`, such as --log-format=json. They override the chart's settings.
 extraArgs: []

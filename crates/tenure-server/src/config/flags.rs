@@ -148,6 +148,7 @@ pub(super) const FLAGS: &[Flag] = &[
 
     flag("auto-compaction-mode", Choice(&["periodic", "revision"]), "periodic", Compaction, Works, "Unit of --auto-compaction-retention: time or revisions."),
     flag("auto-compaction-retention", Text, "0", Compaction, Works, "History to keep: a time such as 10m or 1h, a number of hours, or a number of revisions. 0: all."),
+    flag("compact-when-full", Bool, "false", Compaction, Works, "Compact the oldest history when the store is nearly full, even within the retention, instead of refusing writes."),
     flag("watch-progress-notify-interval", Duration("100ms"), "10m", Compaction, Works, "How often idle watches that requested it are sent the current revision."),
 
     flag("checkpoint-interval", Duration("100ms"), "5s", Storage, Works, "How often a checkpoint is written. Older log files are then deleted or reused. If most changes are renewals, the interval is up to six times as long."),

@@ -156,6 +156,7 @@ pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec
         keepalive_timeout: settings.duration("grpc-keepalive-timeout"),
         watch_progress_interval: settings.duration("watch-progress-notify-interval"),
         auto_compaction: settings.auto_compaction(),
+        compacts_when_full: settings.switch("compact-when-full"),
         checkpoint_interval: settings.duration("checkpoint-interval"),
         wal_segment_bytes: settings.int("wal-segment-bytes").unsigned_abs(),
         wal_spare_segments: settings.size("wal-spare-segments"),
@@ -174,7 +175,6 @@ pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec
         metrics_extensive: settings.text("metrics") == "extensive",
         log: settings.log(is_etcd),
         audit: settings.audit(),
-        is_etcd,
         name,
     };
     let Values { warnings, errors, .. } = settings.values;

@@ -29,6 +29,11 @@ impl Trend {
         self.in_use.time_for(bytes)
     }
 
+    /// The same for current keys and leases alone.
+    pub(super) fn time_for_living(&self, bytes: u64) -> Option<Duration> {
+        self.living.time_for(bytes)
+    }
+
     /// The same with a retention. `age` is that of the oldest history in the periodic mode.
     pub(super) fn time_with(
         &self,

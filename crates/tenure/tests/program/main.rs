@@ -18,6 +18,7 @@ mod costs;
 mod crash;
 mod dev;
 mod discovery;
+mod early_compaction;
 mod etcd_scripts;
 mod generated;
 mod harness;

@@ -143,3 +143,8 @@ fn the_revision_mode_compacts_at_once_when_the_store_is_full() {
     server.process().wait_for("the alarm NOSPACE is off");
     put(&server, &["k"]);
 }
+
+#[test]
+fn the_size_in_use_is_never_zero_because_json_would_omit_it() {
+    assert_eq!(Server::start_open(&[]).json(&["status"])["members"][0]["status"]["db_size_in_use"], 1);
+}

@@ -51,12 +51,23 @@ Plain `helm template` knows no kinds of objects. An upgrade lists nothing, becau
 {{- toJson $resources }}
 {{- end }}
 
-{{/* One line for each size that a full store would exceed. checks.yaml refuses a new installation with them, and NOTES.txt shows them. */}}
+{{/*
+The memory limit in MiB that a full store needs, with keys of 64 bytes. A version of a key counts against the quota with 128 bytes more, and
+needs 300 more in memory. Values over 256 bytes can leave memory. The data may take three quarters of the limit, minus 64 MiB.
+*/}}
+{{- define "tenure.memoryNeeded" -}}
+{{- $value := int64 .Values.typicalValueBytes }}
+{{- $inMemory := le $value 256 | ternary $value 0 | add 300 64 }}
+{{- $data := div (mul .Values.quotaMiB $inMemory) (add 128 64 $value) }}
+{{- div (add $data 64 | mul 4) 3 }}
+{{- end }}
+
+{{/* One line for each size that a full store would exceed. checks.yaml refuses them under strictSizes, and NOTES.txt shows them. */}}
 {{- define "tenure.undersized" -}}
 {{- $name := include "tenure.name" . }}
 {{- $quota := int64 .Values.quotaMiB }}
 
-{{- $needed := mul 3 $quota | add 1024 }}
+{{- $needed := include "tenure.memoryNeeded" . | int64 }}
 {{- with ((.Values.resources).limits).memory }}
 {{- if lt (include "tenure.mebibytes" . | int64) $needed }}
 - a memory limit of {{ . }} is too low for a quota of {{ $quota }} MiB: raise resources.limits.memory to {{ $needed }}Mi

@@ -20,8 +20,8 @@
 {{- /* With these sizes, members cannot work at all. */}}
 {{- $quota := int64 .Values.quotaMiB }}
 {{- with ((.Values.resources).limits).memory }}
-  {{- if lt (include "tenure.mebibytes" . | int64) (mul 2 $quota) }}
-    {{- $advice := printf "raise resources.limits.memory to %dMi, or lower quotaMiB" (mul 3 $quota | add 1024) }}
+  {{- if lt (include "tenure.mebibytes" . | int64) (mul 2 $quota | min 64) }}
+    {{- $advice := printf "raise resources.limits.memory to %sMi" (include "tenure.memoryNeeded" $) }}
     {{- fail (printf "a memory limit of %v is too low for a quota of %d MiB: %s" . $quota $advice) }}
   {{- end }}
 {{- end }}
@@ -31,10 +31,9 @@
   {{- $advice := empty $claim | ternary "raise storage.size" "expand the members' claims" }}
   {{- fail (printf "a volume of %s cannot hold a quota of %d MiB and 256 MiB of other files: %s, or lower quotaMiB" $size $quota $advice) }}
 {{- end }}
-{{- /* An installation on existing volumes is not new. */}}
-{{- if and .Release.IsInstall (not $claim) (not .Values.allowUndersized) (not (include "tenure.mayBeUpgrade" .)) }}
+{{- if and .Values.strictSizes (not .Values.allowUndersized) }}
   {{- with include "tenure.undersized" . }}
-    {{- fail (printf "a full store would not fit. Lower quotaMiB, set allowUndersized, or fix this:%s" .) }}
+    {{- fail (printf "a full store would not fit. Lower quotaMiB, unset strictSizes, or fix this:%s" .) }}
   {{- end }}
 {{- end }}
 

@@ -108,7 +108,8 @@ impl maintenance_server::Maintenance for Maintenance {
             raft_term: status.term,
             raft_applied_index: status.applied,
             errors: errors(&status),
-            db_size_in_use: signed(status.stats.bytes_in_use().max(self.ctx.limits.size_in_use_min)),
+            // JSON omits 0, but on etcd even an empty store has this field.
+            db_size_in_use: signed(status.stats.bytes_in_use().max(1)),
             is_learner: status.is_learner,
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
             db_size_quota: signed(self.ctx.limits.quota_bytes),
