@@ -276,7 +276,7 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     let mut commands = vec![(None, put(LeaseId::NONE))];
     commands.extend(leases.first().map(|lease| (None, put(*lease))));
     commands.push((Some(soon), step(all.clone())));
-    commands.push((None, Command::UseFormat { format: LEASES_FORMAT }));
+    commands.push((None, Command::UseFormat { format: LEASES_FORMAT, history_id: None }));
     let details = LeaseDetails { resource: "r".into(), grace: Nanos(1), ..LeaseDetails::default() };
     let new = NewLease::new(LeaseTerms::new(LeaseId(0x7e57), Nanos(9)).with(details));
     commands.push((Some(soon), Write::grant_all(vec![new]).into()));
@@ -284,7 +284,7 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     commands.push((Some(soon), Write::renew(renewal).into()));
     let some = leases.iter().copied().step_by(2).collect();
     commands.push((None, Write::RevokeAll { ids: some, reason: "done".into() }.into()));
-    commands.push((None, Command::UseFormat { format: AUTH_FORMAT }));
+    commands.push((None, Command::UseFormat { format: AUTH_FORMAT, history_id: None }));
     let (name, role) = (|| "ann".to_owned(), || "staff".to_owned());
     for change in [
         AuthChange::AddUser { name: name(), password: Some(PasswordHash("x".into())) },
@@ -295,7 +295,7 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     ] {
         commands.push((None, Write::Auth(change).into()));
     }
-    commands.push((None, Command::UseFormat { format: STRICT_FORMAT }));
+    commands.push((None, Command::UseFormat { format: STRICT_FORMAT, history_id: None }));
     commands.extend(strict_writes(state).into_iter().map(|write| (Some(soon), write.into())));
     commands.push((None, Write::compact(state.revision()).into()));
     commands.push((None, Command::Scrub { limit: 3 }));

@@ -40,8 +40,8 @@ pub(crate) fn apply(data: &[u8]) {
             break;
         }
         let (stamp, command) = match cursor.u8() {
-            255 => (None, Command::UseFormat { format: LEASES_FORMAT }),
-            254 => (None, Command::UseFormat { format: STRICT_FORMAT }),
+            255 => (None, Command::UseFormat { format: LEASES_FORMAT, history_id: None }),
+            254 => (None, Command::UseFormat { format: STRICT_FORMAT, history_id: None }),
             // Commands that only the leader proposes.
             method @ 240.. => {
                 clock = clock + Nanos(u64::from(cursor.u8()) << (cursor.u8() % 48));

@@ -12,7 +12,7 @@ pub struct Config {
     /// Unique for each process of this member, even if its data directory was lost in between. So a process never gets responses to
     /// requests of an earlier one.
     pub life: u64,
-    /// Determines the election timeouts, which are the only random values in this crate.
+    /// Random for each process. Determines the election timeouts and a new history ID, which are the only random values in this crate.
     pub seed: u64,
     pub election_timeout: Nanos,
     /// The interval of the leader's heartbeats. It is shorter than the election timeout.

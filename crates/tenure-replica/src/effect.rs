@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tenure_state::applied::{AuthSettings, Change, EndedLease, Meta, Renewed, Reply, Role, User};
 use tenure_state::caches::CachePrefix;
 use tenure_state::command::{Alarm, LeaseTerms, PasswordHash};
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
 use tenure_state::record::{Event, Record};
 use tenure_state::refusal::Refusal;
@@ -369,6 +369,7 @@ pub struct Status {
     pub entry_format: u32,
     /// That format stays until an operator finishes the upgrade.
     pub are_formats_held: bool,
+    pub history_id: Option<HistoryId>,
     /// How long the disk has had entries to write without completing any.
     pub disk_waiting: Nanos,
     pub is_disk_hung: bool,

@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 7)     1  kind of command
+//! 0  format version (1 to 8)     1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -21,8 +21,8 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, LEASES_FORMAT, LeaseStep, MemberChange,
-    NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp, Write,
+    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, HISTORY_FORMAT, LEASES_FORMAT, LeaseStep,
+    MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteDigest, WriteId};
 use thiserror::Error;
@@ -43,6 +43,8 @@ const BOUNDING: u8 = 5;
 /// And for [`STRICT_FORMAT`].
 const STRICT: u8 = 6;
 const IDENTIFIED: u8 = 7;
+/// The same header as [`IDENTIFIED`], for [`HISTORY_FORMAT`].
+const HISTORY: u8 = 8;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -94,7 +96,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {IDENTIFIED}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {HISTORY}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -298,7 +300,9 @@ impl Proposal {
                 self.frame(Kind::TakeOver, &log::TakeOver { term, grace: grace.0 })
             }
             Command::Jump { forced } => self.frame(Kind::Jump, forced),
-            Command::UseFormat { format } => self.frame(Kind::UseFormat, &log::UseFormat { format: *format }),
+            Command::UseFormat { format, history_id } => {
+                self.frame(Kind::UseFormat, &convert::format_to_log(*format, *history_id))
+            }
         }
     }
 
@@ -307,7 +311,7 @@ impl Proposal {
         match &self.command {
             _ if self.write_id.is_some() => RECEIPTS_FORMAT,
             Command::Write(write) => format_of_write(write, None),
-            Command::UseFormat { format } => *format,
+            Command::UseFormat { format, .. } => *format,
             _ => OLDEST,
         }
     }
@@ -316,7 +320,8 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            RECEIPTS_FORMAT.. => IDENTIFIED,
+            HISTORY_FORMAT.. => HISTORY,
+            RECEIPTS_FORMAT => IDENTIFIED,
             STRICT_FORMAT => STRICT,
             BOUNDED_FORMAT => BOUNDING,
             RESERVED_FORMAT => RESERVING,
@@ -358,7 +363,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED..=IDENTIFIED => 8,
+            DATED..=HISTORY => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -439,7 +444,7 @@ impl Proposal {
             }
             Kind::Alarm => convert::alarm_from_log(&log::Alarm::decode(data)?)?.into(),
             Kind::Member => Write::Member(convert::member_from_log(log::Member::decode(data)?)?).into(),
-            Kind::UseFormat => Command::UseFormat { format: log::UseFormat::decode(data)?.format },
+            Kind::UseFormat => convert::format_from_log(log::UseFormat::decode(data)?),
             Kind::Jump => Command::Jump { forced: bool::decode(data)? },
             Kind::Auth => {
                 let (change, stamped) = convert::auth_from_log(log::Auth::decode(data)?)?;
@@ -548,6 +553,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&HISTORY) => HISTORY_FORMAT,
         Some(&IDENTIFIED) => RECEIPTS_FORMAT,
         Some(&STRICT) => STRICT_FORMAT,
         Some(&BOUNDING) => BOUNDED_FORMAT,

@@ -12,6 +12,7 @@
 //! | 7 | The quota's alarm. The leader logs `UseFormat`, after which members refuse entries that need too much work, and larger roles. |
 //! | 8 | Strict caches, holder-only leases, releases, breaks, and stamped transactions. After `UseFormat`, expired overrides are archived. |
 //! | 9 | Writes with an ID. |
+//! | 10 | `UseFormat` has a history ID, and is logged again after a restore or a forced recovery. After it, ended leases have a limit in bytes. |
 //!
 //! A version that adds a kind of entry adds a format here. `Jump` needs none, because no older member is in the cluster when it is
 //! logged: older versions refuse the rows of a restore, and `--force-new-cluster` removes all other members.
@@ -22,13 +23,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_state::State;
-use tenure_state::command::{LEASES_FORMAT, RECEIPTS_FORMAT};
+use tenure_state::command::{HISTORY_FORMAT, LEASES_FORMAT};
 use tenure_state::ids::{MemberId, Nanos};
 
 /// The format of members that announce none.
 pub const OLDEST: u32 = 1;
 /// The format of this version.
-pub const NEWEST: u32 = RECEIPTS_FORMAT;
+pub const NEWEST: u32 = HISTORY_FORMAT;
 
 /// For this long after its start, a member does not refuse a write because another member has not connected yet. The write waits.
 const CONNECT_WITHIN: Nanos = Nanos::from_secs(10);
@@ -103,9 +104,13 @@ impl Formats {
         (common >= LEASES_FORMAT && common > in_log).then_some(common)
     }
 
-    /// Raft accepted the entry that switches to [`Formats::next`].
+    /// Whether the leader of `term` must log the current format again, because a restore or a forced recovery has removed the history ID.
+    pub(crate) fn needs_history_id(&self, state: &State, term: u64) -> bool {
+        state.history_id().is_none() && state.format() >= HISTORY_FORMAT && self.switched.0 != term
+    }
+
+    /// Raft accepted a `UseFormat`.
     pub(crate) fn switched(&mut self, term: u64, format: u32) {
-        tracing::info!(format, "the cluster switches to a format that older versions cannot read");
         self.switched = (term, format);
     }
 

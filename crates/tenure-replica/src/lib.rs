@@ -582,6 +582,7 @@ impl Replica {
             entry_formats: self.formats.of_members(&self.state),
             entry_format: formats::in_use(&self.state),
             are_formats_held: self.formats.is_held(&self.state),
+            history_id: meta.history_id,
             disk_waiting: self.stalls.disk_waiting(now),
             is_disk_hung: self.stalls.disk_waiting(now) >= self.config.election_timeout,
             stalled: self.stalls.is_stalled(),

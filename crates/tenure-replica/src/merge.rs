@@ -25,7 +25,7 @@ pub struct MergedCheckpoint {
     leases: MergedLeases,
     members: BTreeMap<MemberId, Option<Member>>,
     /// By their places.
-    ended: BTreeMap<RowKey, Arc<EndedLease>>,
+    ended: BTreeMap<u32, Option<Arc<EndedLease>>>,
     /// The kinds of rows that come after the ended leases.
     others: BTreeMap<RowKey, Change>,
     bytes: u64,
@@ -52,7 +52,7 @@ impl MergedCheckpoint {
         self.records.len() + self.leases.len() + self.members.len() + self.ended.len() + self.others.len()
     }
 
-    /// The number of ended leases to keep.
+    /// The number of ended leases to keep or to drop.
     pub fn ended_count(&self) -> usize {
         self.ended.len()
     }
@@ -101,7 +101,10 @@ impl MergedCheckpoint {
             Some(member) => Change::Member(member.clone()),
             None => Change::MemberGone(*id),
         });
-        let ended = self.ended.values().map(|lease| Change::LeaseEnded(Arc::clone(lease)));
+        let ended = self.ended.iter().map(|(place, lease)| match lease {
+            Some(lease) => Change::LeaseEnded(Arc::clone(lease)),
+            None => Change::EndedGone(u64::from(*place)),
+        });
         records.chain(self.leases.changes()).chain(members).chain(ended).chain(self.others.values().cloned())
     }
 
@@ -112,6 +115,9 @@ impl MergedCheckpoint {
             None => 0,
         };
         let of_member = |before: Option<Option<Member>>| before.map_or(0, |_| ROW_BYTES);
+        let of_ended = |before: Option<Option<Arc<EndedLease>>>| {
+            before.map_or(0, |before| before.as_deref().map_or(ROW_BYTES, ended_weight))
+        };
         let weight = weight(&change);
         let replaced = match change {
             // These count their own weight.
@@ -120,9 +126,9 @@ impl MergedCheckpoint {
             Change::Record(record) => of_record(self.records.insert(record.at, Some(record))),
             Change::RecordGone(at) => of_record(self.records.insert(at, None)),
             Change::LeaseEnded(lease) => {
-                let before = self.ended.insert(RowKey::of_ended(&lease), lease);
-                before.map_or(0, |before| ended_weight(&before))
+                of_ended(self.ended.insert(RowKey::ended_place(lease.number), Some(lease)))
             }
+            Change::EndedGone(number) => of_ended(self.ended.insert(RowKey::ended_place(number), None)),
             Change::Member(member) => of_member(self.members.insert(member.id, Some(member))),
             Change::MemberGone(id) => of_member(self.members.insert(id, None)),
             Change::Auth(_) | Change::Archived(_) | Change::ArchivedGone(_) | Change::Receipt(_) => {
@@ -153,9 +159,11 @@ fn weight(change: &Change) -> u64 {
         Change::Record(record) => record_weight(record),
         Change::Lease(row) => lease_weight(row),
         Change::LeaseEnded(lease) | Change::Archived(lease) => ended_weight(lease),
-        Change::RecordGone(_) | Change::LeaseGone(_) | Change::ArchivedGone(_) | Change::Receipt(_) => {
-            ROW_BYTES
-        }
+        Change::RecordGone(_)
+        | Change::LeaseGone(_)
+        | Change::EndedGone(_)
+        | Change::ArchivedGone(_)
+        | Change::Receipt(_) => ROW_BYTES,
         // Members are few and rarely change, so their exact weight does not matter.
         Change::Member(_) | Change::MemberGone(_) => ROW_BYTES,
         Change::Auth(row) => row.bytes(),

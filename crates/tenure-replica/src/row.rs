@@ -20,9 +20,9 @@ use tenure_state::applied::{
     AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, Token, User,
 };
 use tenure_state::command::{
-    Alarm, BOUNDED_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT,
+    Alarm, BOUNDED_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT,
 };
-use tenure_state::ids::{COUNT_MAX, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
+use tenure_state::ids::{COUNT_MAX, HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use tenure_state::jump::Jump;
 use tenure_state::members::Member;
 use tenure_state::record::Record;
@@ -49,7 +49,8 @@ use crate::wal::Origin;
 /// | 6 | the quota's alarm in the header; written since [`BOUNDED_FORMAT`] is in use, because older versions would apply later entries without its limits |
 /// | 7 | new details of leases, releases, archived leases, and the prefixes of caches in the header; written since [`STRICT_FORMAT`] is in use |
 /// | 8 | receipts; written since [`RECEIPTS_FORMAT`] is in use |
-pub const FORMAT: u32 = 8;
+/// | 9 | the history ID in the header, and fewer ended leases if they are large; written since [`HISTORY_FORMAT`] is in use |
+pub const FORMAT: u32 = 9;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
@@ -58,6 +59,7 @@ const JUMP_ROWS: u32 = 4;
 const RESERVED_ROWS: u32 = 5;
 const BOUNDED_ROWS: u32 = 6;
 const STRICT_ROWS: u32 = 7;
+const RECEIPTS_ROWS: u32 = 8;
 
 /// A decoded and checked row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,6 +141,8 @@ const HEAD_AUTH_ON: u8 = 8;
 const HEAD_JUMP: u8 = 9;
 /// Follows the number of the prefixes of caches, and precedes them. It comes first.
 const HEAD_CACHES: u8 = 11;
+/// Follows the history ID. It comes after the format.
+const HEAD_HISTORY: u8 = 12;
 
 /// The first byte in the row of a member.
 const MEMBER_GONE: u8 = 0;
@@ -152,6 +156,7 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
     match change {
         Change::RecordGone(_)
         | Change::LeaseGone(_)
+        | Change::EndedGone(_)
         | Change::ArchivedGone(_)
         | Change::Auth(AuthRow::UserGone(_) | AuthRow::RoleGone(_) | AuthRow::TokenGone(_)) => return None,
         Change::Record(record) => {
@@ -188,7 +193,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        RECEIPTS_FORMAT.. => FORMAT,
+        HISTORY_FORMAT.. => FORMAT,
+        RECEIPTS_FORMAT => RECEIPTS_ROWS,
         STRICT_FORMAT => STRICT_ROWS,
         BOUNDED_FORMAT => BOUNDED_ROWS,
         RESERVED_FORMAT => RESERVED_ROWS,
@@ -242,6 +248,10 @@ pub fn encode_head(head: &Head) -> Vec<u8> {
         out.push(HEAD_FORMAT);
         put_u64(&mut out, meta.led_since.0);
         out.push(HEAD_LED_SINCE);
+    }
+    if let Some(id) = meta.history_id {
+        put_u64(&mut out, id.0);
+        out.push(HEAD_HISTORY);
     }
     if meta.auth.is_used() {
         put_u64(&mut out, meta.auth.revision);
@@ -358,6 +368,7 @@ impl Content<'_> {
             led_since: Nanos::ZERO,
             auth: AuthSettings::default(),
             pending_jump: None,
+            history_id: None,
             cache_prefixes: Arc::default(),
         };
         if self.0.get(size_of::<u64>()) == Some(&HEAD_CACHES) {
@@ -372,7 +383,11 @@ impl Content<'_> {
                     let is_last = self.0.is_empty() && meta.auth.is_used() && number <= COUNT_MAX;
                     return is_last.then_some(Head { meta, term, row_count });
                 }
-                // Only the auth revision can follow the format.
+                [HEAD_HISTORY] if meta.format >= HISTORY_FORMAT && meta.history_id.is_none() => {
+                    meta.history_id = Some(HistoryId(number));
+                    continue;
+                }
+                // Nothing else can follow the format.
                 _ if meta.format > 0 => return None,
                 [HEAD_FORMAT] => {
                     meta.format = u32::try_from(number).ok().filter(|format| *format > 0)?;

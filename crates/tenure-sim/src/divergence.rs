@@ -87,6 +87,9 @@ impl DivergenceCheck {
         if checkpoint.meta.format >= LEASES_FORMAT {
             history.keeps_ended_since.get_or_insert(h);
         }
+        if checkpoint.meta.pending_jump.is_none() {
+            history.ids.extend(checkpoint.meta.history_id);
+        }
         // Deleted keys that had a lease, with the revision of the deletion.
         let mut buried: Vec<(LeaseId, i64)> = Vec::new();
         for change in &checkpoint.changes {
@@ -145,6 +148,7 @@ impl DivergenceCheck {
                         history.findings.push(Finding::EndedDiffer { number: lease.number });
                     }
                 }
+                Change::EndedGone(number) => history.last_dropped = history.last_dropped.max(Some(*number)),
                 Change::LeaseGone(id) => {
                     let Some((nth, _)) = side.alive.remove(id) else { continue };
                     let life = LeaseLife { id: *id, nth };

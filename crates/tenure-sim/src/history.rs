@@ -11,13 +11,16 @@ use tenure_replica::effect::{Answer, Failure, Halt, Header};
 use tenure_replica::input::{Consistency, Read, WatchCreate};
 use tenure_state::applied::EndedLease;
 use tenure_state::command::{LeaseDetails, Op as TxnOp, Write};
-use tenure_state::ids::{LeaseId, MemberId, Nanos};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
 use tenure_state::record::{Event, Record};
 
 /// The lock that clients compete for, and the counter that its holder increments.
 pub const LOCK: &[u8] = b"lock";
 pub const COUNTER: &[u8] = b"count";
+
+/// The ID of the cluster before a restore.
+pub const LOST_HISTORY_ID: HistoryId = HistoryId(1);
 
 /// The prefix of strict caches.
 pub const CACHED: &[u8] = b"cached/";
@@ -308,6 +311,8 @@ pub struct History {
     pub transfers_only: bool,
     /// If the cluster was restored from a backup: the last revision of the cluster before it.
     pub lost_revision: Option<i64>,
+    /// The history IDs that members had, except before the jump of a restore (white box).
+    pub ids: BTreeSet<HistoryId>,
     pub ops: Vec<Op>,
     /// The renewals among them that a member answered while committed entries waited to be applied (white box).
     pub renewed_ahead: BTreeSet<usize>,
@@ -315,6 +320,8 @@ pub struct History {
     pub leases: BTreeMap<LeaseLife, Lease>,
     /// The leases that members kept after their end, by number (white box).
     pub ended: BTreeMap<u64, (LeaseLife, Arc<EndedLease>)>,
+    /// The number of the last of them that was dropped for the limit in bytes (white box).
+    pub last_dropped: Option<u64>,
     /// Since when members keep ended leases (white box).
     pub keeps_ended_since: Option<u64>,
     pub watches: Vec<Watch>,

@@ -200,7 +200,11 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
 fn members(rng: &mut Rng, shape: &Shape, count: u64, workload: Workload, is_restored: bool) -> Vec<Member> {
     let rows: Vec<MemberRow> = (0..count).map(|number| first_row(FIRST_MEMBER + number)).collect();
     let mut checkpoint = Checkpoint::first(rows.clone());
-    checkpoint.meta.pending_jump = is_restored.then_some(Jump { compact: true });
+    if is_restored {
+        checkpoint.meta.pending_jump = Some(Jump { compact: true });
+        checkpoint.meta.format = formats::NEWEST;
+        checkpoint.meta.history_id = Some(history::LOST_HISTORY_ID);
+    }
     if workload == Workload::Upgrades {
         checkpoint.meta.format = world::upgrade::OLD_FORMAT;
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::cache_prefix::{CachePrefix, PrefixSet};
 use crate::command::{Access, Alarm, LeaseTerms, PasswordHash, TokenHash};
-use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
+use crate::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use crate::jump::Jump;
 use crate::key::KeyRange;
 use crate::members::Member;
@@ -53,6 +53,8 @@ pub enum Change {
     LeaseGone(LeaseId),
     /// A lease ended and is kept. It takes the place of the oldest one.
     LeaseEnded(Arc<EndedLease>),
+    /// The ended lease with this number was dropped, and no other has taken its place.
+    EndedGone(u64),
     /// An ended lease is kept for longer than the others.
     Archived(Arc<EndedLease>),
     /// With its number.
@@ -174,6 +176,8 @@ pub struct Meta {
     pub auth: AuthSettings,
     /// Set by a restore, until [`crate::command::Command::Jump`] is applied.
     pub pending_jump: Option<Jump>,
+    /// See [`crate::State::history_id`].
+    pub history_id: Option<HistoryId>,
     /// In ascending order.
     pub cache_prefixes: Arc<[CachePrefix]>,
 }

@@ -14,13 +14,13 @@ use crate::bugs::Bug;
 use crate::caches::PrefixSet;
 use crate::claim::claim_key;
 use crate::command::{
-    AuthChange, BOUNDED_FORMAT, Break, Broken, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, Put,
-    RESERVED_FORMAT, Renewal, Write,
+    AuthChange, BOUNDED_FORMAT, Break, Broken, Command, Entry, HISTORY_FORMAT, LEASES_FORMAT, LeaseStep,
+    LeaseTerms, Put, RESERVED_FORMAT, Renewal, Write,
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
 use crate::grant::Granting;
-use crate::ids::{LeaseId, Nanos};
+use crate::ids::{HistoryId, LeaseId, Nanos};
 use crate::permission::Checks;
 use crate::record::Event;
 use crate::refusal::Refusal;
@@ -52,7 +52,11 @@ impl Job {
         match &self.work {
             Work::Grants(_) => true,
             Work::Trees(ending, _) => ending.is_removing(),
-            Work::Authorize { .. } | Work::Renew { .. } | Work::Delete(_) | Work::Txn(_) => false,
+            Work::Authorize { .. }
+            | Work::Renew { .. }
+            | Work::Delete(_)
+            | Work::Txn(_)
+            | Work::Format { .. } => false,
         }
     }
 }
@@ -77,6 +81,12 @@ enum Work {
     Delete(Deleting),
     Txn(Box<Executing>),
     Trees(Ending, AfterTrees),
+    /// The switch to a format, once the state is within its limits.
+    Format {
+        format: u32,
+        history_id: Option<HistoryId>,
+        at: Nanos,
+    },
 }
 
 /// What ended trees of leases, and how its entry continues.
@@ -212,13 +222,8 @@ impl State {
                 }
                 Reply::Nothing
             }
-            Command::UseFormat { format } => {
-                if self.format < LEASES_FORMAT {
-                    // Earlier take-overs were not recorded. There was probably one, because members restart for an upgrade.
-                    self.led_since = at;
-                }
-                self.format = self.format.max(*format);
-                Reply::Nothing
+            &Command::UseFormat { format, history_id } => {
+                return self.work_on(Work::Format { format, history_id, at }, draft);
             }
         };
         Ok(Turn::Done(reply))
@@ -310,6 +315,7 @@ impl State {
             Work::Renew { checks, protected, renewal, user, at } => self
                 .find_protected(user.as_deref(), checks, protected, &mut draft.effort)
                 .then(|| self.apply_renewal(renewal, protected, *at, draft)),
+            Work::Format { format, history_id, at } => self.use_format(*format, *history_id, *at, draft),
             Work::Grants(granting) => granting.advance(self, draft),
             Work::Delete(deleting) => deleting.advance(self, draft).map(Reply::DeleteRange),
             Work::Txn(executing) => executing.advance(self, draft)?.map(Reply::Txn),
@@ -357,6 +363,30 @@ impl State {
         let renewed = self.leases.renew_protecting(renewal, protected, at, &mut rows);
         draft.changes.extend(rows.into_iter().map(Change::Lease));
         Reply::Renewed { renewed, revision: draft.revision() }
+    }
+
+    fn use_format(
+        &mut self,
+        format: u32,
+        history_id: Option<HistoryId>,
+        at: Nanos,
+        draft: &mut Draft,
+    ) -> Option<Reply> {
+        if format >= HISTORY_FORMAT {
+            while self.ended.shrink(&mut draft.changes) {
+                draft.effort.spend(1);
+                if draft.effort.is_spent() {
+                    return None;
+                }
+            }
+            self.history_id = self.history_id.or(history_id);
+        }
+        if self.format < LEASES_FORMAT {
+            // Earlier take-overs were not recorded. There was probably one, because members restart for an upgrade.
+            self.led_since = at;
+        }
+        self.format = self.format.max(format);
+        Some(Reply::Nothing)
     }
 
     fn apply_take_over(&mut self, grace: Nanos, draft: &mut Draft) -> Reply {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 pub use self::lease::{Break, Broken, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Renewal};
 pub use self::valid::{Flaw, Valid};
-use crate::ids::{LeaseId, MemberId, Nanos, Revision, WriteId};
+use crate::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, WriteId};
 use crate::key::KeyRange;
 
 /// A committed entry of the log.
@@ -77,6 +77,8 @@ pub enum Command {
     /// From now on, the state contains what members know since this format of entries. See [`LEASES_FORMAT`].
     UseFormat {
         format: u32,
+        /// Since [`HISTORY_FORMAT`]. The state takes it only if it has none, because several leaders may propose one.
+        history_id: Option<HistoryId>,
     },
     /// Moves the revision forward to the date of the entry. See [`crate::jump`].
     Jump {
@@ -100,6 +102,8 @@ pub const BOUNDED_FORMAT: u32 = 7;
 pub const STRICT_FORMAT: u32 = 8;
 /// The format of entries since which members keep [receipts](crate::receipts).
 pub const RECEIPTS_FORMAT: u32 = 9;
+/// The format of entries since which a cluster has a [`HistoryId`], and ended leases have a limit in bytes.
+pub const HISTORY_FORMAT: u32 = 10;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {

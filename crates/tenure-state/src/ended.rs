@@ -3,6 +3,7 @@
 //! Each has a number, counted over all leases that were ever kept. A client that remembers the last number it has seen can continue there.
 
 mod archive;
+mod size;
 mod sketch;
 
 use alloc::collections::VecDeque;
@@ -13,13 +14,14 @@ use bytes::Bytes;
 
 pub use self::archive::ARCHIVED_MAX;
 pub(crate) use self::archive::{OVERRIDE_NAMES_BYTES_MAX, override_of};
+pub use self::size::{ARCHIVED_BYTES_MAX, KEPT_BYTES_MAX};
 pub use self::sketch::{Fact, Sketch};
 use crate::applied::{EndCause, EndedKey, EndedLease, LeaseRow};
 use crate::claim::is_claim;
 use crate::fingerprint::{Mix, Sum, feed_terms};
 use crate::ids::{LeaseId, Nanos, Revision};
 
-/// How many ended leases are kept. All members must agree on it, so it is no setting.
+/// How many ended leases are kept at most. All members must agree on it, so it is no setting.
 pub const KEPT_MAX: usize = 100_000;
 
 /// The number before that of the first lease. It is not 0, because clients send 0 if they have seen none.
@@ -173,6 +175,8 @@ pub(crate) struct EndedLeases {
     archive: VecDeque<Kept>,
     /// The number of the last one.
     last: u64,
+    kept_bytes: u64,
+    archive_bytes: u64,
     fingerprint: Sum,
 }
 
@@ -182,6 +186,8 @@ impl Default for EndedLeases {
             kept: VecDeque::new(),
             archive: VecDeque::new(),
             last: FIRST_POSITION,
+            kept_bytes: 0,
+            archive_bytes: 0,
             fingerprint: Sum::default(),
         }
     }
@@ -195,20 +201,33 @@ impl EndedLeases {
         let lease = Arc::new(lease);
         self.fingerprint.add(lease.fingerprint());
         self.kept.push_back(Kept::of(Arc::clone(&lease)));
-        if self.kept.len() > KEPT_MAX
-            && let Some(oldest) = self.kept.pop_front()
-        {
-            self.fingerprint.remove(oldest.lease.fingerprint());
+        self.kept_bytes += lease.bytes();
+        if self.kept.len() > KEPT_MAX {
+            self.drop_oldest();
         }
         lease
     }
 
-    /// Builds the list from stored rows in any order.
-    pub fn load(mut rows: Vec<EndedLease>) -> Result<EndedLeases, &'static str> {
+    /// Whether the next lease takes the place of the oldest one.
+    pub fn is_full(&self) -> bool {
+        self.kept.len() == KEPT_MAX
+    }
+
+    /// Returns its number.
+    fn drop_oldest(&mut self) -> u64 {
+        let oldest = self.kept.pop_front().expect("the list exceeds a limit").lease;
+        self.fingerprint.remove(oldest.fingerprint());
+        self.kept_bytes -= oldest.bytes();
+        oldest.number
+    }
+
+    /// Builds the list from stored rows in any order. If the format limits its bytes, it may have fewer leases.
+    pub fn load(mut rows: Vec<EndedLease>, limits_bytes: bool) -> Result<EndedLeases, &'static str> {
         rows.sort_unstable_by_key(|lease| lease.number);
         let mut ended = EndedLeases::default();
         let ever = rows.last().map_or(0, |lease| lease.number.saturating_sub(FIRST_POSITION));
-        if rows.len() as u64 != ever.min(KEPT_MAX as u64) {
+        let count_max = ever.min(KEPT_MAX as u64) as usize;
+        if rows.len() > count_max || (rows.len() < count_max && !limits_bytes) {
             return Err("ended leases are missing, or there are too many");
         }
         ended.last += ever - rows.len() as u64;
@@ -223,7 +242,9 @@ impl EndedLeases {
 
     /// Panics if the list contradicts itself.
     pub fn assert_invariants(&self) {
-        assert_eq!(self.kept.len() as u64, (self.last - FIRST_POSITION).min(KEPT_MAX as u64));
+        for (list, bytes) in [(&self.kept, self.kept_bytes), (&self.archive, self.archive_bytes)] {
+            assert_eq!(list.iter().map(|kept| kept.lease.bytes()).sum::<u64>(), bytes);
+        }
         let mut fingerprint = Sum::default();
         for (Kept { id, sketch, lease }, later) in self.kept.iter().rev().zip(0..) {
             assert_eq!((*id, *sketch), (lease.terms.id, Sketch::of(lease)), "ended leases can be found");
@@ -305,10 +326,10 @@ mod tests {
         assert_ne!(ended.fingerprint(), all);
 
         let rows: Vec<_> = ended.iter().rev().map(|lease| EndedLease::clone(lease)).collect();
-        let loaded = EndedLeases::load(rows.clone()).expect("they are complete");
+        let loaded = EndedLeases::load(rows.clone(), false).expect("they are complete");
         assert_eq!((loaded.last(), loaded.fingerprint()), (ended.last(), ended.fingerprint()));
         let gap: Vec<_> = rows.into_iter().filter(|lease| lease.number != last - 5).collect();
-        assert!(EndedLeases::load(gap).is_err());
+        assert!(EndedLeases::load(gap.clone(), false).is_err() && EndedLeases::load(gap, true).is_err());
     }
 
     #[test]

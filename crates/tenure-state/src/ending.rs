@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::State;
 use crate::applied::{Change, EndCause, EndedLease, LeaseRow};
 use crate::bugs::Bug;
-use crate::command::{LEASES_FORMAT, STRICT_FORMAT};
+use crate::command::{HISTORY_FORMAT, LEASES_FORMAT, STRICT_FORMAT};
 use crate::ended::{NAMES_BYTES_MAX, OVERRIDE_NAMES_BYTES_MAX, override_of};
 use crate::ids::{LeaseId, Nanos};
 use crate::lease::{Descent, Ended};
@@ -169,12 +169,15 @@ impl State {
         if self.format < LEASES_FORMAT || lease.terms.details().forget || is_lost {
             draft.ended.push(Arc::new(lease));
         } else {
-            if self.format >= STRICT_FORMAT {
+            if self.format >= STRICT_FORMAT && self.ended.is_full() {
                 self.ended.archive_oldest(&mut draft.changes);
             }
             let lease = self.ended.keep(lease);
             draft.changes.push(Change::LeaseEnded(Arc::clone(&lease)));
             draft.ended.push(lease);
+            while self.format >= HISTORY_FORMAT && self.ended.shrink(&mut draft.changes) {
+                draft.effort.spend(1);
+            }
         }
         draft.effort.spend(1);
         true

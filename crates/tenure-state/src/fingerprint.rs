@@ -213,6 +213,9 @@ impl State {
             }
         }
         self.receipts.feed(feed);
+        if let Some(id) = meta.history_id {
+            feed(&id.0.to_le_bytes());
+        }
         if let Some(jump) = meta.pending_jump {
             feed(&u64::from(jump.compact).to_le_bytes());
         }

@@ -154,3 +154,13 @@ impl fmt::Display for MemberId {
         write!(f, "{:016x}", self.0)
     }
 }
+
+/// A random number that tells a cluster from all others, even from those with the same flags or from the same backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HistoryId(pub u64);
+
+impl fmt::Display for HistoryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use crc::{CRC_32_ISCSI, CRC_64_XZ, Crc, Table};
 
-use crate::command::LEASES_FORMAT;
+use crate::command::{HISTORY_FORMAT, LEASES_FORMAT};
 use crate::effort::{self, Effort};
 use crate::fingerprint::feed_lease;
 use crate::ids::LeaseId;
@@ -98,6 +98,7 @@ impl State {
         if self.job.is_some() {
             return;
         }
+        self.ended.assert_limits(self.format >= HISTORY_FORMAT);
         let mut attached = 0;
         for record in self.mvcc.latest_of_all().filter(|record| !record.lease.is_none()) {
             assert!(self.leases.contains(record.lease), "a key lives no longer than its lease");

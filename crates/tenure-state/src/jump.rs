@@ -40,6 +40,7 @@ impl State {
         let pending = self.pending_jump.take();
         let jump = if forced { Some(Jump { compact: true }) } else { pending };
         let Some(Jump { compact }) = jump else { return };
+        self.history_id = None;
         let from = self.mvcc.revision();
         let to = by_clock(from, unix_ms).unwrap_or(Revision(from.0 + WITHOUT_CLOCK));
         self.mvcc.publish(to);
@@ -52,7 +53,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, Entry};
+    use crate::command::{Command, Entry, HISTORY_FORMAT};
+    use crate::ids::HistoryId;
 
     const NOW_MS: u64 = 1_800_000_000_000;
     const NOW: i64 = 1_800_000_000_000_000;
@@ -76,6 +78,22 @@ mod tests {
         assert_ne!(state.fingerprint(), State::new().fingerprint());
         assert_eq!(jump(&mut state, false, NOW_MS), (NOW, NOW));
         assert_eq!(jump(&mut state, false, NOW_MS + 1), (NOW, NOW));
+    }
+
+    #[test]
+    fn the_first_history_id_stays_until_the_revision_jumps() {
+        let offer = |state: &mut State, id| {
+            let command = Command::UseFormat { format: HISTORY_FORMAT, history_id: Some(HistoryId(id)) };
+            state.apply_whole(&Entry::new(state.applied() + 1, 1, command));
+            state.history_id().unwrap().0
+        };
+        let (mut state, mut other) = (State::new(), State::new());
+        assert_eq!([offer(&mut state, 1), offer(&mut other, 2)], [1, 2]);
+        assert_ne!(state.fingerprint(), other.fingerprint());
+        jump(&mut state, false, NOW_MS);
+        assert_eq!(offer(&mut state, 3), 1);
+        jump(&mut state, true, NOW_MS);
+        assert_eq!(offer(&mut state, 4), 4);
     }
 
     #[test]

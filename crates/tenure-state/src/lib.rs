@@ -41,7 +41,9 @@ pub mod record;
 pub mod refusal;
 pub mod txn;
 
-pub use crate::ended::{ARCHIVED_MAX, FIRST_POSITION, Fact, KEPT_MAX, Kept, Sketch};
+pub use crate::ended::{
+    ARCHIVED_BYTES_MAX, ARCHIVED_MAX, FIRST_POSITION, Fact, KEPT_BYTES_MAX, KEPT_MAX, Kept, Sketch,
+};
 pub use crate::fingerprint::FINGERPRINT_FORM;
 pub use crate::forecast::Forecast;
 pub use crate::loader::Loader;
@@ -64,7 +66,7 @@ use crate::caches::CachePrefix;
 use crate::command::{Alarm, LeaseTerms, Range, TokenHash};
 use crate::effort::Effort;
 use crate::ended::EndedLeases;
-use crate::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use crate::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use crate::jump::Jump;
 use crate::key::KeyRange;
 use crate::lease::{Group, LeaseTable};
@@ -90,6 +92,7 @@ pub struct State {
     /// When the last leader took over.
     led_since: Nanos,
     pending_jump: Option<Jump>,
+    history_id: Option<HistoryId>,
     cache_prefixes: Arc<[CachePrefix]>,
     /// The unfinished entry, if there is one.
     job: Option<Job>,
@@ -114,6 +117,7 @@ impl State {
             format: 0,
             led_since: Nanos::ZERO,
             pending_jump: None,
+            history_id: None,
             cache_prefixes: Arc::default(),
             job: None,
             slice_max: SLICE_MAX,
@@ -364,6 +368,11 @@ impl State {
         self.ended.last()
     }
 
+    /// About how much memory the kept and the archived ended leases take. All members agree on it.
+    pub fn ended_bytes(&self) -> u64 {
+        self.ended.bytes()
+    }
+
     /// The receipts that are kept, oldest first.
     pub fn receipts(&self) -> impl Iterator<Item = Receipt> {
         self.receipts.iter()
@@ -377,6 +386,11 @@ impl State {
     /// The format of entries in use. See [`command::Command::UseFormat`].
     pub fn format(&self) -> u32 {
         self.format
+    }
+
+    /// `None` before [`command::HISTORY_FORMAT`], and from a restore or a forced recovery until the leader has logged a new one.
+    pub fn history_id(&self) -> Option<HistoryId> {
+        self.history_id
     }
 
     /// When the last leader took over, on the lease clock.
@@ -454,6 +468,7 @@ impl State {
             led_since: self.led_since,
             auth: self.auth.settings(),
             pending_jump: self.pending_jump,
+            history_id: self.history_id,
             cache_prefixes: Arc::clone(&self.cache_prefixes),
         }
     }

@@ -12,7 +12,7 @@ use crate::apply::SLICE_MAX;
 use crate::auth::Auth;
 use crate::bugs::Bugs;
 use crate::caches::{CachePrefix, PREFIXES_MAX, is_valid_prefix};
-use crate::command::LEASES_FORMAT;
+use crate::command::{HISTORY_FORMAT, LEASES_FORMAT};
 use crate::ended::EndedLeases;
 use crate::ids::{LeaseId, MemberId, Revision, RevisionAt};
 use crate::lease::LeaseTable;
@@ -131,7 +131,8 @@ impl Loader {
         if !ended.is_empty() && meta.format < LEASES_FORMAT {
             return Err(LoadError("ended leases are kept, but their format is not in use".to_string()));
         }
-        let mut ended = EndedLeases::load(ended).map_err(|what| LoadError(what.to_string()))?;
+        let mut ended = EndedLeases::load(ended, meta.format >= HISTORY_FORMAT)
+            .map_err(|what| LoadError(what.to_string()))?;
         ended.load_archive(archived).map_err(|what| LoadError(what.to_string()))?;
         members.check().map_err(|what| LoadError(what.to_string()))?;
         auth.check().map_err(|what| LoadError(what.to_string()))?;
@@ -148,6 +149,7 @@ impl Loader {
             format: meta.format,
             led_since: meta.led_since,
             pending_jump: meta.pending_jump,
+            history_id: meta.history_id,
             cache_prefixes: meta.cache_prefixes,
             job: None,
             slice_max: SLICE_MAX,

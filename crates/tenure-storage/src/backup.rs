@@ -28,6 +28,7 @@ use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change};
 use tenure_state::census::Tally;
 use tenure_state::claim::resource_of;
+use tenure_state::command::HISTORY_FORMAT;
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::jump::{Jump, REVISION_LIMIT, WITHOUT_CLOCK};
 
@@ -42,6 +43,7 @@ pub use self::source::Source;
 use self::staging::Staging;
 pub use self::staging::check_empty;
 use crate::datadir::DataDir;
+pub use crate::label::Label;
 use crate::options::Fresh;
 use crate::store::import::Import;
 
@@ -76,6 +78,11 @@ pub struct Summary {
     pub etcd: Option<EtcdSummary>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// See [`Label`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_id: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub possibly_stale: bool,
 }
 
 /// What only snapshots of etcd have.
@@ -151,7 +158,7 @@ pub struct Restored {
     /// The shortest and the longest TTL of leases that hold a lock or wait for one, with their grace periods.
     pub lock_ttls: Option<RangeInclusive<Duration>>,
     pub is_from_etcd: bool,
-    /// What was unusual about a snapshot of etcd.
+    /// What was unusual about the file.
     pub warnings: Vec<String>,
 }
 
@@ -163,6 +170,8 @@ pub struct Converted {
     /// The size of the file.
     pub total_size: u64,
     pub losses: Vec<Loss>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A file that was read and checked.
@@ -182,9 +191,16 @@ pub(crate) enum Kind {
     Native {
         origin: Origin,
         bytes: u64,
+        label: Label,
     },
     Etcd,
     Export,
+}
+
+impl Kind {
+    fn label(self) -> Label {
+        if let Kind::Native { label, .. } = self { label } else { Label::default() }
+    }
 }
 
 /// Verifies a backup and returns a summary. It keeps no values in memory.
@@ -206,7 +222,7 @@ pub fn status(
 fn summarize(contents: Contents) -> Summary {
     let Contents { state, counted, id, kind, warnings } = contents;
     let (origin, total_size) =
-        if let Kind::Native { origin, bytes } = kind { (Some(origin), bytes) } else { (None, 0) };
+        if let Kind::Native { origin, bytes, .. } = kind { (Some(origin), bytes) } else { (None, 0) };
     Summary {
         hash: u32::from_be_bytes(*id.first_chunk().expect("a hash is longer than that")),
         counts: Counts { keys: state.stats().keys + counted.keys, ..Counts::of(&state) },
@@ -217,6 +233,8 @@ fn summarize(contents: Contents) -> Summary {
         member: origin.map(|origin| format!("{:016x}", origin.member)),
         etcd: None,
         warnings,
+        history_id: kind.label().history_id.map(|id| id.to_string()),
+        possibly_stale: kind.label().is_possibly_stale,
     }
 }
 
@@ -295,6 +313,11 @@ pub(crate) fn create(
     meta.applied = first.meta.applied;
     meta.alarms.clear();
     meta.assume_unknown_caches();
+    // Members are restored separately, so the first leader chooses the new ID. Held formats must not keep it from that.
+    meta.history_id = None;
+    if kind.label().history_id.is_some() {
+        meta.format = meta.format.max(HISTORY_FORMAT);
+    }
     // Rows are written in the order of their keys, and users, roles and receipts come after the members.
     let auth = state.auth();
     let users = auth.users().cloned().map(AuthRow::User);

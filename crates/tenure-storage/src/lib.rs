@@ -14,6 +14,7 @@ pub mod fuzzing;
 pub mod import;
 mod incoming;
 pub mod inspect;
+mod label;
 mod load;
 mod log;
 mod options;

@@ -270,10 +270,14 @@ impl Storage {
     /// Like [`Storage::snapshot`], but without the rows that only members need.
     pub fn backup(
         &self,
+        is_possibly_stale: bool,
         mut row: impl FnMut(&[u8], &[u8]) -> io::Result<()> + Send + 'static,
         done: impl FnOnce(Result<(), SnapshotError>) + Send + 'static,
     ) {
-        self.read_aside(move |store| store.read_backup(|key, value| Ok(row(key, value)?)), done);
+        self.read_aside(
+            move |store| store.read_backup(is_possibly_stale, |key, value| Ok(row(key, value)?)),
+            done,
+        );
     }
 
     fn read_aside(

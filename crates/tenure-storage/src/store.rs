@@ -9,7 +9,6 @@ pub(crate) mod import;
 pub(crate) mod pages;
 
 use std::io;
-use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once, RwLock, RwLockReadGuard};
@@ -181,13 +180,13 @@ impl Store {
         &self,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.read_before(None, |key, value, _| visit(key, value))
+        self.read_except(&[], |key, value, _| visit(key, value))
     }
 
-    /// Stops before the key `end`. The visitor also gets the number of rows that this omits.
-    fn read_before<E: From<StoreError>>(
+    /// Omits the rows whose keys start with one of the bytes `kinds`. The visitor also gets the number of rows that this omits.
+    fn read_except<E: From<StoreError>>(
         &self,
-        end: Option<&[u8]>,
+        kinds: &[u8],
         mut visit: impl FnMut(&[u8], &[u8], u64) -> Result<(), E>,
     ) -> Result<(), E> {
         let env = self.env();
@@ -196,14 +195,15 @@ impl Store {
         let rows = database(env).map_err(error)?;
         let txn = env.read_txn().map_err(error)?;
         let mut omitted_count = 0;
-        if let Some(end) = end {
-            let mut omitted = rows.range(&txn, &(Bound::Included(end), Bound::Unbounded)).map_err(error)?;
-            omitted_count = omitted.try_fold(0, |count, row| row.map(|_| count + 1)).map_err(error)?;
+        for kind in kinds {
+            let mut omitted = rows.prefix_iter(&txn, std::slice::from_ref(kind)).map_err(error)?;
+            omitted_count =
+                omitted.try_fold(omitted_count, |count, row| row.map(|_| count + 1)).map_err(error)?;
         }
         for row in rows.iter(&txn).map_err(error)? {
             let (key, value) = row.map_err(error)?;
-            if end.is_some_and(|end| key >= end) {
-                break;
+            if key.first().is_some_and(|kind| kinds.contains(kind)) {
+                continue;
             }
             if self.wanted.load(Ordering::Acquire) {
                 return Err(StoreError::Replaced.into());

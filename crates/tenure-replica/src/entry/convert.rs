@@ -3,11 +3,11 @@
 use bytes::{Buf, Bytes};
 use tenure_proto::log;
 use tenure_state::command::{
-    Access, Alarm, AlarmAction, AuthChange, Break, Compare, CompareResult, CompareTarget, DeleteRange,
-    LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort,
-    SortOrder, SortTarget, Stamp, TokenHash, Txn, Valid, Write,
+    Access, Alarm, AlarmAction, AuthChange, Break, Command, Compare, CompareResult, CompareTarget,
+    DeleteRange, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put, PutLease, Range,
+    Renewal, Sort, SortOrder, SortTarget, Stamp, TokenHash, Txn, Valid, Write,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 
 use super::EntryError;
@@ -535,4 +535,12 @@ fn compare_from_log(compare: log::Compare) -> Result<Compare, EntryError> {
         log::compare::Target::Lease(lease) => CompareTarget::Lease(lease),
     };
     Ok(Compare { range: KeyRange::new(compare.key, compare.range_end), result, target })
+}
+
+pub(super) fn format_to_log(format: u32, history_id: Option<HistoryId>) -> log::UseFormat {
+    log::UseFormat { format, history_id: history_id.map(|id| id.0) }
+}
+
+pub(super) fn format_from_log(logged: log::UseFormat) -> Command {
+    Command::UseFormat { format: logged.format, history_id: logged.history_id.map(HistoryId) }
 }

@@ -4,6 +4,7 @@ use tenure_state::command::{
     LeaseDetails, LeaseTerms, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort, SortOrder,
     SortTarget, TokenHash, Txn,
 };
+use tenure_state::ids::HistoryId;
 use tenure_state::key::KeyRange;
 
 use super::*;
@@ -256,7 +257,8 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => (0..10_u32).prop_map(|format| Command::UseFormat { format }),
+        1 => (0..=HISTORY_FORMAT, any::<Option<u64>>())
+            .prop_map(|(format, id)| Command::UseFormat { format, history_id: id.map(HistoryId) }),
         1 => any::<bool>().prop_map(|forced| Command::Jump { forced }),
     ]
 }
@@ -264,10 +266,11 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: RECEIPTS_FORMAT.. } => RECEIPTS_FORMAT,
-        Command::UseFormat { format: STRICT_FORMAT } => STRICT_FORMAT,
-        Command::UseFormat { format: BOUNDED_FORMAT } => BOUNDED_FORMAT,
-        Command::UseFormat { format: RESERVED_FORMAT } => RESERVED_FORMAT,
+        Command::UseFormat { format: HISTORY_FORMAT.., .. } => HISTORY_FORMAT,
+        Command::UseFormat { format: RECEIPTS_FORMAT, .. } => RECEIPTS_FORMAT,
+        Command::UseFormat { format: STRICT_FORMAT, .. } => STRICT_FORMAT,
+        Command::UseFormat { format: BOUNDED_FORMAT, .. } => BOUNDED_FORMAT,
+        Command::UseFormat { format: RESERVED_FORMAT, .. } => RESERVED_FORMAT,
         Command::UseFormat { .. } => LEASES_FORMAT,
         Command::Write(write) => format_of_write(write, user),
         _ => OLDEST,
@@ -325,6 +328,7 @@ proptest! {
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches };
         let data = proposal.encode();
         let version = match format {
+            HISTORY_FORMAT => HISTORY,
             RECEIPTS_FORMAT => IDENTIFIED,
             STRICT_FORMAT => STRICT,
             BOUNDED_FORMAT => BOUNDING,

@@ -322,7 +322,8 @@ mod tests {
             state.last_ended()
         };
         let grant = |id| Write::grant(LeaseId(id), Nanos::from_secs(10)).into();
-        let start = apply(&mut state, &mut watch, Command::UseFormat { format: LEASES_FORMAT });
+        let start =
+            apply(&mut state, &mut watch, Command::UseFormat { format: LEASES_FORMAT, history_id: None });
         let last = 2 * ANSWER_MAX as i64 + 1;
         for id in 1..=last {
             apply(&mut state, &mut watch, grant(id));

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use tenure_state::applied::{AuthSettings, Change, Meta, Progress};
 use tenure_state::command::{
-    Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, NewLease, STRICT_FORMAT, Stamp,
+    Command, Entry, HISTORY_FORMAT, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease,
+    STRICT_FORMAT, Stamp,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
-use tenure_state::{ARCHIVED_MAX, KEPT_MAX};
+use tenure_state::{ARCHIVED_BYTES_MAX, ARCHIVED_MAX, KEPT_BYTES_MAX, KEPT_MAX};
 
 use super::*;
 use crate::effect::Checkpoint;
@@ -36,6 +37,7 @@ fn rows() -> Stored {
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
         pending_jump: None,
+        history_id: None,
         cache_prefixes: [].into(),
     };
     let membership = Membership { voters: vec![2], ..Membership::default() };
@@ -126,7 +128,7 @@ fn ended_leases_take_a_limited_number_of_rows() {
         merged.add(Checkpoint { meta: state.meta(), term, membership, changes: applied.changes });
         state.last_ended()
     };
-    let before = apply(Command::UseFormat { format: LEASES_FORMAT });
+    let before = apply(Command::UseFormat { format: LEASES_FORMAT, history_id: None });
     let ids: Vec<LeaseId> = (1..=1000).map(LeaseId).collect();
     let plain = |id: &LeaseId| NewLease::new(LeaseTerms::new(*id, Nanos::from_secs(9)));
     let mut last = before;
@@ -205,7 +207,7 @@ impl Checkpointed {
 #[test]
 fn only_newer_overrides_push_expired_overrides_out_of_the_history() {
     let mut store = Checkpointed::new();
-    store.apply(Command::UseFormat { format: STRICT_FORMAT });
+    store.apply(Command::UseFormat { format: STRICT_FORMAT, history_id: None });
     let key = |item: &str| format!("/config-overrides/app/{item}");
     let revoked = NewLease {
         keys: vec![(key("revoked").into(), "".into())],
@@ -235,6 +237,39 @@ fn only_newer_overrides_push_expired_overrides_out_of_the_history() {
     assert_eq!(store.items_before(numbers_end), [long]);
     assert_eq!(store.items_before(u64::MAX).len(), ARCHIVED_MAX);
     assert_eq!(store.state.ended_before(u64::MAX).count(), KEPT_MAX + ARCHIVED_MAX);
+}
+
+#[test]
+fn large_ended_leases_are_limited_by_their_bytes_once_the_format_is_in_use() {
+    let details = LeaseDetails { holder: "x".repeat((1 << 20) - 1000), ..LeaseDetails::default() };
+    let large = NewLease {
+        keys: vec![("/config-overrides/app/item".into(), "".into())],
+        ..NewLease::new(LeaseTerms::new(LeaseId(1), Nanos(1)).with(details))
+    };
+    let expire = |store: &mut Checkpointed| {
+        store.apply(Write::grant_all(vec![large.clone()]));
+        store.apply(Command::LeaseStep(LeaseStep { renew: Vec::new(), limit: 9, may_expire: true }));
+    };
+    let counts = |state: &State| (state.ended_after(0).count(), state.ended_before(u64::MAX).count());
+    let mut store = Checkpointed::new();
+    store.apply(Command::UseFormat { format: STRICT_FORMAT, history_id: None });
+    (0..82).for_each(|_| expire(&mut store));
+    assert_eq!(counts(&store.state), (82, 82));
+    assert!(store.state.ended_bytes() > KEPT_BYTES_MAX + ARCHIVED_BYTES_MAX);
+
+    store.state.set_slice_max(3);
+    store.apply(Command::UseFormat { format: HISTORY_FORMAT, history_id: Some(HistoryId(7)) });
+    assert_eq!(counts(&store.state), (64, 80));
+    expire(&mut store);
+    let (last, bytes) = (store.state.last_ended(), store.state.ended_bytes());
+    assert!(bytes <= KEPT_BYTES_MAX + ARCHIVED_BYTES_MAX);
+
+    store.reload();
+    let state = &store.state;
+    state.assert_invariants();
+    assert_eq!((counts(state), state.last_ended(), state.ended_bytes()), ((64, 80), last, bytes));
+    assert!(state.reaches_ended(last - 64) && !state.reaches_ended(last - 65));
+    assert_eq!(state.history_id(), Some(HistoryId(7)));
 }
 
 #[test]

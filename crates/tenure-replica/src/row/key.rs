@@ -80,9 +80,13 @@ const KIND_ARCHIVED: u8 = 11;
 const KIND_RECEIPT: u8 = 12;
 
 impl RowKey {
-    /// The key of an ended lease. There are as many keys as leases are kept, so no row has to be deleted.
     pub(crate) fn of_ended(lease: &EndedLease) -> RowKey {
-        RowKey::LeaseEnded((lease.number % tenure_state::KEPT_MAX as u64) as u32)
+        RowKey::LeaseEnded(RowKey::ended_place(lease.number))
+    }
+
+    /// There are as many places as leases are kept at most, so a row has to be deleted only for the limit in bytes.
+    pub(crate) fn ended_place(number: u64) -> u32 {
+        (number % tenure_state::KEPT_MAX as u64) as u32
     }
 
     pub(crate) fn of_receipt(receipt: &Receipt) -> RowKey {
@@ -105,6 +109,7 @@ impl RowKey {
             Change::Lease(row) => RowKey::Lease(row.terms.id),
             Change::LeaseGone(id) => RowKey::Lease(*id),
             Change::LeaseEnded(lease) => RowKey::of_ended(lease),
+            Change::EndedGone(number) => RowKey::LeaseEnded(RowKey::ended_place(*number)),
             Change::Member(member) => RowKey::Member(member.id),
             Change::MemberGone(id) => RowKey::Member(*id),
             Change::Auth(row) => RowKey::of_auth(row),

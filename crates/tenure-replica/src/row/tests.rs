@@ -104,7 +104,7 @@ prop_compose! {
     fn head()(
         numbers: [u64; 2], counts in prop::array::uniform2(0..=COUNT_MAX),
         revision in count(), compacted in count(), scrubbed in at(),
-        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..5_u32,
+        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=HISTORY_FORMAT,
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
         cache_prefixes in prop::collection::vec(cache_prefix(), 0..3),
     ) -> Head {
@@ -121,6 +121,7 @@ prop_compose! {
             led_since: Nanos(if format > 0 { clock } else { 0 }),
             auth: AuthSettings { enabled, revision: auth_revision },
             pending_jump: compact.map(|compact| Jump { compact }),
+            history_id: (format >= HISTORY_FORMAT).then_some(HistoryId(row_count)),
             cache_prefixes: cache_prefixes.into(),
         };
         Head { meta, term, row_count }
@@ -301,7 +302,8 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!(format_of(&Meta { format: RESERVED_FORMAT, ..meta.clone() }), 5);
     assert_eq!(format_of(&Meta { format: BOUNDED_FORMAT, ..meta.clone() }), 6);
     assert_eq!(format_of(&Meta { format: STRICT_FORMAT, ..meta.clone() }), 7);
-    assert_eq!(format_of(&Meta { format: RECEIPTS_FORMAT, ..meta }), 8);
+    assert_eq!(format_of(&Meta { format: RECEIPTS_FORMAT, ..meta.clone() }), 8);
+    assert_eq!(format_of(&Meta { format: HISTORY_FORMAT, ..meta }), 9);
 }
 
 /// Released versions read these bytes, so they can never change.
@@ -384,6 +386,7 @@ fn numbers_that_no_log_gets_to_are_refused() {
             led_since: Nanos::ZERO,
             auth: AuthSettings::default(),
             pending_jump: None,
+            history_id: None,
             cache_prefixes: [].into(),
         };
         decode(&RowKey::Head.encode(), &encode_head(&Head { meta, term, row_count: u64::MAX }))

@@ -44,9 +44,10 @@ impl Replica {
         if (!self.formats.is_held(&self.state) || self.bugs.has(Bug::HoldIgnored))
             && let Some(format) = self.formats.next(&self.state, term)
             && !self.consensus.is_change_pending()
-            && self.propose_command(Command::UseFormat { format })
         {
-            self.formats.switched(term, format);
+            self.propose_format(format);
+        } else if self.formats.needs_history_id(&self.state, term) {
+            self.propose_format(self.state.format());
         }
     }
 

@@ -1,7 +1,7 @@
-//! Refuses writes that need a newer [format](crate::formats), and finishes an upgrade whose formats are held.
+//! Refuses writes that need a newer [format](crate::formats), logs the switch to one, and finishes an upgrade whose formats are held.
 
-use tenure_state::command::Command;
-use tenure_state::ids::Nanos;
+use tenure_state::command::{Command, HISTORY_FORMAT};
+use tenure_state::ids::{HistoryId, Nanos};
 
 use crate::effect::{Answer, Failure};
 use crate::{Replica, formats};
@@ -44,11 +44,23 @@ impl Replica {
             _ if is_busy => Err(Failure::LeaderChanged),
             Some(_) if self.liveness.is_leader_new(now) => Err(Failure::LeaderChanged),
             Some((member, _)) => Err(Failure::OldMembers { member }),
-            None if self.propose_command(Command::UseFormat { format }) => {
-                self.formats.switched(term, format);
-                Ok(format)
-            }
+            None if self.propose_format(format) => Ok(format),
             None => Err(Failure::LeaderChanged),
         }
+    }
+
+    /// Returns whether Raft accepted the entry.
+    pub(super) fn propose_format(&mut self, format: u32) -> bool {
+        // Simulated members share a seed.
+        let random = self.config.seed.wrapping_add(self.config.member.0);
+        let history_id = (format >= HISTORY_FORMAT).then_some(HistoryId(random));
+        if !self.propose_command(Command::UseFormat { format, history_id }) {
+            return false;
+        }
+        if format > self.state.format() {
+            tracing::info!(format, "the cluster switches to a format that older versions cannot read");
+        }
+        self.formats.switched(self.role.term, format);
+        true
     }
 }

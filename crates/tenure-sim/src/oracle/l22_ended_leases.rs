@@ -1,12 +1,12 @@
 //! L22: Each lease that ended is in the lease table once, unless it was to be forgotten: in the order of the ends, with the right cause, and
-//! the same on all members.
+//! the same on all members. The oldest ones are dropped when the list exceeds its limit in bytes, and no sooner.
 
 use std::collections::BTreeMap;
 
 use tenure_replica::effect::Answer;
-use tenure_state::FIRST_POSITION;
 use tenure_state::applied::{EndCause, EndedLease};
 use tenure_state::command::Write;
+use tenure_state::{FIRST_POSITION, KEPT_BYTES_MAX};
 
 use super::{Evidence, Report, Said, broken};
 use crate::history::{Ask, Finding, LeaseLife};
@@ -40,7 +40,21 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
             broken(report, PROMISE, format!("{life:?} did not end like this: {lease:?}"));
         }
     }
+    size(evidence, report);
     pages(evidence, report);
+}
+
+fn size(evidence: &Evidence<'_>, report: &mut Report) {
+    let history = evidence.history;
+    let fits_from = |first: u64| {
+        history.ended.range(first..).map(|(_, (_, lease))| lease.bytes()).sum::<u64>() <= KEPT_BYTES_MAX
+    };
+    if let Some(number) = history.last_dropped.filter(|number| fits_from(*number)) {
+        broken(report, PROMISE, format!("ended lease {number} was dropped, although it fits"));
+    }
+    if !fits_from(history.last_dropped.map_or(0, |number| number + 1)) {
+        broken(report, PROMISE, "the ended leases exceed their limit in bytes".to_owned());
+    }
 }
 
 /// Whether the cause matches the requests of clients, the lease clock and the parent.
@@ -92,6 +106,8 @@ fn pages(evidence: &Evidence<'_>, report: &mut Report) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use tenure_replica::effect::LeasePage;
     use tenure_replica::input::{Consistency, Read};
 
@@ -117,6 +133,19 @@ mod tests {
         example.breaks(PROMISE);
         example.keeps(8, EndCause::Revoked { reason: "".into() });
         example.is_good();
+    }
+
+    #[test]
+    fn a_lease_that_is_dropped_too_early_or_too_late_is_found() {
+        let (mut example, first) = (two_ends(), FIRST_POSITION + 1);
+        example.keeps(8, EndCause::Revoked { reason: "".into() });
+        example.history.last_dropped = Some(first);
+        example.breaks(PROMISE);
+        let (_, lease) = example.history.ended.get_mut(&first).unwrap();
+        Arc::make_mut(lease).revoked_by = Some("x".repeat(KEPT_BYTES_MAX as usize).into());
+        example.is_good();
+        example.history.last_dropped = None;
+        example.breaks(PROMISE);
     }
 
     #[test]

@@ -4,10 +4,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{EndedLeases, KEPT_MAX, Kept};
+use super::{EndedLeases, Kept};
 use crate::applied::{Change, EndedLease};
 
-/// How many leases the archive has. All members must agree on it.
+/// How many leases the archive has at most. All members must agree on it.
 pub const ARCHIVED_MAX: usize = 10_000;
 
 /// Room for both keys of an override, if set and item have the longest names.
@@ -28,16 +28,12 @@ impl EndedLease {
 }
 
 impl EndedLeases {
-    /// Archives the lease that the next one will push out, if it is an expired override.
+    /// Archives the oldest lease of the list before it is dropped, if it is an expired override.
     pub fn archive_oldest(&mut self, changes: &mut Vec<Change>) {
-        let is_full = self.kept.len() == KEPT_MAX;
-        let oldest = self.kept.front().filter(|oldest| is_full && oldest.lease.expired_override().is_some());
+        let oldest = self.kept.front().filter(|oldest| oldest.lease.expired_override().is_some());
         let Some(lease) = oldest.map(|oldest| Arc::clone(&oldest.lease)) else { return };
-        if self.archive.len() == ARCHIVED_MAX
-            && let Some(dropped) = self.archive.pop_front()
-        {
-            self.fingerprint.remove(dropped.lease.fingerprint());
-            changes.push(Change::ArchivedGone(dropped.lease.number));
+        if self.archive.len() == ARCHIVED_MAX {
+            self.drop_archived(changes);
         }
         changes.push(Change::Archived(Arc::clone(&lease)));
         self.add_archived(lease);
@@ -54,8 +50,16 @@ impl EndedLeases {
         Ok(())
     }
 
+    pub(super) fn drop_archived(&mut self, changes: &mut Vec<Change>) {
+        let oldest = self.archive.pop_front().expect("the archive has reached a limit").lease;
+        self.fingerprint.remove(oldest.fingerprint());
+        self.archive_bytes -= oldest.bytes();
+        changes.push(Change::ArchivedGone(oldest.number));
+    }
+
     fn add_archived(&mut self, lease: Arc<EndedLease>) {
         self.fingerprint.add(lease.fingerprint());
+        self.archive_bytes += lease.bytes();
         self.archive.push_back(Kept::of(lease));
     }
 }

@@ -61,6 +61,7 @@ impl Log {
                 | Change::LeaseEnded(_)
                 | Change::Archived(_)
                 | Change::ArchivedGone(_)
+                | Change::EndedGone(_)
                 | Change::Receipt(_)
                 | Change::Member(_)
                 | Change::MemberGone(_)

@@ -39,6 +39,7 @@ fn sound() -> Rows {
             led_since: Nanos::from_secs(2),
             auth: AuthSettings { enabled: true, revision: 6 },
             pending_jump: None,
+            history_id: None,
             cache_prefixes: [].into(),
         },
         records: vec![

@@ -91,7 +91,9 @@ impl Rows {
                     assert_eq!(before, None, "a number is given once");
                 }
                 Change::Receipt(_) => panic!("no write has an ID"),
-                Change::Archived(_) | Change::ArchivedGone(_) => panic!("no run ends so many leases"),
+                Change::Archived(_) | Change::ArchivedGone(_) | Change::EndedGone(_) => {
+                    panic!("no run ends so many leases")
+                }
                 Change::Member(member) => {
                     self.members.insert(member.id, Some(member.clone()));
                 }
@@ -731,7 +733,7 @@ fn command() -> impl Strategy<Value = Command> {
             }
         ),
         1 => grace.prop_map(|grace| Command::TakeOver { grace }),
-        3 => (1..5_u32).prop_map(|format| Command::UseFormat { format }),
+        3 => (1..5_u32).prop_map(|format| Command::UseFormat { format, history_id: None }),
     ]
 }
 

@@ -370,7 +370,7 @@ fn everything_is_allowed_while_authentication_is_disabled() {
 }
 
 fn upgraded(mut state: State) -> State {
-    apply(&mut state, None, Command::UseFormat { format: RESERVED_FORMAT });
+    apply(&mut state, None, Command::UseFormat { format: RESERVED_FORMAT, history_id: None });
     state
 }
 

@@ -28,7 +28,7 @@ impl Store {
         let mut store = Store { state: State::new(), now_ms: 0, user: None };
         // Entries take as many turns as possible.
         store.state.set_slice_max(1);
-        store.done(Command::UseFormat { format });
+        store.done(Command::UseFormat { format, history_id: None });
         store
     }
 

@@ -27,7 +27,7 @@ impl Log {
     fn new(format: u32) -> Log {
         let mut log = Log { state: State::new(), user: None, turns: 0 };
         log.state.set_slice_max(4_000);
-        log.done(Command::UseFormat { format });
+        log.done(Command::UseFormat { format, history_id: None });
         log
     }
 
@@ -257,7 +257,7 @@ fn a_role_cannot_grow_beyond_its_limit_but_a_larger_one_stays() {
     log.auth(AuthChange::AddRole { name: "app".into() });
     (1..=4).for_each(|key| drop(log.done(grant(key, Access::ReadWrite))));
 
-    log.done(Command::UseFormat { format: BOUNDED_FORMAT });
+    log.done(Command::UseFormat { format: BOUNDED_FORMAT, history_id: None });
     log.refused(grant(5, Access::Read), Refusal::AuthRowTooLarge);
     log.done(grant(1, Access::Read));
     (2..=4).for_each(|key| drop(log.done(revoke(key))));

@@ -1,8 +1,13 @@
 //! Decides whether a backup continues the history of an earlier one.
 //!
-//! The cluster ID is not enough: it comes from the flags, so a cluster that is installed again has the same one. But within one history,
-//! counters never fall and records never change. A new cluster passes for the old one only if all its counters are ahead, and it has
-//! compacted all records that differ.
+//! The history ID decides. An old copy of a data directory has the same one, so the backups must also agree: within one history, counters
+//! never fall and records never change. Backups of older versions have no ID:
+//!
+//! | earlier | later | what else a continuation needs |
+//! |---|---|---|
+//! | an ID | any | the same ID |
+//! | none | an ID | no jump, and no compaction that has removed the last write of the earlier backup |
+//! | none | none | no jump; a stricter rule would keep all backups of a cluster that compacts |
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -10,15 +15,17 @@ use std::path::Path;
 
 use tenure_replica::row::{self, Head, Row, RowKey};
 use tenure_replica::snapshot::{Reader, SnapshotError};
+use tenure_state::applied::Meta;
 use tenure_state::ids::{Revision, RevisionAt};
 
 use super::error::BackupError;
 use super::meter::Meter;
 use super::source::Source;
+use crate::label::Label;
 
 /// No cluster makes more revisions than this for each entry, on average. A larger step is the [jump](tenure_state::jump) of a recovery.
 const REVISIONS_PER_ENTRY_MAX: u64 = 10_000;
-/// Two restores of one backup have the same ID, and differ only by the microseconds between their jumps. So a restored cluster gets this
+/// Two restores of one backup have the same cluster ID, and differ only by the microseconds between their jumps. So a restored cluster gets this
 /// lower limit if no records are left to compare. In doubt, backups are kept.
 const REVISIONS_PER_ENTRY_RESTORED_MAX: u64 = 100;
 /// Only a jump to the clock reaches this revision.
@@ -27,6 +34,7 @@ const JUMPED: Revision = Revision(1 << 50);
 /// How far a cluster had got at a backup.
 #[derive(Clone, Debug)]
 pub struct Position {
+    pub label: Label,
     cluster: u64,
     head: Head,
 }
@@ -37,21 +45,36 @@ impl Position {
         Earlier::open(path).map(|(_, position)| position)
     }
 
+    /// `None` if these first bytes of a backup do not show it.
+    pub fn at_start(bytes: &[u8]) -> Option<Position> {
+        let mut outline = Outline::default();
+        outline.take(bytes);
+        outline.position
+    }
+
     /// Whether the same cluster can have got from here to there.
     fn leads_to(&self, later: &Position) -> bool {
         let (from, to) = (&self.head.meta, &later.head.meta);
-        let may_be_twins = from.revision >= JUMPED && to.compacted > from.revision;
-        let per_entry_max =
-            if may_be_twins { REVISIONS_PER_ENTRY_RESTORED_MAX } else { REVISIONS_PER_ENTRY_MAX };
-        self.cluster == later.cluster
+        let is_same_history = match self.label.history_id {
+            Some(id) => later.label.history_id == Some(id),
+            None => !may_have_jumped(from, to),
+        };
+        is_same_history
+            && self.cluster == later.cluster
             && self.head.term <= later.head.term
             && from.applied <= to.applied
             && from.clock <= to.clock
             && from.revision <= to.revision
-            && to.revision.0.abs_diff(from.revision.0) / per_entry_max <= to.applied - from.applied
             && from.compacted <= to.compacted
             && from.auth.revision <= to.auth.revision
     }
+}
+
+/// An estimate, for backups without a history ID.
+fn may_have_jumped(from: &Meta, to: &Meta) -> bool {
+    let may_be_twins = from.revision >= JUMPED && to.compacted > from.revision;
+    let per_entry_max = if may_be_twins { REVISIONS_PER_ENTRY_RESTORED_MAX } else { REVISIONS_PER_ENTRY_MAX };
+    to.revision.0.abs_diff(from.revision.0) / per_entry_max > to.applied.abs_diff(from.applied)
 }
 
 /// Compares a backup that arrives in pieces with an earlier, sound one. It needs no space for the new one.
@@ -61,12 +84,14 @@ pub struct Continuation {
     later: Outline,
     /// `None` until the pieces show it.
     verdict: Option<bool>,
+    /// Whether the later backup has a record of the revision of the earlier one.
+    has_last_write: bool,
 }
 
 impl Continuation {
     pub fn of(earlier: &Path) -> Result<Continuation, BackupError> {
         let (earlier, from) = Earlier::open(earlier)?;
-        Ok(Continuation { earlier, from, later: Outline::default(), verdict: None })
+        Ok(Continuation { earlier, from, later: Outline::default(), verdict: None, has_last_write: false })
     }
 
     /// Compares two files.
@@ -91,7 +116,16 @@ impl Continuation {
 
     /// Call this after the last piece.
     pub fn holds(&self) -> bool {
-        self.verdict == Some(true)
+        self.verdict == Some(true) && !self.is_in_doubt()
+    }
+
+    /// The first backup with an ID is from the upgraded cluster or from a new one, and a compaction can hide the difference.
+    fn is_in_doubt(&self) -> bool {
+        self.later.position.as_ref().is_some_and(|to| {
+            to.label.history_id != self.from.label.history_id
+                && to.head.meta.compacted > self.from.head.meta.compacted
+                && !self.has_last_write
+        })
     }
 
     /// Up to the earlier revision, the later backup must have no other records, and lack only compacted ones.
@@ -105,6 +139,7 @@ impl Continuation {
             if record.at.main > self.from.head.meta.revision {
                 return Ok(Some(self.earlier.next_kept(compacted, None)?.is_none()));
             }
+            self.has_last_write |= record.at.main == self.from.head.meta.revision;
             if self.earlier.next_kept(compacted, Some(record.at))? != Some(record) {
                 return Ok(Some(false));
             }
@@ -165,6 +200,7 @@ struct RecordRow {
 struct Outline {
     framing: Reader,
     cluster: Option<u64>,
+    head: Option<Head>,
     position: Option<Position>,
     /// The caller takes them after each piece.
     records: VecDeque<RecordRow>,
@@ -179,11 +215,16 @@ impl Outline {
                 Ok(RowKey::Record(at)) => self.records.push_back(RecordRow { at, value: value.to_vec() }),
                 _ => match row::decode(key, value) {
                     Ok(Row::Format { origin, .. }) => self.cluster = Some(origin.cluster),
-                    Ok(Row::Head(head)) => {
-                        self.position = self.cluster.map(|cluster| Position { cluster, head });
+                    Ok(Row::Head(head)) => self.head = Some(head),
+                    Ok(Row::Membership(membership)) => {
+                        let label = Label::of(&membership);
+                        self.position = self.cluster.zip(self.head.take()).map(|(cluster, head)| Position {
+                            label,
+                            cluster,
+                            head,
+                        });
                         self.is_over = self.position.is_none();
                     }
-                    Ok(Row::Membership(_)) => {}
                     // Each backup has members, and their rows come after the records.
                     _ => self.is_over = true,
                 },

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
-use tenure_replica::recover::{FileOffset, RecoverError, RowReader, read_row};
+use tenure_replica::recover::{FileOffset, Loaded, RecoverError, RowReader, read_row};
 use tenure_replica::row::Row;
 use tenure_replica::snapshot::{BLOCK_BYTES, Reader, SnapshotError};
 use tenure_replica::wal::Origin;
@@ -18,6 +18,10 @@ use super::meter::Meter;
 use super::records::{Counter, Records};
 use super::source::Source;
 use super::{Contents, Kind};
+use crate::label::Label;
+
+const POSSIBLY_STALE: &str = "this backup is possibly stale: its member had no quorum, so it may lack acknowledged writes. If other members \
+                              have survived, compare the revisions of their backups";
 
 /// The first bytes of gzip, zip, zstd, xz and bzip2.
 const COMPRESSED: [&[u8]; 5] = [b"\x1f\x8b", b"PK\x03\x04", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh"];
@@ -186,9 +190,11 @@ impl Rows {
     fn finish(self, id: Vec<u8>, bytes: u64) -> Result<Contents, RowsError> {
         let damaged = |what| RecoverError::Damaged { file: String::new(), offset: self.head_at, what };
         let (origin, reader) = self.of.ok_or_else(|| damaged("it is empty".to_owned()))?;
-        let state = reader.finish("the backup")?.state;
+        let Loaded { state, membership, .. } = reader.finish("the backup")?;
+        let label = Label::of(&membership);
+        let warnings = label.is_possibly_stale.then(|| POSSIBLY_STALE.to_owned()).into_iter().collect();
         let counted = Counter::finish(self.counter, &state)
             .map_err(|error| damaged(format!("the rows are inconsistent: {error}")))?;
-        Ok(Contents { state, counted, id, kind: Kind::Native { origin, bytes }, warnings: Vec::new() })
+        Ok(Contents { state, counted, id, kind: Kind::Native { origin, bytes, label }, warnings })
     }
 }

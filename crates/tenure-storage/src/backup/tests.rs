@@ -17,7 +17,7 @@ use tenure_state::caches::CachePrefix;
 use tenure_state::command::{
     AUTH_FORMAT, Alarm, LeaseDetails, LeaseTerms, PasswordHash, RECEIPTS_FORMAT, STRICT_FORMAT,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos, RevisionAt, WriteDigest};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, RevisionAt, WriteDigest};
 use tenure_state::members::Member;
 use tenure_state::record::Record;
 
@@ -90,13 +90,18 @@ fn backup_from(first: Change) -> Vec<u8> {
         led_since: Nanos::from_secs(3),
         auth: AUTH,
         pending_jump: None,
+        history_id: None,
         cache_prefixes: [].into(),
     };
     backup_of(meta, &changes)
 }
 
 fn backup_of(meta: Meta, changes: &[Change]) -> Vec<u8> {
-    let membership = Membership { voters: vec![0xa1, 0xa2], ..Membership::default() };
+    labelled(Label::default(), meta, changes)
+}
+
+fn labelled(label: Label, meta: Meta, changes: &[Change]) -> Vec<u8> {
+    let membership = label.attach(Membership { voters: vec![0xa1, 0xa2], ..Membership::default() });
     let head = Head { meta, term: 9, row_count: 3 + changes.len() as u64 };
     let mut out = Vec::new();
     let mut writer = Writer::begin(&mut out);
@@ -286,6 +291,56 @@ fn a_bump_cannot_take_the_revision_to_two_to_the_power_of_53() {
     let error = bumped(5, (1 << 53) - 5).expect_err("it is too large").to_string();
     assert!(error.contains("below 2^53"), "{error}");
     assert!(bumped(1 << 60, WITHOUT_CLOCK).is_ok(), "such a backup can still be restored");
+}
+
+#[test]
+fn history_ids_decide_what_a_backup_continues_and_in_doubt_it_continues_nothing() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let write = |name: &str, id: Option<u64>, compacted, revisions: &[i64]| {
+        let revision = Revision(revisions[revisions.len() - 1]);
+        let meta = Meta { applied: 77, revision, compacted: Revision(compacted), ..State::new().meta() };
+        let records = revisions.iter().map(|at| put(&at.to_string(), *at, LeaseId::NONE));
+        let changes: Vec<_> = records.chain([Change::Member(named("old", 0xa1))]).collect();
+        let (path, label) =
+            (dir.path().join(name), Label { history_id: id.map(HistoryId), ..Label::default() });
+        std::fs::write(&path, labelled(label, meta, &changes)).expect("a file");
+        path
+    };
+    for (from, to, compacted, revisions, expected) in [
+        (Some(1), Some(1), 1_000_000, &[1_000_000][..], true),
+        (Some(1), Some(2), -1, &[2, 3, 4], false),
+        (Some(1), None, -1, &[2, 3, 4], false),
+        // An old copy of the directory.
+        (Some(1), Some(1), -1, &[2], false),
+        (None, Some(1), -1, &[2, 3, 4], true),
+        (None, Some(1), 9, &[3, 9], true),
+        (None, Some(1), 9, &[2, 9], false),
+        (None, None, 9, &[9], true),
+        (None, None, 1_000_000, &[1_000_000], false),
+    ] {
+        let (earlier, later) =
+            (write("earlier", from, -1, &[2, 3]), write("later", to, compacted, revisions));
+        let holds = Continuation::holds_between(&earlier, &later).expect("they are readable");
+        assert_eq!(holds, expected, "from {from:?} to {to:?} with {revisions:?}");
+    }
+}
+
+#[test]
+fn a_label_is_reported_but_not_restored() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let label = Label { history_id: Some(HistoryId(7)), is_possibly_stale: true };
+    let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
+    let backup = labelled(label, meta, &[Change::Member(named("old", 0xa1))]);
+    assert_eq!(Position::at_start(&backup).map(|position| position.label), Some(label));
+    std::fs::write(&path, backup).expect("a file");
+    let summary = status(&path).expect("it is good");
+    assert_eq!((summary.history_id.as_deref(), summary.possibly_stale), (Some("0000000000000007"), true));
+    let restored = restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
+    assert!(restored.warnings[0].contains("possibly stale"));
+    let Recovered { state, membership, .. } = open(&root);
+    assert_eq!((state.format(), state.history_id()), (HISTORY_FORMAT, None));
+    assert_eq!(membership, Membership::of(state.members()));
 }
 
 #[test]

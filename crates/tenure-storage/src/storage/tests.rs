@@ -140,6 +140,7 @@ fn checkpoint(applied: u64, mut changes: Vec<Change>) -> Checkpoint {
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
         pending_jump: None,
+        history_id: None,
         cache_prefixes: [].into(),
     };
     Checkpoint { meta, term: 1, membership: membership(), changes }

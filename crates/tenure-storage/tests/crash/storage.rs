@@ -87,6 +87,7 @@ fn checkpoint(applied: u64) -> Checkpoint {
         led_since: Nanos::ZERO,
         auth: AuthSettings::default(),
         pending_jump: None,
+        history_id: None,
         cache_prefixes: [].into(),
     };
     // Writes all records again, so that a commit changes many pages.

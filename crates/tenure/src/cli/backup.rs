@@ -117,7 +117,7 @@ pub enum Snapshot {
 /// it was fsynced.
 ///
 /// Until then, it is named FILE.part. Its mode is 0600. If a member fails, the backup restarts at the next endpoint. Without a quorum,
-/// the exit code is 69. etcdctl snapshot save writes the same format.
+/// the exit code is 69. etcdctl snapshot save writes the same format. It needs no quorum, but its backup is then marked as possibly stale.
 ///
 /// With - or a named pipe, the backup is written as it arrives, and -o has no effect. If a member or the reader fails, the command fails,
 /// and the reader has an incomplete backup. So check the exit code, in a shell with set -o pipefail. The server gives up if the reader
@@ -142,8 +142,9 @@ pub struct Save {
 /// command keeps the newest 3, 24 hours, 7 days and 4 weeks. If you give a rule, the others are 0. Days are in UTC, and weeks start
 /// on Monday.
 ///
-/// It deletes only earlier backups of the same cluster. A cluster that was restored or installed again is another one, even with the
-/// same ID. The command lists the backups that it leaves alone. Delete them yourself when you no longer need them.
+/// It deletes only earlier backups with the same history ID. A cluster that was restored, forced or installed again has a new one.
+/// Backups of older versions have none, and stay if they are in doubt. The command lists the backups that it leaves alone. Delete them
+/// yourself when you no longer need them.
 ///
 /// If the volume is full, it first deletes expiring backups, then the oldest, and warns. It never deletes the last good one. A second run with
 /// the same DIR and NAME waits for the first.

@@ -157,7 +157,7 @@ pub struct LeaseLs {
     /// Only leases that wait for a resource, and hold none
     #[arg(long, conflicts_with = "ended")]
     pub waiting: bool,
-    /// List leases that have ended. The last 100,000 are kept
+    /// List leases that have ended. The last 100,000 are kept, up to 64 MiB
     #[arg(long, conflicts_with = "watch")]
     pub ended: bool,
     /// Update the list every second. On a terminal, only as many leases are shown as fit on the screen
@@ -193,7 +193,7 @@ pub struct LeaseTree {
 
 /// Explain why a lease ended, and what happened before and after
 ///
-/// The last 100,000 ended leases are kept. Only the member that a client was connected to knows whether it still was, so the command asks
+/// Up to 100,000 ended leases are kept. Only the member that a client was connected to knows whether it still was, so the command asks
 /// all members.
 ///
 /// The name of a lock stands for the lease of its newest holder, even if the lock is free now. `lock history` lists the earlier ones. If a

@@ -47,6 +47,7 @@ pub fn convert(args: Convert, out: &mut Out) -> Result<()> {
         Format::Json | Format::Yaml => out.document(&Written { file: &to, converted: &converted })?,
     }
     out.flush()?;
+    converted.warnings.iter().for_each(|warning| print::warn(warning));
     explain_losses(&converted.losses);
     explain_next(next, &converted);
     Ok(())

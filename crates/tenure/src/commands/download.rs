@@ -3,10 +3,10 @@
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use tenure_client::{Client, ClientError, Snapshot};
-use tenure_storage::backup::Seal;
+use tenure_storage::backup::{Position, Seal};
 
 use super::progress::Progress;
-use crate::print;
+use crate::{exit::Failure, print};
 
 pub struct Download {
     snapshot: Snapshot,
@@ -28,6 +28,12 @@ impl Download {
             }
             return Ok(None);
         };
+        // A member sends us such a backup only if a proxy has replaced our user agent.
+        if self.bytes() == 0
+            && Position::at_start(&part.blob).is_some_and(|start| start.label.is_possibly_stale)
+        {
+            bail!(Failure::NoCluster("the member has no quorum, so its backup is possibly stale".to_owned()));
+        }
         self.seal.add(&part.blob);
         self.progress.show(self.bytes(), Some(self.bytes() + part.remaining_bytes));
         Ok(Some(part.blob))

@@ -1,7 +1,7 @@
 //! `snapshot rotate`: saves a backup, verifies it, and only then deletes old ones.
 //!
 //! It deletes only backups of the *series*: those whose history the new one continues. If it continues none, it starts a new series, and
-//! the old one stays for good. The folder remembers the series, because a new cluster later overtakes the counters of the old one.
+//! the old one stays for good. The folder remembers the series, because clocks can be wrong, and older backups have no history ID.
 
 mod folder;
 mod retention;
@@ -213,6 +213,7 @@ impl Rotation {
         if let Some(last) = others.last() {
             print::warn(&format!(
                 "backups that are never deleted, because they are from another cluster or are unreadable: {}. The last is {}. \
+                 Those in doubt or possibly stale also stay. \
                  A cluster that was restored or installed again is another one. Delete them when you no longer need them",
                 others.len(),
                 last.display()

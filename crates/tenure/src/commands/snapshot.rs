@@ -96,8 +96,9 @@ pub fn status(args: SnapshotStatus, out: &mut Out) -> Result<()> {
                 keys.to_string(),
                 leases.to_string(),
                 size(total_size.cast_signed()),
+                summary.history_id.clone().unwrap_or_else(|| "-".to_owned()),
             ];
-            out.table(&["HASH", "REVISION", "COMPACTED", "KEYS", "LEASES", "SIZE"], &[row])?;
+            out.table(&["HASH", "REVISION", "COMPACTED", "KEYS", "LEASES", "SIZE", "HISTORY"], &[row])?;
         }
         Format::Name => out.line(&args.file.display().to_string())?,
         Format::Json | Format::Yaml => out.document(&summary)?,

@@ -3,6 +3,7 @@
 
 mod differs;
 mod etcd;
+mod identity;
 mod import;
 mod pipes;
 mod rotate;

@@ -32,7 +32,7 @@ fn switches(cluster: &Cluster, id: MemberId) -> Vec<u32> {
         entries.into_values().map(|data| Proposal::decode(data.clone()).map(|entry| entry.command));
     commands
         .filter_map(|command| match command {
-            Ok(Command::UseFormat { format }) => Some(format),
+            Ok(Command::UseFormat { format, .. }) => Some(format),
             _ => None,
         })
         .collect()
@@ -44,6 +44,7 @@ fn assert_switched(cluster: &mut Cluster) {
     });
     for id in cluster.ids() {
         assert_eq!(switches(cluster, id), [NEWEST], "member {id}");
+        assert!(cluster.nodes[&id].replica.state().history_id().is_some(), "member {id}");
     }
 }
 

@@ -7,17 +7,19 @@ use std::sync::Arc;
 
 use tenure_proto::etcdserverpb::{self as pb, maintenance_server};
 use tenure_replica::effect::{Failure, Header, Status as MemberStatus};
+use tenure_replica::input::Consistency;
 use tenure_state::command::{Alarm, AlarmAction};
 use tenure_state::ids::{MemberId, Revision};
 use tokio::sync::oneshot;
 use tonic::codegen::BoxStream;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 
 use self::downgrade::Downgrade;
 use self::snapshot::Snapshot;
 use super::{from_proto, to_proto};
 use crate::calls::caller::Caller;
-use crate::edge::{Context, errors};
+use crate::edge::{Context, errors, rust_client};
 use crate::identity::{ETCD_CLUSTER_MINOR, ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
 pub(crate) struct Maintenance {
@@ -35,6 +37,20 @@ impl Maintenance {
         let (header, status) = self.ctx.member_status().await?;
         let of_kind = status.alarms.iter().filter(|(_, alarm)| wanted.is_none_or(|wanted| wanted == *alarm));
         Ok((header, of_kind.map(|(member, alarm)| to_proto::alarm(*member, *alarm)).collect()))
+    }
+
+    /// Waits until the storage has all writes that were acknowledged before a request for a backup. Returns false if there is no quorum,
+    /// and the caller expects a backup anyway, as from etcd. Our own commands get an error, so that they try another member.
+    async fn catch_up(&self, metadata: &MetadataMap) -> Result<bool, Status> {
+        let needs_quorum = rust_client::is_any(metadata.as_ref())
+            || metadata.get("hasleader").is_some_and(|value| value == "true");
+        let Err(failure) = self.ctx.handle.barrier(Consistency::Linearizable).await else { return Ok(true) };
+        // Entry 1 is the first state. A member that has applied nothing else has never been part of a working cluster.
+        if needs_quorum || failure != Failure::NoLeader || self.ctx.member_status().await?.1.applied <= 1 {
+            return Err(errors::failure(failure));
+        }
+        tracing::warn!("sending a backup that is marked as possibly stale, because there is no quorum");
+        Ok(false)
     }
 
     /// Raises or clears an alarm. Returns this alarm, or nothing if there was none to clear.
@@ -192,8 +208,8 @@ impl maintenance_server::Maintenance for Maintenance {
         Caller::of(request.extensions()).administers("snapshot save".to_owned());
         let permit = Arc::clone(&self.ctx.snapshots).try_acquire_owned();
         let permit = permit.map_err(|_| errors::failure(Failure::TooManyRequests))?;
-        // After this, the storage has all writes that were acknowledged before the request.
-        self.ctx.barrier().await?;
-        Ok(Response::new(Box::pin(Snapshot::start(&self.ctx, self.ctx.storage()?, permit))))
+        let is_possibly_stale = !self.catch_up(request.metadata()).await?;
+        let storage = self.ctx.storage()?;
+        Ok(Response::new(Box::pin(Snapshot::start(&self.ctx, storage, is_possibly_stale, permit))))
     }
 }

@@ -48,6 +48,7 @@ impl upgrades_server::Upgrades for Upgrades {
             formats_held: status.are_formats_held,
             disk_waiting_ms: status.disk_waiting.0 / 1_000_000,
             disk_hung: status.is_disk_hung,
+            history_id: status.history_id.map(|id| id.to_string()).unwrap_or_default(),
         }))
     }
 

@@ -196,6 +196,18 @@ async fn a_snapshot_contains_all_acknowledged_writes() {
     state.assert_invariants();
 }
 
+/// The previous version would refuse a list of ended leases that the limit in bytes has shortened.
+#[tokio::test]
+async fn a_snapshot_has_nothing_that_the_previous_version_refuses() {
+    let served = Served::start().await;
+    let id = served.grant(600).await;
+    served.lease().lease_revoke(pb::LeaseRevokeRequest { id }).await.expect("it lives");
+    let header = get(&mut served.kv(), "k").await.header.expect("a header");
+    let origin = Origin { cluster: header.cluster_id, member: header.member_id };
+    let state = restored(&snapshot(&served).await, origin);
+    assert_eq!((state.format(), state.history_id(), state.ended_bytes()), (8, None, 0));
+}
+
 #[tokio::test]
 async fn an_empty_store_has_a_snapshot_too() {
     let served = Served::start().await;

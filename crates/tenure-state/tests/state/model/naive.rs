@@ -157,7 +157,7 @@ impl Model {
                 Ok(Reply::TakeOver)
             }
             Command::Jump { .. } => unreachable!("the model has no gaps between revisions"),
-            Command::UseFormat { format } => {
+            Command::UseFormat { format, .. } => {
                 if self.format < LEASES_FORMAT {
                     self.led_since = at;
                 }

@@ -71,7 +71,7 @@ pub fn command(verb: &str, words: &mut Words) -> Parsed<Option<Command>> {
             Command::LeaseStep(LeaseStep { renew, limit, may_expire: !words.takes("hold") })
         }
         "take-over" => Command::TakeOver { grace: time(&words.next()?)? },
-        "use-format" => Command::UseFormat { format: number(&words.next()?)? as u32 },
+        "use-format" => Command::UseFormat { format: number(&words.next()?)? as u32, history_id: None },
         verb => return Ok(write(verb, words)?.map(Command::Write)),
     }))
 }

@@ -42,6 +42,7 @@ pub fn change(change: &Change) -> Option<String> {
         Change::LeaseGone(id) => Some(format!("row lease {} gone", id.0)),
         Change::LeaseEnded(lease) => Some(format!("row {}", ended(lease))),
         Change::Archived(lease) => Some(format!("row archived {}", ended(lease))),
+        Change::EndedGone(number) => Some(format!("row ended #{number} gone")),
         Change::ArchivedGone(number) => Some(format!("row archived #{number} gone")),
         Change::Member(changed) => Some(format!("row {}", member(changed))),
         Change::MemberGone(id) => Some(format!("row member {id} removed")),

@@ -123,7 +123,9 @@ impl Session {
                     self.members.insert(*id, None);
                 }
                 Change::Receipt(_) => panic!("no write has an ID"),
-                Change::Archived(_) | Change::ArchivedGone(_) => panic!("no script ends so many leases"),
+                Change::Archived(_) | Change::ArchivedGone(_) | Change::EndedGone(_) => {
+                    panic!("no script ends so many leases")
+                }
                 Change::Auth(_) => panic!("no script changes users or roles"),
             }
         }

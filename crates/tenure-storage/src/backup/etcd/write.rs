@@ -45,7 +45,12 @@ pub(in crate::backup) fn write(
     let written = Input { path: path.to_owned(), bytes, file: file.try_clone().map_err(cannot_write())? };
     let sha256 = written.sha256(bytes, meter)?;
     file.write_all_at(&sha256, bytes).map_err(cannot_write())?;
-    Ok(Converted { counts: Counts::of(state), total_size: bytes + HASH_BYTES, losses: leases::losses(state) })
+    Ok(Converted {
+        counts: Counts::of(state),
+        total_size: bytes + HASH_BYTES,
+        losses: leases::losses(state),
+        warnings: contents.warnings,
+    })
 }
 
 /// Returns the size of the database.

@@ -88,17 +88,18 @@ impl Folder {
     }
 
     /// The backups of the list, followed by those that a script has saved since. Of these, it returns the last ones that are from one
-    /// cluster.
+    /// cluster, and not possibly stale.
     pub fn series(&self, now: Stamp) -> Result<Vec<Stamp>> {
         let (listed, all) = (self.listed()?, self.stamps()?);
         let is_new = |stamp: &&Stamp| {
             Some(*stamp) > listed.last() && stamp.0 <= now.0 + AHEAD_SECONDS_MAX && !listed.contains(stamp)
         };
         let mut series: Vec<_> = listed.iter().copied().filter(|stamp| all.contains(stamp)).collect();
+        self.keep_last_history(&mut series);
         for stamp in all.iter().filter(is_new) {
             let path = self.path(*stamp);
-            if let Err(error) = Position::of(&path) {
-                print::warn(&error.to_string());
+            let position = Position::of(&path).inspect_err(|error| print::warn(&error.to_string()));
+            if position.ok().is_none_or(|position| position.label.is_possibly_stale) {
                 continue;
             }
             let follows =
@@ -109,6 +110,17 @@ impl Folder {
             series.push(*stamp);
         }
         Ok(series)
+    }
+
+    /// Older versions do not read history IDs, so their list can have backups of several histories.
+    fn keep_last_history(&self, series: &mut Vec<Stamp>) {
+        let id_at = |at: usize| Some((at, Position::of(&self.path(series[at])).ok()?.label.history_id));
+        let mut ids = (0..series.len()).rev().filter_map(id_at);
+        if let Some((_, last)) = ids.next()
+            && let Some((at, _)) = ids.find(|(_, id)| id.is_some() && *id != last)
+        {
+            series.drain(..=at);
+        }
     }
 
     /// It may name backups that were deleted since.

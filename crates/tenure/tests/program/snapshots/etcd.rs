@@ -154,7 +154,7 @@ fn a_conversion_keeps_all_that_etcd_can_store_and_lists_the_rest() {
     let losses = report["losses"].as_array().expect("a list").iter();
     let losses: Vec<_> =
         losses.map(|loss| format!("{} {}", loss["count"], loss["kind"]).replace('"', "")).collect();
-    let expected = "1 parent, 1 no_ttl, 1 rounded_ttl, 1 grace, 1 lifetime, 2 holder, 1 resource, 1 ended";
+    let expected = "1 parent, 1 no_ttl, 1 rounded_ttl, 1 grace, 1 lifetime, 2 holder, 1 resource";
     assert_eq!(losses.join(", "), expected);
     assert_eq!(fs::metadata(&file).expect("a file").permissions().mode() & 0o777, 0o600);
 

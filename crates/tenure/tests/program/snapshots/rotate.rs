@@ -135,7 +135,7 @@ fn a_cluster_that_was_installed_again_never_deletes_the_backups_of_the_former_on
         let cluster = |path: &Path| server.json(&["snapshot", "status", text(path)])["cluster"].clone();
         assert_eq!(cluster(&new), cluster(&former[0]));
 
-        // Now nothing in its backups shows the difference.
+        // Now only the history ID shows the difference.
         (0..20).for_each(|_| drop(server.done(&["put", "b", "new"])));
         server.done(&["del", "a"]);
         server.done(&["put", "b", "new"]);
@@ -182,6 +182,22 @@ fn without_the_list_the_records_tell_clusters_apart() {
     save(&server, &dir, "20200102T000000");
     let (new, _) = rotate(&server, &dir, "1");
     assert_eq!(files(&dir), [former, new]);
+}
+
+#[test]
+fn a_compaction_does_not_hide_another_history_even_if_an_older_version_has_listed_it() {
+    let mut server = Server::start();
+    let dir = server.file("backups");
+    server.done(&["put", "orders/17", "paid"]);
+    let (former, _) = rotate(&server, &dir, "1");
+    server.replace(&[]);
+    (0..10).for_each(|_| drop(server.done(&["put", "heartbeat", "new"])));
+    server.done(&["compact", "--physical", "11"]);
+    let (new, _) = rotate(&server, &dir, "1");
+    let names = [&former, &new].map(|path| path.file_name().expect("a name").to_string_lossy());
+    fs::write(dir.join(".tenure.list"), names.join("\n")).expect("a file");
+    let (last, _) = rotate(&server, &dir, "1");
+    assert_eq!(files(&dir), [former, last]);
 }
 
 #[test]

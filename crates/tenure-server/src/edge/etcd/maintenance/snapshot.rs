@@ -159,12 +159,18 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn start(ctx: &Context, storage: &Storage, permit: OwnedSemaphorePermit) -> Snapshot {
+    pub(super) fn start(
+        ctx: &Context,
+        storage: &Storage,
+        is_possibly_stale: bool,
+        permit: OwnedSemaphorePermit,
+    ) -> Snapshot {
         let (sender, parts) = mpsc::channel(BLOBS_MAX);
         let rows = Arc::new(Mutex::new(Blobs::new(sender, PATIENCE, storage.wanted())));
         let end = Arc::clone(&rows);
         let sizes = storage.sizes();
         storage.backup(
+            is_possibly_stale,
             move |key, value| lock(&rows).row(key, value),
             move |read| {
                 let mut blobs = lock(&end);

@@ -1,0 +1,37 @@
+//! What a backup says about itself: its history ID, and whether it may be stale.
+//!
+//! Older versions refuse unknown rows and fields, but their jobs must verify and restore new backups. So the label is in a list of Raft's
+//! membership that no version uses, as pairs of a tag and a value. A restore discards that row. Readers skip unknown tags.
+
+use tenure_replica::membership::Membership;
+use tenure_state::ids::HistoryId;
+
+const HISTORY_ID: u64 = u64::from_le_bytes(*b"history:");
+const POSSIBLY_STALE: u64 = u64::from_le_bytes(*b"isstale:");
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Label {
+    /// `None` if the cluster had none.
+    pub history_id: Option<HistoryId>,
+    /// The member had no quorum, so it may have lacked acknowledged writes.
+    pub is_possibly_stale: bool,
+}
+
+impl Label {
+    pub(crate) fn of(membership: &Membership) -> Label {
+        let (pairs, _) = membership.learners_next.as_chunks::<2>();
+        let value = |wanted| pairs.iter().find(|[tag, _]| *tag == wanted).map(|[_, value]| *value);
+        Label {
+            history_id: value(HISTORY_ID).map(HistoryId),
+            is_possibly_stale: value(POSSIBLY_STALE).is_some(),
+        }
+    }
+
+    pub(crate) fn attach(self, membership: Membership) -> Membership {
+        let pairs = [
+            self.history_id.map(|id| [HISTORY_ID, id.0]),
+            self.is_possibly_stale.then_some([POSSIBLY_STALE, 1]),
+        ];
+        Membership { learners_next: pairs.into_iter().flatten().flatten().collect(), ..membership }
+    }
+}
