@@ -16,6 +16,7 @@ ci)
 	sim --locks --seeds 30
 	sim --users --seeds 30
 	sim --full --seeds 30
+	sim --values --seeds 60
 	sim --caches --seeds 60
 	sim --upgrades --seeds 30
 	sim --pairs --seeds 403
@@ -25,6 +26,7 @@ long)
 	sim --minutes "${2:-60}"
 	sim --locks --minutes "$(((${2:-60} + 4) / 5))"
 	sim --users --minutes "$(((${2:-60} + 9) / 10))"
+	sim --values --minutes "$(((${2:-60} + 9) / 10))"
 	sim --full --minutes "$(((${2:-60} + 9) / 10))"
 	sim --caches --minutes "$(((${2:-60} + 4) / 5))"
 	sim --upgrades --minutes "$(((${2:-60} + 9) / 10))"

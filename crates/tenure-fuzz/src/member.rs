@@ -195,6 +195,8 @@ impl World {
                     Effect::Send { .. }
                     | Effect::SendSnapshot { .. }
                     | Effect::InstallSnapshot { .. }
+                    | Effect::FetchValues { .. }
+                    | Effect::KeepValues(_)
                     | Effect::DropSnapshot
                     | Effect::Halt(_) => panic!("it is alone and sound"),
                 }

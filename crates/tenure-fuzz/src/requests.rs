@@ -145,7 +145,7 @@ fn look(state: &State, read: &Read) {
         }
         Read::HashKv { revision } => {
             let cursor = tenure_state::HashKv { at: *revision, ..Default::default() };
-            let _ = state.hash_kv(cursor, 3);
+            let _ = state.hash_kv(cursor, 3, &mut Default::default());
         }
         Read::TimeToLive { id, .. } => {
             assert_eq!(state.lease(*id).is_none(), !state.leases().contains(id));

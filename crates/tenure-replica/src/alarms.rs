@@ -1,4 +1,5 @@
-//! Raises the NOSPACE alarm of this member, for two reasons: the quota refused a write, or this member's disk is full.
+//! Raises the NOSPACE alarm of this member, for two reasons: the quota refused a write, or this member's disk or memory is full. A
+//! full memory uses the alarm of the disk.
 //!
 //! The leader clears the quota's alarm when there is room again, whichever member raised it. The disk's alarm is cleared when the disk has
 //! space again, even if an earlier process of this member raised it.
@@ -48,8 +49,9 @@ impl Alarms {
         member: MemberId,
         now: Nanos,
         retry_after: Nanos,
+        is_memory_full: bool,
     ) -> Option<Write> {
-        let full = self.disk_full?;
+        let full = is_memory_full || self.disk_full?;
         let waits = self.disk_proposed.is_some_and(|since| now < since + retry_after);
         if waits || state.has_alarm_of(member, Alarm::DiskFull) == full {
             return None;

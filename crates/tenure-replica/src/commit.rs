@@ -1,12 +1,13 @@
 //! Applies committed entries, a bounded number in each turn.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use tenure_state::State;
 use tenure_state::applied::{Applied, Change, Progress};
 use tenure_state::command::{Command, Entry, MemberChange, Write};
 use tenure_state::ids::{Revision, WriteId};
-use tenure_state::record::Event;
+use tenure_state::record::{Event, Record};
 
 use crate::entry::{self, LogEntry, Proposal, Reconfig};
 use crate::ids::ProposalId;
@@ -147,14 +148,18 @@ fn decode(state: &State, entry: LogEntry) -> (Running, Entry) {
     (running, proposal.into_entry(index, term))
 }
 
-/// Applies an entry as a member does, but in one go.
+/// Applies an entry as a member does, but in one go. `read` returns a record with its evicted value.
 ///
 /// # Panics
 ///
 /// Where a member would.
-pub fn apply_whole(state: &mut State, entry: LogEntry) -> Applied {
+pub fn apply_whole(
+    state: &mut State,
+    entry: LogEntry,
+    read: &dyn Fn(&Arc<Record>) -> Arc<Record>,
+) -> Applied {
     let (_, decoded) = decode(state, entry);
-    state.apply_whole(&decoded)
+    state.apply_reading(&decoded, read)
 }
 
 fn kind_of(proposal: &Proposal) -> Kind {

@@ -13,16 +13,17 @@ use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
 use tenure_state::record::{Event, Record};
 use tenure_state::refusal::Refusal;
-use tenure_state::{Denial, State};
+use tenure_state::{Denial, Departed, State};
 use thiserror::Error;
 
 pub use self::lease_table::{Claim, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
 use crate::entry::LogEntry;
-use crate::ids::{StreamId, Ticket};
+use crate::ids::{Fetcher, StreamId, Ticket};
 use crate::input::LeaseCursor;
 pub use crate::listed::Listed;
 use crate::membership::Membership;
 use crate::message::{self, Why};
+use crate::room::Fit;
 
 #[derive(Debug)]
 pub enum Effect {
@@ -39,6 +40,14 @@ pub enum Effect {
     },
     /// Changed rows for the checkpoint, as of an applied index.
     Checkpoint(Checkpoint),
+    /// Read these evicted values from the checkpoint, and return them with [`crate::Input::ValuesFetched`]. The caller reads the values
+    /// in answers and events itself.
+    FetchValues {
+        fetcher: Fetcher,
+        records: Vec<Arc<Record>>,
+    },
+    /// The next checkpoint or snapshot deletes these records. Keep each value readable as long as anything refers to its record.
+    KeepValues(Vec<Departed>),
     /// Commit the checkpoint now, because a request waits for it.
     FlushCheckpoint,
     /// The checkpoint contains the log up to this index. Segments that end before it can be recycled.
@@ -101,6 +110,10 @@ pub enum Halt {
          started with empty directories, the majority may have lost data"
     )]
     Diverged,
+    #[error(
+        "entry {index} needs a value that cannot be read from the checkpoint; run `tenure check` on its directory"
+    )]
+    Unreadable { index: u64 },
 }
 
 /// The values for etcd's response header, as of the time of the response.
@@ -267,6 +280,12 @@ pub enum Failure {
     /// The others commit, but this member cannot apply. The request is safe to retry at another member.
     #[error("the disk of this member hangs")]
     Stuck,
+    /// This member cannot read an evicted value.
+    #[error("a value cannot be read from the checkpoint")]
+    Unreadable,
+    /// The members lack the memory to delete more keys than this at once. Nothing was done.
+    #[error("not enough memory to delete more than {key_count_max} keys at once")]
+    DeletesTooMuch { key_count_max: u64 },
     /// Too many requests are waiting. Nothing was done.
     #[error("too many requests")]
     TooManyRequests,
@@ -353,8 +372,12 @@ pub struct Status {
     pub is_corrupt: bool,
     /// Writes that need space are refused.
     pub is_out_of_space: bool,
-    /// The bytes in use at which the smallest memory of a voter is full, if further data is like the present one.
-    pub memory_quota_bytes: Option<u64>,
+    /// The voter whose memory limits the data of the cluster.
+    pub memory_limit: Option<Fit>,
+    /// A member whose memory is too small for the data.
+    pub short_of_memory: Option<Fit>,
+    /// The size of the evictable values that are in memory.
+    pub resident_bytes: u64,
     /// The last index at which this member was compared and agreed with the majority.
     pub agreed: u64,
     pub stats: tenure_state::Stats,
@@ -379,6 +402,12 @@ pub struct Status {
 }
 
 impl Status {
+    /// The bytes in use at which writes are refused: the quota, or what fits into memory. 0 is no limit, also in the argument.
+    pub fn limit_bytes(&self, quota_bytes: u64) -> u64 {
+        let by_memory = self.memory_limit.as_ref().map(|fit| fit.bytes);
+        by_memory.into_iter().chain((quota_bytes > 0).then_some(quota_bytes)).min().unwrap_or(0)
+    }
+
     /// The alarms that make this member unhealthy: its own, and those for which all members refuse writes. If one of three members has a
     /// full disk, or differs and exits, the other two are healthy.
     pub fn troubles(&self) -> impl Iterator<Item = (MemberId, Alarm)> {
@@ -544,13 +573,13 @@ impl WatchBatch {
 
     /// The encoded events. The first caller encodes them. All watches that share a batch show the same fields, so the result is the same
     /// for all.
-    pub fn packed(&self, pack: impl FnOnce(&[Event]) -> Bytes) -> &Bytes {
-        self.packed.get_or_init(|| pack(&self.events))
+    pub fn packed(&self, pack: impl FnOnce() -> Bytes) -> &Bytes {
+        self.packed.get_or_init(pack)
     }
 
-    /// Whether the events are already encoded.
-    pub fn is_packed(&self) -> bool {
-        self.packed.get().is_some()
+    /// The encoded events, if they are already encoded.
+    pub fn already_packed(&self) -> Option<&Bytes> {
+        self.packed.get()
     }
 }
 

@@ -18,3 +18,11 @@ pub struct ProposalId {
     pub life: u64,
     pub number: u64,
 }
+
+/// What waits for evicted values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fetcher {
+    /// The entry with this index. All later entries wait too, so it must not wait behind reads.
+    Entry(u64),
+    Read(Ticket),
+}

@@ -9,8 +9,9 @@ use tenure_state::applied::EndedLease;
 use tenure_state::command::{Range, TokenHash, Txn, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteId};
 use tenure_state::key::KeyRange;
+use tenure_state::record::Record;
 
-use crate::ids::{StreamId, Ticket};
+use crate::ids::{Fetcher, StreamId, Ticket};
 use crate::membership::Membership;
 use crate::message;
 
@@ -87,6 +88,15 @@ pub enum Input {
     /// refuses writes much earlier.
     CheckpointFull {
         full: bool,
+    },
+    /// The records of [`crate::Effect::FetchValues`] with inline values. `None` if they cannot be read.
+    ValuesFetched {
+        fetcher: Fetcher,
+        records: Option<Vec<Arc<Record>>>,
+    },
+    /// The memory that the process uses now. Needed only if the data [may not fit](crate::room::needs_measuring).
+    MemoryUsed {
+        bytes: u64,
     },
     /// The wall clock of this machine. Without it, ended leases have no date, and the revision jumps by a fixed number.
     Date {

@@ -41,6 +41,7 @@ mod slow_checkpoints;
 pub mod snapshot;
 mod start;
 mod turn;
+mod values;
 pub mod wal;
 pub mod watch;
 
@@ -68,7 +69,7 @@ use crate::cluster::stalls::Stalls;
 use crate::commit::Commits;
 use crate::consensus::{Consensus, Role};
 use crate::dates::Dates;
-use crate::effect::{Answer, Counters, Failure, Halt, Header, Op, Status};
+use crate::effect::{Answer, Counters, Failure, Halt, Header, Op};
 use crate::formats::Formats;
 use crate::forwarding::Forwarding;
 use crate::ids::Ticket;
@@ -84,6 +85,7 @@ use crate::read::{Calendar, Reads, Told};
 use crate::replies::Replies;
 use crate::room::Room;
 use crate::slow_checkpoints::SlowCheckpoints;
+use crate::values::Values;
 use crate::watch::Hub;
 
 pub use cluster::disk_lag::Lag;
@@ -121,6 +123,7 @@ pub struct Replica {
     old_versions: OldVersions,
     alarms: Alarms,
     room: Room,
+    values: Values,
     counters: Counters,
     /// Entries applied in this turn, and whether they succeeded.
     applied_ops: Vec<(Op, bool)>,
@@ -187,6 +190,7 @@ impl Replica {
             old_versions: OldVersions::new(state.compacted().0 > 0),
             alarms: Alarms::default(),
             room: Room::new(&config),
+            values: Values::new(&state),
             counters: Counters::default(),
             applied_ops: Vec::new(),
             checkpointed: applied,
@@ -254,6 +258,7 @@ impl Replica {
         self.serve_watches(now);
         self.serve_lease_changes(now);
         self.lease_work = self.state.prepare_leases(PREPARE_MAX);
+        self.move_values(now);
         self.report_denial();
         std::mem::take(&mut self.effects)
     }
@@ -293,7 +298,7 @@ impl Replica {
     }
 
     pub fn lag(&self) -> Lag {
-        if self.catch_up.is_stuck() { Lag::Stuck } else { self.disk_lag.lag() }
+        if self.catch_up.is_stuck() || self.values.is_stuck { Lag::Stuck } else { self.disk_lag.lag() }
     }
 
     /// Whether this member leads, or heard from a leader within an election timeout.
@@ -374,14 +379,15 @@ impl Replica {
         self.old_versions.new_role();
     }
 
-    /// Proposes the alarm that says whether this member's disk is full. Needs a leader, and everything applied that is known to be
+    /// Proposes the alarm that says whether this member's disk or memory is full. Needs a leader, and everything applied that is
     /// committed: only then is it known whether an earlier process of this member raised the alarm.
     fn update_disk_alarm(&mut self, now: Nanos) {
+        let is_memory_full = self.room.check_short(&self.state);
         let follows = !self.role.is_leader && self.role.leader != 0;
         let is_current = follows && self.state.applied() == self.consensus.committed();
         if self.lease_steps.is_active() || is_current {
             let retry_after = self.config.request_timeout;
-            let alarm = self.alarms.disk(&self.state, self.config.member, now, retry_after);
+            let alarm = self.alarms.disk(&self.state, self.config.member, now, retry_after, is_memory_full);
             self.propose_own(now, alarm);
         }
     }
@@ -551,45 +557,5 @@ impl Replica {
 
     fn halt(&mut self, why: Halt) {
         self.effects.push(Effect::Halt(why));
-    }
-
-    fn status(&mut self, now: Nanos) -> Status {
-        let meta = self.state.meta();
-        let clock = self.lease_clock();
-        Status {
-            member: self.config.member,
-            leader: self.role.leader,
-            is_leader: self.role.is_leader,
-            is_learner: self.role.is_learner,
-            term: self.role.term,
-            committed: self.consensus.committed(),
-            applied: meta.applied,
-            revision: meta.revision,
-            compacted: meta.compacted,
-            clock,
-            clock_lag: self.lease_steps.lost().total(),
-            alarms: self.state.alarms_shown(),
-            auth: meta.auth,
-            is_corrupt: self.state.is_corrupt(),
-            is_out_of_space: self.state.is_out_of_space(),
-            memory_quota_bytes: self.room.memory_quota(&self.state),
-            agreed: self.divergence.agreed(),
-            stats: self.state.stats(),
-            counters: self.counters.with_reads(self.reads.counts()),
-            watch: self.hub.stats(),
-            proposals_pending: self.proposals.len() as u64,
-            peers: self.consensus.progress(),
-            entry_formats: self.formats.of_members(&self.state),
-            entry_format: formats::in_use(&self.state),
-            are_formats_held: self.formats.is_held(&self.state),
-            history_id: meta.history_id,
-            disk_waiting: self.stalls.disk_waiting(now),
-            is_disk_hung: self.stalls.disk_waiting(now) >= self.config.election_timeout,
-            stalled: self.stalls.is_stalled(),
-            overdue_oldest: self
-                .state
-                .lease_due(clock)
-                .map_or(Nanos::ZERO, |deadline| clock.saturating_sub(deadline)),
-        }
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod auth;
 mod calendar;
 mod census;
 mod ended;
+mod fetches;
 mod holders;
 mod list;
 mod long;
@@ -32,6 +33,7 @@ use crate::input::Read;
 pub(crate) use crate::read::calendar::Calendar;
 use crate::read::census::Census;
 use crate::read::ended::EndedRead;
+use crate::read::fetches::Fetches;
 use crate::read::list::{ListRead, cache_prefixes, time_to_live};
 use crate::read::long::LongRead;
 use crate::read::queues::QueuesRead;
@@ -70,6 +72,7 @@ pub(crate) struct Reads {
     ready: VecDeque<Ticket>,
     /// Cancelled in this turn. They may still wait for their confirmation.
     forgotten: BTreeSet<Ticket>,
+    pub(crate) fetches: Fetches,
     pub(crate) calendar: Calendar,
     census: Census,
     /// When to drop the census. `None` while it is not used.
@@ -158,6 +161,7 @@ impl Reads {
             long: BTreeMap::new(),
             ready: VecDeque::new(),
             forgotten: BTreeSet::new(),
+            fetches: Fetches::default(),
             census: Census::default(),
             census_until: None,
             told: Vec::new(),
@@ -468,6 +472,7 @@ impl Reads {
     }
 
     pub(crate) fn forget(&mut self, ticket: Ticket) {
+        self.fetches.take(ticket);
         if self.long.remove(&ticket).is_none() {
             self.forgotten.insert(ticket);
         }
@@ -497,9 +502,10 @@ impl Reads {
         while looks > 0 {
             let Some(ticket) = self.ready.pop_front() else { return };
             let Some(long) = self.long.get_mut(&ticket) else { continue };
-            let answer = match long.advance(state, &mut self.census, &mut looks) {
+            let mut fetch = self.fetches.take(ticket);
+            let answer = match long.advance(state, &mut self.census, &mut looks, &mut fetch) {
                 Ok(None) => {
-                    self.ready.push_back(ticket);
+                    self.postpone(ticket, fetch);
                     continue;
                 }
                 Ok(Some(answer)) => Ok(answer),

@@ -138,6 +138,7 @@ impl Recovered {
 pub struct RowReader {
     origin: Origin,
     index_seed: u64,
+    memory_budget: Option<u64>,
     /// The offset of the row that contains the number of rows.
     head_at: u64,
     seen: u64,
@@ -163,6 +164,7 @@ impl RowReader {
         RowReader {
             origin,
             index_seed,
+            memory_budget: None,
             head_at: 0,
             seen: 0,
             previous: None,
@@ -171,6 +173,21 @@ impl RowReader {
             loader: None,
             installed: false,
         }
+    }
+
+    /// See [`State::set_memory_budget`].
+    pub fn with_budget(self, memory_budget: Option<u64>) -> RowReader {
+        RowReader { memory_budget, ..self }
+    }
+
+    /// The approximate memory of the records and leases so far.
+    pub fn memory_bytes(&self) -> u64 {
+        self.loader.as_ref().map_or(0, Loader::memory_bytes)
+    }
+
+    /// Drops the records and leases so far. The caller must [skip](RowReader::skip) the others.
+    pub fn drop_data(&mut self) {
+        self.loader = self.head.as_ref().map(|head| State::load(head.meta.clone()));
     }
 
     /// The expected number of rows, once the row that contains it was read.
@@ -195,6 +212,9 @@ impl RowReader {
             Row::Head(head) => {
                 let mut loader = State::load(head.meta.clone());
                 loader.set_index_seed(self.index_seed);
+                if let Some(bytes) = self.memory_budget {
+                    loader.set_memory_budget(bytes);
+                }
                 self.loader = Some(loader);
                 self.head_at = place.offset;
                 self.head = Some(head);

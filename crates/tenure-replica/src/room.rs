@@ -1,63 +1,164 @@
-//! How much data fits: into the quota, and into the memory of the voters. The leader writes the lower limit into each entry, so all
-//! members refuse the same writes.
+//! How much data fits: into the quota, and into the memory of a quorum. The leader writes the lower limit into each entry, so all members
+//! refuse the same writes.
 //!
-//! The memory that data needs is computed from the state, not measured. So it is the same on all members and after a restart, and it
-//! falls as soon as a compaction has deleted history.
+//! Only data that cannot be evicted counts against memory. Each member announces its *capacity* for such data: what it holds, plus the
+//! memory that it has measured as free. A minority whose capacity is too small is treated like one with a full disk.
 
 use std::collections::BTreeMap;
 
+use tenure_state::command::{HISTORY_FORMAT, Op, Txn, Write};
 use tenure_state::ids::MemberId;
+use tenure_state::key::KeyRange;
 use tenure_state::{State, Stats};
 
 use crate::Config;
+use crate::membership::quorum;
+use crate::message::Message;
 
-/// What a current key or a lease needs besides its logical size, for the indexes.
-const INDEX_BYTES: u64 = 96;
-/// What its deletion needs until the checkpoint has it: the tombstone, the event and the changed row.
-const DELETION_BYTES: u64 = 512;
-/// What a logical byte is assumed to need until its write is applied. Large values need a little less, and tiny keys twice as much. The
-/// error is small, because the writes that can wait are limited.
-const BYTES_PER_NEW_BYTE: u64 = 3;
+/// What the deletion of a key needs until the checkpoint has it: the tombstone, the event and the changed row.
+const DELETION_BYTES: u64 = 400;
+
+/// A write may always delete this many keys, so that a full store can be emptied.
+const DELETED_KEYS_MIN: u64 = 1000;
+
+/// What a logical byte is assumed to need until its write is applied. The error is small, because the writes that can wait are limited.
+const BYTES_PER_NEW_BYTE: u64 = 2;
+
 /// There is room again when the data takes at most this part of its limits. The rest keeps the alarm from returning at once.
 const ROOM_PERCENT: u64 = 95;
-/// The memory of a process without data, including a segment of the log that a start reads.
-const BASE_BYTES: u64 = 64 << 20;
 
-/// The memory that a member needs for this data, including the higher of two peaks: a member that receives a snapshot has two states, and
-/// deleting all keys takes memory before a compaction frees any.
-pub fn data_bytes(stats: &Stats) -> u64 {
-    let count = stats.keys + stats.leases;
-    // Allocations are rounded up by at most an eighth. Deleted keys stay in the index until they are compacted.
-    let overhead = stats.logical_bytes / 8 + INDEX_BYTES * count + stats.tombstone_bytes / 2;
-    let state = stats.logical_bytes.saturating_add(overhead);
-    state.saturating_add(state.max(DELETION_BYTES * count))
-}
-
-/// The part of a memory limit that [`data_bytes`] may take. The rest is for the log and the checkpoint.
-pub fn budget_bytes(memory_bytes: u64) -> u64 {
-    memory_bytes - memory_bytes / 8 - BASE_BYTES.min(memory_bytes / 8 * 3)
-}
+/// The memory of a process without data.
+const BASE_BYTES: u64 = 32 << 20;
 
 /// One of `parts` equal parts of a memory limit, as the limit of a buffer. A limit of 0 is none.
 pub fn share(memory_bytes: u64, parts: u64) -> u64 {
     if memory_bytes == 0 { u64::MAX } else { memory_bytes / parts }
 }
 
+/// The memory that the state always gets. A member that receives a snapshot has two states.
+pub fn store_budget(memory_bytes: u64) -> u64 {
+    share(memory_bytes, 3)
+}
+
+/// The capacity of a member that has not measured its memory.
+pub fn assumed_capacity(memory_bytes: u64) -> u64 {
+    share(memory_bytes, 4).saturating_mul(3) - BASE_BYTES.min(memory_bytes / 4)
+}
+
+/// Whether the replica needs [`crate::Input::MemoryUsed`]. Before that, evictable values would count as used memory.
+pub fn needs_measuring(stats: &Stats, memory_bytes: u64) -> bool {
+    stats.fixed_memory_bytes() > store_budget(memory_bytes)
+}
+
+/// The capacity that this data needs. A lease deletes all its keys at once, and its expiry cannot be refused.
+pub fn needed_bytes(stats: &Stats) -> u64 {
+    stats.fixed_memory_bytes() + DELETION_BYTES * stats.leased_keys.saturating_sub(stats.leases)
+}
+
+/// What fits into the memory of a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fit {
+    pub member: MemberId,
+    pub name: String,
+    /// The bytes in use at which it is full, if further data is like the present one.
+    pub bytes: u64,
+}
+
 #[derive(Debug)]
 pub(crate) struct Room {
+    member: MemberId,
     quota_bytes: u64,
-    /// The memory limits of this member and of those that have announced one. They still count while a member is down, because it must
-    /// be able to start again.
-    memory_bytes: BTreeMap<MemberId, u64>,
+    memory_bytes: u64,
+    capacity: u64,
+    /// The most data that this process has held within its limit. The allocator may keep freed memory, but then it reuses it.
+    proven: u64,
+    is_short: bool,
+    others: BTreeMap<MemberId, Other>,
+    /// The keys of the large deletions that were admitted since the last checkpoint.
+    deleting_count: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Other {
+    /// 0 is no limit.
+    announced: u64,
+    /// Older members keep all values in memory, and announce their memory limit.
+    evicts: bool,
+    is_lost: bool,
 }
 
 impl Room {
     pub(crate) fn new(config: &Config) -> Room {
-        Room { quota_bytes: config.quota_bytes, memory_bytes: [(config.member, config.memory_bytes)].into() }
+        let Config { member, quota_bytes, memory_bytes, .. } = *config;
+        Room {
+            member,
+            quota_bytes,
+            memory_bytes,
+            capacity: assumed_capacity(memory_bytes),
+            proven: store_budget(memory_bytes),
+            is_short: false,
+            others: BTreeMap::new(),
+            deleting_count: 0,
+        }
     }
 
-    pub(crate) fn announce(&mut self, member: MemberId, memory_bytes: u64) {
-        self.memory_bytes.insert(member, memory_bytes);
+    pub(crate) fn connected(&mut self, member: MemberId, entry_format: u32) {
+        let other = self.others.entry(member).or_default();
+        (other.evicts, other.is_lost) = (entry_format >= HISTORY_FORMAT, false);
+    }
+
+    pub(crate) fn lost(&mut self, member: MemberId) {
+        self.others.entry(member).or_default().is_lost = true;
+    }
+
+    pub(crate) fn announce(&mut self, member: MemberId, bytes: u64) {
+        self.others.entry(member).or_insert(Other { evicts: true, ..Other::default() }).announced = bytes;
+    }
+
+    /// `None` for an older member, which would take the capacity for a memory limit.
+    pub(crate) fn announcement(&self, to: MemberId) -> Option<Message> {
+        let bytes = if self.memory_bytes == 0 { 0 } else { self.capacity };
+        self.others.get(&to)?.evicts.then_some(Message::Memory { bytes })
+    }
+
+    /// Returns whether the capacity has changed.
+    pub(crate) fn measured(&mut self, state: &State, used_bytes: u64) -> bool {
+        // The rest is for requests, responses and deletions.
+        let usable = self.memory_bytes / 16 * 13;
+        let held = state.stats().fixed_memory_bytes();
+        if used_bytes <= usable {
+            self.proven = self.proven.max(held);
+        }
+        let capacity = self.proven.max((held + usable).saturating_sub(used_bytes));
+        std::mem::replace(&mut self.capacity, capacity) != capacity
+    }
+
+    /// Whether this member has too little memory for the data.
+    pub(crate) fn check_short(&mut self, state: &State) -> bool {
+        let (needed_bytes, capacity_bytes) = (needed_bytes(&state.stats()), self.capacity);
+        let is_short =
+            needed_bytes > if self.is_short { part(capacity_bytes, ROOM_PERCENT) } else { capacity_bytes };
+        if is_short && !self.is_short {
+            tracing::warn!(
+                needed_bytes,
+                capacity_bytes,
+                "this member has too little memory for the data; raise its memory limit"
+            );
+        }
+        self.is_short = is_short;
+        is_short
+    }
+
+    /// Whether more entries would exhaust this member's memory, and the others are a quorum without it.
+    pub(crate) fn stays_behind(&self, state: &State) -> bool {
+        self.is_short && {
+            let stats = state.stats();
+            let needed = needed_bytes(&stats);
+            let able = state
+                .voters()
+                .filter(|voter| !self.is_lost(voter.id) && self.capacity_of(voter.id, &stats) > needed);
+            needed > self.capacity + self.memory_bytes / 16 && able.count() >= quorum(state.voters().count())
+        }
     }
 
     /// The quota for an entry that is proposed now. 0 is no quota.
@@ -72,30 +173,122 @@ impl Room {
             && self.ceiling(state, 100).is_none_or(|ceiling| used + refused_bytes.min(ceiling / 2) <= ceiling)
     }
 
-    /// The bytes in use at which the memory is full, if further data is like the present one. `None` without a limit or without data.
-    pub(crate) fn memory_quota(&self, state: &State) -> Option<u64> {
+    /// Fails with the number of keys that fit if a write deletes more. It would end each member that applies it, also after a restart.
+    pub(crate) fn admit_deletions(&mut self, state: &State, write: &Write) -> Result<(), u64> {
+        let count = match write {
+            Write::DeleteRange(delete) => count_keys(state, &delete.range),
+            Write::Txn(txn) => count_deleted(state, txn, &mut { COUNTED_RANGES_MAX }),
+            _ => 0,
+        };
+        if count <= DELETED_KEYS_MIN {
+            return Ok(());
+        }
+        let (stats, Some((capacity, _))) = (state.stats(), self.of_quorum(state)) else { return Ok(()) };
+        let fitting = (capacity.saturating_add(capacity / 8)).saturating_sub(stats.fixed_memory_bytes())
+            / DELETION_BYTES;
+        if stats.keys.min(self.deleting_count + count) > fitting {
+            return Err(fitting.saturating_sub(self.deleting_count).max(DELETED_KEYS_MIN));
+        }
+        self.deleting_count += count;
+        Ok(())
+    }
+
+    pub(crate) fn checkpointed(&mut self) {
+        self.deleting_count = 0;
+    }
+
+    /// The voter whose memory limits the data. `None` without a limit or without data.
+    pub(crate) fn memory_limit(&self, state: &State) -> Option<Fit> {
+        self.fit(state, self.of_quorum(state)?.1)
+    }
+
+    /// This member if it has too little memory, or else another such member.
+    pub(crate) fn short_member(&self, state: &State) -> Option<Fit> {
         let stats = state.stats();
-        let scaled = u128::from(stats.bytes_in_use()) * u128::from(self.budget(state)?);
-        let quota = scaled.checked_div(data_bytes(&stats).into())?;
-        u64::try_from(quota).ok().filter(|quota| *quota > 0)
+        let other = || {
+            state
+                .members()
+                .map(|member| member.id)
+                .find(|id| self.capacity_of(*id, &stats) < needed_bytes(&stats))
+        };
+        self.fit(state, self.is_short.then_some(self.member).or_else(other)?)
+    }
+
+    fn fit(&self, state: &State, member: MemberId) -> Option<Fit> {
+        let stats = state.stats();
+        let scaled = u128::from(stats.bytes_in_use()) * u128::from(self.capacity_of(member, &stats));
+        let bytes = u64::try_from(scaled.checked_div(needed_bytes(&stats).into())?)
+            .ok()
+            .filter(|bytes| *bytes > 0)?;
+        Some(Fit { member, name: state.member(member)?.name.clone(), bytes })
     }
 
     /// The logical size that fits into this part of all limits.
     fn ceiling(&self, state: &State, percent: u64) -> Option<u64> {
-        let part = |bytes: u64| (u128::from(bytes) * u128::from(percent)).div_ceil(100) as u64;
-        let by_quota = (self.quota_bytes > 0).then(|| state.quota(part(self.quota_bytes)));
-        let by_memory = self.budget(state).map(|budget| {
+        let by_quota = (self.quota_bytes > 0).then(|| state.quota(part(self.quota_bytes, percent)));
+        let by_memory = self.of_quorum(state).map(|(capacity, _)| {
             let stats = state.stats();
-            // The leader computes this again in each turn, so the data approaches the budget whatever it consists of.
-            let free = part(budget).checked_sub(data_bytes(&stats));
+            // The leader computes this again in each turn, so the data approaches the capacity whatever it consists of.
+            let free = part(capacity, percent).checked_sub(needed_bytes(&stats));
             free.map_or(1, |free| (stats.logical_bytes + free / BYTES_PER_NEW_BYTE).max(1))
         });
         by_quota.into_iter().chain(by_memory).min()
     }
 
-    /// Learners do not count, so that adding one that is too small does not stop the writes of the cluster.
-    fn budget(&self, state: &State) -> Option<u64> {
-        let limits = state.voters().filter_map(|voter| self.memory_bytes.get(&voter.id).copied());
-        limits.filter(|bytes| *bytes > 0).min().map(budget_bytes)
+    /// The highest capacity that a quorum of connected voters has, and the voter that sets it. `None` if there is no limit.
+    fn of_quorum(&self, state: &State) -> Option<(u64, MemberId)> {
+        let stats = state.stats();
+        let connected = state.voters().filter(|voter| !self.is_lost(voter.id));
+        let mut capacities: Vec<_> =
+            connected.map(|voter| (self.capacity_of(voter.id, &stats), voter.id)).collect();
+        capacities.sort_unstable();
+        let spare_count = capacities.len().saturating_sub(quorum(state.voters().count()));
+        capacities.get(spare_count).copied().filter(|(capacity, _)| *capacity < u64::MAX)
     }
+
+    fn capacity_of(&self, member: MemberId, stats: &Stats) -> u64 {
+        match self.others.get(&member) {
+            _ if member == self.member => self.capacity,
+            None | Some(Other { announced: 0, .. }) => u64::MAX,
+            Some(Other { announced, evicts: true, .. }) => *announced,
+            Some(Other { announced, .. }) => {
+                assumed_capacity(*announced).saturating_sub(stats.evictable_bytes)
+            }
+        }
+    }
+
+    fn is_lost(&self, member: MemberId) -> bool {
+        self.others.get(&member).is_some_and(|other| other.is_lost)
+    }
+}
+
+fn part(bytes: u64, percent: u64) -> u64 {
+    (u128::from(bytes) * u128::from(percent)).div_ceil(100) as u64
+}
+
+/// Counting must not make a turn long. Beyond these limits, a write counts as deleting all keys.
+const COUNTED_RANGES_MAX: usize = 256;
+const COUNT_LOOKS_MAX: usize = 500;
+
+/// An upper bound for the keys that a transaction deletes.
+fn count_deleted(state: &State, txn: &Txn, ranges_left: &mut usize) -> u64 {
+    let mut of_op = |op: &Op| match op {
+        Op::DeleteRange(delete) if matches!(delete.range, KeyRange::One(_)) => 1,
+        Op::DeleteRange(_) if *ranges_left == 0 => state.stats().keys,
+        Op::DeleteRange(delete) => {
+            *ranges_left -= 1;
+            count_keys(state, &delete.range)
+        }
+        Op::Txn(nested) => count_deleted(state, nested, ranges_left),
+        Op::Put(_) | Op::Range(_) => 0,
+    };
+    u64::max(txn.success.iter().map(&mut of_op).sum(), txn.failure.iter().map(&mut of_op).sum())
+}
+
+fn count_keys(state: &State, range: &KeyRange) -> u64 {
+    if matches!(range, KeyRange::One(_)) {
+        return 1;
+    }
+    let page = state.count_page(range, None, state.revision(), COUNT_LOOKS_MAX).ok();
+    page.filter(|page| page.next.is_none()).map_or(state.stats().keys, |page| page.count)
 }

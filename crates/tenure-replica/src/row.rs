@@ -166,7 +166,7 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
             put_i64(&mut out, record.lease.0);
             put_u32(&mut out, record.key.len().try_into().expect("a key is bounded by the largest request"));
             out.extend_from_slice(&record.key);
-            out.extend_from_slice(&record.value);
+            out.extend_from_slice(record.value.inline());
         }
         Change::Lease(row) => put_lease(&mut out, row),
         Change::LeaseEnded(lease) | Change::Archived(lease) => put_ended(&mut out, lease),
@@ -321,7 +321,7 @@ impl Content<'_> {
                 let lease = LeaseId(self.i64()?);
                 let key_len = self.u32()? as usize;
                 let key = Bytes::copy_from_slice(self.take(key_len)?);
-                let value = Bytes::copy_from_slice(self.take(self.0.len())?);
+                let value = Bytes::copy_from_slice(self.take(self.0.len())?).into();
                 Row::Record(Record { key, value, create, at, version, lease })
             }
             RowKey::Lease(id) => Row::Lease(self.lease(id)?),

@@ -11,7 +11,7 @@ use tenure_state::State;
 use tenure_state::ids::MemberId;
 
 use crate::membership::quorum;
-use crate::message::{Message, Raft, RaftKind};
+use crate::message::Message;
 
 #[derive(Default)]
 pub(crate) struct SlowCheckpoints {
@@ -51,9 +51,7 @@ impl SlowCheckpoints {
         self.is_behind || (behind > 0 && voters - behind < quorum(voters))
     }
 
-    /// Whether to treat a message as lost. The leader sends its entries again, because this member still answers heartbeats.
-    pub(crate) fn drops(&self, message: &Message) -> bool {
-        let has_entries = |raft: &Raft| raft.kind() == RaftKind::Append && !raft.entries.is_empty();
-        self.is_full && matches!(message, Message::Raft(raft) if has_entries(raft))
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
     }
 }

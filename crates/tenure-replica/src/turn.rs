@@ -5,9 +5,11 @@
 
 mod apply;
 mod jump;
+mod memory;
 mod propose;
 mod receive;
 pub(crate) mod sleep;
+mod status;
 mod tick;
 mod time_out;
 mod upgrade;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tenure_mailbox::Turns;
 use tenure_replica::watch::WatchConfig;
-use tenure_replica::{Lag, Replica, Start};
+use tenure_replica::{Lag, Replica, Start, room};
 use tenure_state::ids::{MemberId, Nanos};
 use tenure_storage::Storage;
 use tokio::sync::{Semaphore, watch};
@@ -14,12 +14,13 @@ use tokio::sync::{Semaphore, watch};
 use crate::audit::Audit;
 use crate::auth::{self, Auth, Jwt, Passwords, Tokens};
 use crate::calls::request_memory::RequestMemory;
-use crate::calls::response_memory::ResponseMemory;
+use crate::calls::response_memory::{self, ResponseMemory};
 use crate::clients::Clients;
 use crate::clock::Monotonic;
 use crate::compactor::Compactor;
 use crate::config::{Config, ListenUrl};
 use crate::driver::Driver;
+use crate::driver::gauge::Gauge;
 use crate::driver::io::Io;
 use crate::edge::renewers::Renewers;
 use crate::edge::{self, Context, Limits, REPLY_BYTES_MAX, SNAPSHOTS_MAX};
@@ -83,7 +84,9 @@ impl<I: Io> Parts<'_, I> {
         let refusal_log = Arc::new(LogLimiter::per_minute());
         let tokens = Tokens::new(nanos(config.auth.token_ttl));
         let auth = Auth::new(auth_settings.clone(), self.passwords, tokens, self.jwt, &config.data_dir);
+        let memory_bytes = config.memory_bytes.unwrap_or(0);
         let driver = Driver {
+            gauge: Gauge::new(memory_bytes),
             glimpse: Arc::clone(handle.glimpse()),
             auth: auth_settings,
             clients: Arc::clone(&clients),
@@ -121,6 +124,7 @@ impl<I: Io> Parts<'_, I> {
                 max_request_bytes: config.max_request_bytes,
                 max_txn_ops: config.max_txn_ops,
                 reply_bytes_max: REPLY_BYTES_MAX,
+                gathered_bytes_max: room::share(memory_bytes, 16) as usize,
                 warning_unary: config.warning_unary,
                 request_timeout: config.request_timeout(),
                 quota_bytes: config.quota_bytes,
@@ -144,6 +148,7 @@ impl<I: Io> Parts<'_, I> {
             handle: handle.clone(),
             audit: self.audit,
             metrics: Arc::clone(&metrics),
+            response_memory: Arc::clone(&context.response_memory),
             request_memory: Arc::new(RequestMemory::new(request_memory_bytes(config), &metrics)),
             request_timeout: config.request_timeout(),
             cors: config.cors.clone(),
@@ -187,6 +192,9 @@ fn replica_config(
         holds_formats,
         watch: WatchConfig {
             progress_interval: nanos(config.watch_progress_interval),
+            credit_total: WatchConfig::default()
+                .credit_total
+                .min(response_memory::for_queued_events(config.response_memory_bytes)),
             ..WatchConfig::default()
         },
     }

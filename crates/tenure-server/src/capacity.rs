@@ -1,46 +1,45 @@
 //! Fits the server to its memory limit, and warns at the start if the quota does not fit the memory or the disk.
 
-use tenure_replica::room::{budget_bytes, data_bytes, share};
-use tenure_state::Stats;
+use tenure_replica::room::{assumed_capacity, share, store_budget};
 
 use crate::config::Config;
 use crate::os;
 
 const MIB: u64 = 1 << 20;
 
-/// The settings with the memory limit that applies, and with buffers that fit into it. Limits from 2 GiB on leave the defaults as they
+/// The settings with the memory limit that applies, and with buffers that fit into it. Limits from 4 GiB on leave the defaults as they
 /// are.
 pub(crate) fn fit(config: Config) -> Config {
     let memory_bytes = config.memory_bytes.or_else(system_limit).unwrap_or(0);
     Config {
         memory_bytes: Some(memory_bytes),
+        store_memory_bytes: Some(
+            config.store_memory_bytes.unwrap_or(u64::MAX).min(store_budget(memory_bytes)),
+        ),
         request_memory_bytes: config.request_memory_bytes.min(share(memory_bytes, 8)),
-        response_memory_bytes: config.response_memory_bytes.min(share(memory_bytes, 4)),
+        response_memory_bytes: config.response_memory_bytes.min(share(memory_bytes, 8)),
         // A start reads a whole segment while it loads the data.
         wal_segment_bytes: config.wal_segment_bytes.min((share(memory_bytes, 8) / MIB).max(1) * MIB),
         ..config
     }
 }
 
-/// The lowest limit that the system sets. `ulimit -d` also counts what stacks and the allocator have only reserved.
+/// The lowest limit that the system sets. `ulimit -d` also counts what stacks and the allocator have only reserved. The map of
+/// the checkpoint takes half of `ulimit -v`.
 fn system_limit() -> Option<u64> {
-    let data = os::data_limit().map(|bytes| bytes - (bytes / 2).min(512 * MIB));
-    os::memory_limit().into_iter().chain(data).min()
+    let data = os::data_limit().map(|bytes| bytes - (bytes / 2).min(64 * MIB + bytes / 8));
+    let addresses = os::address_space_limit().map(|bytes| bytes / 2 - (bytes / 4).min(192 * MIB));
+    os::memory_limit().into_iter().chain(data).chain(addresses).min()
 }
 
-/// A warning if writes will be refused before the quota is used up, even with large values.
+/// A warning if writes of small values will be refused before the quota is used up.
 pub(crate) fn memory_warning(quota_bytes: u64, memory_bytes: u64) -> Option<String> {
-    let needed = |logical_bytes| data_bytes(&Stats { logical_bytes, ..Stats::default() });
-    let budget = budget_bytes(memory_bytes);
-    (memory_bytes > 0 && needed(quota_bytes) > budget).then(|| {
-        format!(
-            "the quota of {} MiB does not fit the memory limit of {} MiB: writes are refused at {} MiB of data, or earlier \
-             if keys are small. Provide more memory, or lower --quota-backend-bytes",
-            quota_bytes / MIB,
-            memory_bytes / MIB,
-            budget / needed(MIB)
-        )
-    })
+    (quota_bytes > assumed_capacity(memory_bytes)).then(|| {
+format!(
+            "the quota of {} MiB does not fit the memory limit of {} MiB unless most of the data is in values over 256 bytes, \
+             because only those can leave memory",
+quota_bytes / MIB, memory_bytes / MIB)
+})
 }
 
 /// A warning if the disk will be full before the quota is used up. `disk_bytes` is what the files of this member can take.
@@ -78,7 +77,7 @@ mod tests {
     #[test]
     fn a_quota_that_does_not_fit_gets_a_warning() {
         let warning = memory_warning(2048 * MIB, 512 * MIB).expect("a warning");
-        assert!(warning.contains("memory limit of 512 MiB: writes are refused at 170 MiB"), "{warning}");
+        assert!(warning.contains("memory limit of 512 MiB unless"), "{warning}");
         assert_eq!([memory_warning(0, MIB), memory_warning(u64::MAX, 0)], [None, None]);
         assert!(memory_warning(u64::MAX, MIB).is_some());
         let warning = disk_warning(&config(&[]), 2303 * MIB).expect("a warning");
@@ -93,6 +92,6 @@ mod tests {
             [config.request_memory_bytes, config.response_memory_bytes, config.wal_segment_bytes]
                 .map(|bytes| bytes / MIB)
         };
-        assert_eq!([-1, 2048, 128].map(buffers), [[256, 512, 64], [256, 512, 64], [16, 32, 16]]);
+        assert_eq!([-1, 4096, 128].map(buffers), [[256, 512, 64], [256, 512, 64], [16, 16, 16]]);
     }
 }

@@ -81,6 +81,8 @@ pub struct Config {
     pub quota_bytes: u64,
     /// The memory that the server may use; 0 means no limit. `None`: the system tells it.
     pub memory_bytes: Option<u64>,
+    /// Values are evicted if the store needs more memory. `None`: a part of the memory limit.
+    pub store_memory_bytes: Option<u64>,
     pub max_request_bytes: usize,
     /// Maximum memory for partly received requests, over all connections.
     pub request_memory_bytes: u64,

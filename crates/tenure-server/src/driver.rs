@@ -3,6 +3,7 @@
 //! A turn runs on the thread that has an input for it, or on the loop's own thread, but never on two at once. All decisions are made in
 //! `tenure-replica`. The loop reads the clock after it has taken the last input of a turn.
 
+pub(crate) mod gauge;
 pub(crate) mod io;
 mod last_words;
 
@@ -23,6 +24,7 @@ use tenure_state::ids::Nanos;
 use tenure_state::{Denial, Need};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::gauge::Gauge;
 use self::io::Io;
 use crate::auth;
 use crate::clients::Clients;
@@ -61,6 +63,7 @@ pub(crate) struct Driver<I> {
     /// Why this member halted; `None` while it runs.
     pub(crate) halted: watch::Sender<Option<String>>,
     pub(crate) clock: Monotonic,
+    pub(crate) gauge: Gauge,
     pub(crate) glimpse: Arc<Glimpse>,
     pub(crate) metrics: Arc<Metrics>,
     /// Turns that apply entries and take longer than this are logged.
@@ -150,6 +153,9 @@ impl<I: Io> Running<I> {
             self.date_at = now + DATE_EVERY;
             self.inputs.push(Input::Date { unix_ms: clock::unix_ms() });
         }
+        let state = self.driver.replica.state();
+        self.inputs.extend(self.driver.gauge.measure(state, now));
+        self.driver.io.set_spare_memory(self.driver.gauge.spare_bytes(state));
         self.driver.metrics.loop_inputs.observe(self.inputs.len() as f64);
         let applied = self.driver.replica.state().applied();
         let lag_before = self.driver.replica.lag();
@@ -213,10 +219,10 @@ impl<I: Io> Running<I> {
                 "A client or a cluster with older members raised it. If the quota is used up, delete keys and compact, or \
                  raise --quota-backend-bytes; then run `tenure alarm disarm`"
             } else if state.alarmed_member(Alarm::Quota).is_some() {
-                "The quota or the memory of a member is used up. Delete keys and compact, or raise the limit. The alarm ends \
+                "The quota or the memory of a quorum is used up. Delete keys and compact, or raise the limit. The alarm ends \
                  when there is room"
             } else {
-                "Free space on the disks that are full. The alarm ends then"
+                "Free space on the disks that are full, or add memory if `tenure status` says so. The alarm ends then"
             };
             tracing::warn!(
                 quota_bytes,
@@ -267,6 +273,12 @@ impl<I: Io> Running<I> {
                 self.waiting.insert(ticket, Waiting { answer, home, missing });
                 self.inputs.push(input);
             }
+            ToLoop::Tell(Input::Snapshot(snapshot)) if self.driver.io.is_snapshot_hollow() => {
+                tracing::info!(
+                    "the snapshot does not fit beside the current data; this member pauses to load it"
+                );
+                self.driver.replica.install(*snapshot, |hollow| self.driver.io.complete_snapshot(hollow));
+            }
             ToLoop::Tell(input) => {
                 match &input {
                     Input::Watch { stream, request: WatchInput::Close } => drop(self.streams.remove(stream)),
@@ -311,6 +323,8 @@ impl<I: Io> Running<I> {
                 }
             }
             Effect::Checkpoint(checkpoint) => self.driver.io.checkpoint(checkpoint),
+            Effect::FetchValues { fetcher, records } => self.driver.io.fetch_values(fetcher, records),
+            Effect::KeepValues(departed) => self.driver.io.keep_values(departed),
             Effect::FlushCheckpoint => self.driver.io.flush_checkpoint(),
             Effect::CutLog { through } => self.driver.io.cut_log(through),
             Effect::Send { to, message } => self.driver.io.send(to, message),

@@ -25,6 +25,7 @@ mod reflection;
 pub(crate) mod renewers;
 mod rust_client;
 pub(crate) mod tenure;
+mod values;
 mod write_id;
 
 use std::future::Future;
@@ -129,6 +130,8 @@ pub(crate) struct Limits {
     pub(crate) max_txn_ops: usize,
     /// Maximum memory for the keys and values of one response. It is not a setting, because etcd has none.
     pub(crate) reply_bytes_max: usize,
+    /// Maximum memory that one call needs to collect its records, or to sort evicted values.
+    pub(crate) gathered_bytes_max: usize,
     /// Unary requests that take longer are logged.
     pub(crate) warning_unary: Duration,
     /// The replica enforces it.
@@ -144,6 +147,7 @@ impl Default for Limits {
             max_request_bytes: 1_572_864,
             max_txn_ops: 128,
             reply_bytes_max: REPLY_BYTES_MAX,
+            gathered_bytes_max: usize::MAX,
             warning_unary: Duration::from_millis(300),
             request_timeout: Duration::from_secs(7),
             quota_bytes: 2 << 30,

@@ -22,7 +22,7 @@ use crate::audit::Audit;
 use crate::auth::CertifiedName;
 use crate::calls::caller::Connection;
 use crate::calls::request_memory::RequestMemory;
-use crate::calls::response_memory::Reading;
+use crate::calls::response_memory::{Reading, ResponseMemory};
 use crate::calls::services::Services;
 use crate::calls::{self, Dispatcher, Sent};
 use crate::edge::idleness::ConnectionAnswered;
@@ -43,6 +43,7 @@ pub(crate) struct Http {
     pub(crate) audit: Arc<Audit>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) request_memory: Arc<RequestMemory>,
+    pub(crate) response_memory: Arc<ResponseMemory>,
     /// Maximum duration of a health check.
     pub(crate) request_timeout: Duration,
     pub(crate) cors: Vec<String>,

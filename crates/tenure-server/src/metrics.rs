@@ -238,7 +238,11 @@ tls: OnceLock::new(),
         self.grpc.expose(&mut out);
         process::expose(&mut out);
         certificates::expose(&mut out, self.tls.get().map_or(&[], Vec::as_slice));
-        member::expose_constants(&mut out, self.member, self.quota_bytes);
+        member::expose_constants(&mut out, self.member);
+        member::expose_quota(
+            &mut out,
+            status.map_or(self.quota_bytes, |status| status.limit_bytes(self.quota_bytes)),
+        );
         out.gauge(
             "tenure_replica_answers",
             "Whether the replica answered this scrape in time. If not, its metrics are missing.",

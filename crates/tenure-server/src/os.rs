@@ -29,6 +29,11 @@ pub fn raise_descriptor_limit() -> u64 {
         .unwrap_or(u64::MAX)
 }
 
+/// The limit of `ulimit -v`, or of systemd's `LimitAS`.
+pub(crate) fn address_space_limit() -> Option<u64> {
+    rlimit::Resource::AS.get_soft().ok().filter(|bytes| *bytes != rlimit::INFINITY)
+}
+
 /// The limit of `ulimit -d`, or of systemd's `LimitDATA`. Allocations beyond it fail.
 pub(crate) fn data_limit() -> Option<u64> {
     rlimit::Resource::DATA.get_soft().ok().filter(|bytes| *bytes != rlimit::INFINITY)

@@ -71,7 +71,7 @@ impl Forecast {
     pub(crate) fn warning(&self, status: &Status) -> Option<QuotaWarning> {
         let used_percent = self.used_percent(status);
         if used_percent < LEVELS_PERCENT[0] {
-            return None;
+            return short_of_memory(status);
         }
         let (left, history_bytes) = (self.time_left(status), status.stats.history_bytes());
         let outlook = match left {
@@ -84,7 +84,10 @@ impl Forecast {
             None => "The time left is unknown, because the store has not grown steadily".to_owned(),
         };
         let history_percent = percent(history_bytes, status.stats.bytes_in_use());
-        let limit = if self.is_memory_lower(status) { "what fits into memory" } else { "its quota" };
+        let limit = match status.memory_limit.as_ref().filter(|_| self.is_memory_lower(status)) {
+            Some(fit) => format!("what fits into the memory of {}", fit.name),
+            None => "its quota".to_owned(),
+        };
         Some(QuotaWarning {
             used_percent,
             history_bytes,
@@ -127,8 +130,7 @@ impl Forecast {
 
     /// The bytes in use at which writes are refused. 0 is no limit.
     pub(crate) fn limit(&self, status: &Status) -> u64 {
-        let quota = Some(self.quota_bytes).filter(|bytes| *bytes > 0);
-        quota.into_iter().chain(status.memory_quota_bytes).min().unwrap_or(0)
+        status.limit_bytes(self.quota_bytes)
     }
 
     fn is_memory_lower(&self, status: &Status) -> bool {
@@ -158,6 +160,22 @@ impl Forecast {
     fn trend(&self) -> MutexGuard<'_, Trend> {
         self.trend.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The warning about a minority whose memory is too small. The leader reports it too, because that member may be down.
+fn short_of_memory(status: &Status) -> Option<QuotaWarning> {
+    let fit =
+        status.short_of_memory.as_ref().filter(|fit| fit.member == status.member || status.is_leader)?;
+    let (name, used_percent) = (&fit.name, percent(status.stats.bytes_in_use(), fit.bytes));
+    Some(QuotaWarning {
+        used_percent,
+        history_bytes: status.stats.history_bytes(),
+        seconds_left: None,
+        message: format!(
+            "{name} has too little memory: the store uses {used_percent} % of what fits there. The other members continue without it"
+        ),
+        remedy: format!("Raise the memory limit of {name}, and restart it"),
+    })
 }
 
 /// Rounded down. 0 if `whole` is 0.
@@ -209,7 +227,9 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
+    use tenure_replica::room::Fit;
     use tenure_state::Stats;
+    use tenure_state::ids::MemberId;
     use tenure_state::ids::Revision;
 
     use super::*;
@@ -246,12 +266,24 @@ mod tests {
 
     #[test]
     fn the_memory_counts_if_it_is_the_lower_limit() {
-        let status = Status { memory_quota_bytes: Some(1000), ..status(800, 800) };
+        let status = Status { memory_limit: fit(1000), ..status(800, 800) };
         for quota_bytes in [0, 1_000_000] {
             let warning = Forecast::new(quota_bytes, None).warning(&status).expect("a warning");
-            assert!(warning.message.contains("80 % of what fits into memory"), "{warning:?}");
+            assert!(warning.message.contains("80 % of what fits into the memory of n2"), "{warning:?}");
             assert!(warning.remedy.contains("raise the memory limit"), "{warning:?}");
         }
+    }
+
+    #[test]
+    fn the_leader_names_a_member_with_too_little_memory() {
+        let status = |is_leader| Status { short_of_memory: fit(400), is_leader, ..status(800, 800) };
+        let warning = Forecast::new(0, None).warning(&status(true)).expect("a warning");
+        assert!(warning.message.starts_with("n2 has too little memory: the store uses 200 %"), "{warning:?}");
+        assert_eq!(Forecast::new(0, None).warning(&status(false)), None);
+    }
+
+    fn fit(bytes: u64) -> Option<Fit> {
+        Some(Fit { member: MemberId(2), name: "n2".into(), bytes })
     }
 
     fn status(logical_bytes: u64, living_bytes: u64) -> Status {

@@ -317,8 +317,9 @@ fn storage_options(config: &Config) -> StorageOptions {
         spare_count: config.wal_spare_segments,
         ballast_bytes: config.ballast_bytes,
         checkpoint_interval: config.checkpoint_interval,
-        // Up to 16 commits can wait.
-        checkpoint_bytes: default.checkpoint_bytes.min(room::share(config.memory_bytes.unwrap_or(0), 64)),
+        memory_budget: config.store_memory_bytes,
+        // Up to 16 commits can wait, each with its log entries.
+        checkpoint_bytes: default.checkpoint_bytes.min(room::share(config.memory_bytes.unwrap_or(0), 128)),
         unsafe_no_fsync: config.no_fsync,
         peer_urls: config.advertise_peer_urls.clone(),
         listen_peer_urls: config.listen_peer_urls.iter().map(ToString::to_string).collect(),

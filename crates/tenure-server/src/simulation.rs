@@ -12,10 +12,13 @@ use hyper_util::rt::TokioExecutor;
 use hyper_util::server::conn::auto::Builder;
 use tenure_mailbox::mailbox;
 use tenure_replica::effect::{Append, Checkpoint, HardState};
+use tenure_replica::ids::Fetcher;
 use tenure_replica::message::Message;
 use tenure_replica::{Effect, Input, Start};
 use tenure_state::ids::MemberId;
 use tenure_state::members::Member;
+use tenure_state::record::Record;
+use tenure_state::{Departed, State};
 use tokio::sync::{mpsc, watch};
 use tonic::body::Body;
 
@@ -176,7 +179,21 @@ impl Io for SimulatedIo {
         false
     }
 
+    fn is_snapshot_hollow(&self) -> bool {
+        false
+    }
+
+    fn complete_snapshot(&mut self, state: State) -> State {
+        state
+    }
+
+    fn fetch_values(&mut self, _: Fetcher, _: Vec<Arc<Record>>) {
+        unreachable!("the test cluster sets no budget, so it evicts nothing")
+    }
+
     // Only real files and sockets need the rest.
+    fn keep_values(&mut self, _: Vec<Departed>) {}
+    fn set_spare_memory(&mut self, _: u64) {}
     fn take_back_start(&mut self) {}
     fn connected(&mut self, _: MemberId, _: Outgoing) {}
     fn turn_away(&mut self, _: MemberId) {}

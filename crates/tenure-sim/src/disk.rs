@@ -202,7 +202,12 @@ impl Disk {
 
     /// Recovers the state and the log, as a server does at its start.
     pub fn recover(&self, bugs: Bugs) -> Result<Recovered, RecoverError> {
-        let mut rows = RowReader::new(self.origin, 0);
+        self.recover_within(None, bugs)
+    }
+
+    /// The same with a budget for the memory of the state.
+    pub fn recover_within(&self, budget: Option<u64>, bugs: Bugs) -> Result<Recovered, RecoverError> {
+        let mut rows = RowReader::new(self.origin, 0).with_budget(budget);
         for (key, value) in &self.rows {
             rows.row(FileOffset { file: "checkpoint", offset: 0 }, key, value)?;
         }

@@ -302,6 +302,8 @@ pub enum Finding {
 
 #[derive(Debug, Default)]
 pub struct History {
+    /// How often an entry or a read has waited for evicted values.
+    pub fetch_count: u64,
     pub grace: Nanos,
     pub election_timeout: u64,
     pub request_timeout: u64,

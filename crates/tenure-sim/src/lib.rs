@@ -60,6 +60,8 @@ pub enum Workload {
     Caches,
     /// The clients of [`Workload::Mixed`], while members are upgraded and downgraded.
     Upgrades,
+    /// The clients of [`Workload::Mixed`] with large values, which members evict.
+    Values,
 }
 
 /// The result of a run.
@@ -94,8 +96,11 @@ impl Setup {
     fn new(workload: Workload, seed: u64, bug: Option<Bug>) -> Setup {
         let mut rng = Rng::new(seed);
         let mut shape = shape(&mut rng, bug);
+        if workload == Workload::Values {
+            (shape.evicts, shape.checkpoint_interval) = (true, shape.checkpoint_interval.min(500 * MS));
+        }
         if workload == Workload::Full {
-            (shape.config.quota_bytes, shape.config.memory_bytes) = *rng.pick(&[(60_000, 0), (0, 300_000)]);
+            (shape.config.quota_bytes, shape.config.memory_bytes) = *rng.pick(&[(60_000, 0), (0, 150_000)]);
         }
         if workload == Workload::Pairs {
             return Setup::of_pair(rng, shape, Pair::of(seed));
@@ -147,7 +152,7 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
     let Setup { mut world, mut rng, clients, changing } = Setup::new(workload, seed, bug);
     world.trace.verbose = verbose;
     let mut roles = match clients {
-        Workload::Mixed | Workload::Pairs | Workload::Upgrades => cast(&mut rng, changing),
+        Workload::Mixed | Workload::Pairs | Workload::Upgrades | Workload::Values => cast(&mut rng, changing),
         Workload::Locks => Vec::new(),
         Workload::Caches => {
             let pace = *rng.pick(&[10 * MS, 100 * MS, SEC]);
@@ -288,6 +293,7 @@ fn shape(rng: &mut Rng, bug: Option<Bug>) -> Shape {
         sync_ns: *rng.pick(&[80_000, 600_000, 5 * MS]),
         checkpoint_interval: *rng.pick(&[50 * MS, 500 * MS, 5 * SEC, 5 * SEC, 30 * SEC]),
         checkpoint_rows: *rng.pick(&[10, 1000, 1000]),
+        evicts: false,
         bug,
     }
 }
@@ -370,6 +376,7 @@ pub fn failed_seeds() -> impl Iterator<Item = (Workload, u64)> {
         let (workload, line) = match line.split_once(' ') {
             Some(("locks", rest)) => (Workload::Locks, rest),
             Some(("users", rest)) => (Workload::Users, rest),
+            Some(("values", rest)) => (Workload::Values, rest),
             Some(("full", rest)) => (Workload::Full, rest),
             Some(("pairs", rest)) => (Workload::Pairs, rest),
             Some(("caches", rest)) => (Workload::Caches, rest),
@@ -387,6 +394,7 @@ pub fn command(workload: Workload, seed: u64, bug: Option<Bug>) -> String {
         Workload::Locks => " --locks",
         Workload::Users => " --users",
         Workload::Full => " --full",
+        Workload::Values => " --values",
         Workload::Pairs => " --pairs",
         Workload::Caches => " --caches",
         Workload::Upgrades => " --upgrades",

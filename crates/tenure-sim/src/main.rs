@@ -11,7 +11,7 @@ use tenure_state::bugs::Bug;
 
 const USAGE: &str = "\
 usage: tenure-sim [--seed S | --seeds N [--from S] | --minutes M | --long | --failed]
-                  [--locks | --users | --full | --pairs | --caches | --upgrades] [--bug NAME] [--hash] [--verbose]
+                  [--locks | --users | --full | --pairs | --caches | --upgrades | --values] [--bug NAME] [--hash] [--verbose]
 
   --seed S      run one seed
   --seeds N     run N seeds, one after the other, from S on (default 1)
@@ -20,6 +20,7 @@ usage: tenure-sim [--seed S | --seeds N [--from S] | --minutes M | --long | --fa
   --failed      run the seeds of seeds.txt, which failed once
   --locks       run clients that compete for a lock, instead of clients with all kinds of requests
   --users       run users whose permissions change while they write
+  --values      run clients with large values, which members evict
   --full        run clients that fill the quota or the memory
   --pairs       run two kinds of faults together; the seed selects the pair
   --caches      run strict caches, their writers, and holder-only leases
@@ -155,6 +156,7 @@ fn options() -> Result<Options, String> {
             "--failed" => options.seeds = Seeds::Failed,
             "--locks" => options.workload = Workload::Locks,
             "--users" => options.workload = Workload::Users,
+            "--values" => options.workload = Workload::Values,
             "--full" => options.workload = Workload::Full,
             "--caches" => options.workload = Workload::Caches,
             "--upgrades" => options.workload = Workload::Upgrades,

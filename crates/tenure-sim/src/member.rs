@@ -2,7 +2,8 @@
 //!
 //! It replaces the server's main loop, log thread and checkpoint thread. It decides nothing, but its operations take time.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use tenure_replica::effect::{Append, Effect, HardState};
 use tenure_replica::input::Input;
@@ -10,7 +11,8 @@ use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::wal::{Settings, WalOp, Writer};
 use tenure_replica::{Config, Replica};
 use tenure_state::bugs::{Bug, Bugs};
-use tenure_state::ids::MemberId;
+use tenure_state::ids::{MemberId, RevisionAt};
+use tenure_state::record::Record;
 
 use crate::clock::{Clock, MS};
 use crate::disk::{Disk, Rows};
@@ -34,6 +36,8 @@ pub struct Shape {
     pub checkpoint_interval: u64,
     /// If so many rows have changed, the checkpoint is written before the interval is over.
     pub checkpoint_rows: usize,
+    /// Whether values leave memory.
+    pub evicts: bool,
     pub bug: Option<Bug>,
 }
 
@@ -104,6 +108,8 @@ pub struct Process {
     pub installing: Option<(u64, HardState)>,
     pub install_scheduled: bool,
     pub held: Vec<Effect>,
+    /// Deleted records that were still in use.
+    pub kept_values: BTreeMap<RevisionAt, Arc<Record>>,
     pub leads: bool,
     /// The member has proposed its name and client URLs, and waits for the response.
     pub publishing: bool,
@@ -170,6 +176,7 @@ impl Process {
             installing: None,
             install_scheduled: false,
             held: Vec::new(),
+            kept_values: BTreeMap::new(),
             leads: false,
             publishing: false,
         }

@@ -35,8 +35,8 @@ fn head(rows: &Rows) -> Option<Head> {
 }
 
 /// Reads the checkpoint of the member `sender` as a snapshot.
-pub fn snapshot(sender: Origin, rows: &Rows) -> Snapshot {
-    let mut reader = RowReader::new(sender, 0);
+pub fn snapshot(sender: Origin, rows: &Rows, budget: Option<u64>) -> Snapshot {
+    let mut reader = RowReader::new(sender, 0).with_budget(budget);
     for (key, value) in rows {
         reader.row(FileOffset { file: "snapshot", offset: 0 }, key, value).expect("it was a checkpoint");
     }

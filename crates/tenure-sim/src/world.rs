@@ -14,20 +14,23 @@ mod storage;
 mod trouble;
 mod turnover;
 pub(crate) mod upgrade;
+mod values;
 pub(crate) mod workload;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::sync::Arc;
 
 use tenure_replica::Replica;
 use tenure_replica::effect::{Answer, Effect, Failure, Halt, Header, WatchOutput};
-use tenure_replica::ids::{StreamId, Ticket};
+use tenure_replica::ids::{Fetcher, StreamId, Ticket};
 use tenure_replica::input::{Consistency, Input, Read, WatchInput};
 use tenure_state::State;
 use tenure_state::bugs::Bug;
 use tenure_state::command::{MemberChange, Write};
 use tenure_state::ids::MemberId;
 use tenure_state::key::KeyRange;
+use tenure_state::record::Record;
 
 use crate::clock::{Clock, MS, SEC};
 use crate::divergence::DivergenceCheck;
@@ -106,6 +109,8 @@ pub(crate) enum Inside {
     LogIdle(u64),
     CheckpointDue,
     CheckpointDone,
+    /// A read of evicted values ends.
+    Fetched(Fetcher, Vec<Arc<Record>>),
     /// The server closes a stream, because its connection broke.
     Close(StreamId),
     /// The network has an input for the main loop.
@@ -410,6 +415,7 @@ impl World {
                 self.input(id, Input::Watch { stream, request: WatchInput::Close });
             }
             Inside::Input(input) => self.input(id, *input),
+            Inside::Fetched(fetcher, records) => self.values_fetched(id, fetcher, records),
             Inside::InstallRows => self.install_rows(id),
             Inside::InstallLog => self.install_log(id),
         }

@@ -22,7 +22,7 @@ pub enum Progress {
     Done(Applied),
     /// The entry has more work than one turn may do: call [`crate::State::resume`] until it is done. Until then its changes are
     /// invisible. Only the lease clock and the renewals of a lease step take effect at once, and leases are
-    /// [added and removed a little early](crate::State::is_changing_leases).
+    /// [added and removed a little early](crate::State::is_changing_leases). The entry may also [wait for values](crate::State::is_fetching).
     Unfinished,
 }
 
@@ -372,6 +372,45 @@ pub enum OpReply {
     Put(PutReply),
     DeleteRange(DeleteReply),
     Txn(TxnReply),
+}
+
+/// A reply that returns records.
+pub trait WithRecords {
+    /// Visits each list of records.
+    fn visit(&mut self, visit: &mut Visit<'_>);
+}
+
+pub type Visit<'a> = dyn FnMut(&mut [Arc<Record>], Shown) + 'a;
+
+impl WithRecords for PutReply {
+    fn visit(&mut self, visit: &mut Visit<'_>) {
+        visit(self.prev.as_mut_slice(), Shown::All);
+    }
+}
+
+impl WithRecords for DeleteReply {
+    fn visit(&mut self, visit: &mut Visit<'_>) {
+        visit(&mut self.prevs, Shown::All);
+    }
+}
+
+impl WithRecords for RangeReply {
+    fn visit(&mut self, visit: &mut Visit<'_>) {
+        visit(&mut self.records, self.shown);
+    }
+}
+
+impl WithRecords for TxnReply {
+    fn visit(&mut self, visit: &mut Visit<'_>) {
+        for response in &mut self.responses {
+            match response {
+                OpReply::Range(reply) => reply.visit(visit),
+                OpReply::Put(reply) => reply.visit(visit),
+                OpReply::DeleteRange(reply) => reply.visit(visit),
+                OpReply::Txn(reply) => reply.visit(visit),
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::applied::{Applied, Change, EndCause, Progress, PutReply, Reply, StepReply};
+use crate::applied::{Applied, Change, EndCause, Progress, Reply, StepReply};
 use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
 use crate::caches::PrefixSet;
@@ -19,10 +19,11 @@ use crate::command::{
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
+use crate::fetch::Fetch;
 use crate::grant::Granting;
 use crate::ids::{HistoryId, LeaseId, Nanos};
 use crate::permission::Checks;
-use crate::record::Event;
+use crate::record::{Event, Record};
 use crate::refusal::Refusal;
 use crate::txn::Executing;
 use crate::write::{Deleting, Draft};
@@ -54,9 +55,11 @@ impl Job {
             Work::Trees(ending, _) => ending.is_removing(),
             Work::Authorize { .. }
             | Work::Renew { .. }
+            | Work::Format { .. }
+            | Work::Salvage { .. }
+            | Work::Put(_)
             | Work::Delete(_)
-            | Work::Txn(_)
-            | Work::Format { .. } => false,
+            | Work::Txn(_) => false,
         }
     }
 }
@@ -77,7 +80,13 @@ enum Work {
         user: Option<Arc<str>>,
         at: Nanos,
     },
+    /// Everything, once the values that it compares are fetched.
+    Salvage {
+        entry: Box<Entry>,
+        at: Nanos,
+    },
     Grants(Granting),
+    Put(Put),
     Delete(Deleting),
     Txn(Box<Executing>),
     Trees(Ending, AfterTrees),
@@ -127,14 +136,33 @@ impl State {
         self.end_turn(index, turn, draft, stats)
     }
 
+    /// Whether the unfinished entry cannot continue before [`State::fetch`] gets values.
+    pub fn is_fetching(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.draft.fetch.is_waiting())
+    }
+
+    /// `Some` while [`State::is_fetching`].
+    pub fn fetch(&mut self) -> Option<&mut Fetch> {
+        self.job.as_mut().map(|job| &mut job.draft.fetch).filter(|fetch| fetch.is_waiting())
+    }
+
     /// Applies an entry with all its turns, for tools and tests. A member must not, because renewals would wait.
     pub fn apply_whole(&mut self, entry: &Entry) -> Applied {
+        self.apply_reading(entry, &|_| panic!("a state without a budget evicts nothing"))
+    }
+
+    /// The same for a state with evicted values. `read` returns a record with its value.
+    pub fn apply_reading(&mut self, entry: &Entry, read: &dyn Fn(&Arc<Record>) -> Arc<Record>) -> Applied {
         let mut progress = self.apply(entry);
         loop {
-            match progress {
-                Progress::Done(applied) => return applied,
-                Progress::Unfinished => progress = self.resume(),
+            if let Progress::Done(applied) = progress {
+                return applied;
             }
+            if let Some(fetch) = self.fetch() {
+                let records = fetch.take_wanted().iter().map(read).collect();
+                fetch.supply(records);
+            }
+            progress = self.resume();
         }
     }
 
@@ -202,8 +230,13 @@ impl State {
             Command::Nothing => Reply::Nothing,
             Command::Write(write) => return self.begin_write(write, entry.user.as_ref(), at, draft),
             Command::Invalid(txn) => {
-                let command = self.salvage(txn.as_ref())?.into();
-                return self.begin(&Entry { command, ..entry.clone() }, draft);
+                let Some(write) = self.salvage(txn.as_ref(), &mut draft.fetch)? else {
+                    return Ok(Turn::Unfinished(Box::new(Work::Salvage {
+                        entry: Box::new(entry.clone()),
+                        at,
+                    })));
+                };
+                return self.begin(&Entry { command: write.into(), ..entry.clone() }, draft);
             }
             Command::Scrub { limit } => {
                 let (limit, by_size) = (*limit as usize, self.format >= BOUNDED_FORMAT);
@@ -237,7 +270,10 @@ impl State {
         draft: &mut Draft,
     ) -> Result<Turn, Refusal> {
         let reply = match write {
-            Write::Put(put) => self.apply_put(put, draft)?,
+            Write::Put(put) => match self.try_put(put, draft)? {
+                Some(reply) => Reply::Put(reply),
+                None => return Ok(Turn::Unfinished(Box::new(Work::Put(Put::clone(put))))),
+            },
             Write::DeleteRange(delete) => {
                 return self.work_on(Work::Delete(Deleting::new(delete.clone())), draft);
             }
@@ -316,6 +352,8 @@ impl State {
                 .find_protected(user.as_deref(), checks, protected, &mut draft.effort)
                 .then(|| self.apply_renewal(renewal, protected, *at, draft)),
             Work::Format { format, history_id, at } => self.use_format(*format, *history_id, *at, draft),
+            Work::Salvage { entry, at } => return self.begin_command(entry, *at, draft),
+            Work::Put(put) => self.try_put(put, draft)?.map(Reply::Put),
             Work::Grants(granting) => granting.advance(self, draft),
             Work::Delete(deleting) => deleting.advance(self, draft).map(Reply::DeleteRange),
             Work::Txn(executing) => executing.advance(self, draft)?.map(Reply::Txn),
@@ -336,11 +374,6 @@ impl State {
         }
         self.leases.advance(stamp.clock);
         Ok(stamp.clock)
-    }
-
-    fn apply_put(&mut self, put: &Put, draft: &mut Draft) -> Result<Reply, Refusal> {
-        let before = self.put(put, draft)?;
-        Ok(Reply::Put(PutReply { revision: draft.revision(), prev: before.filter(|_| put.prev) }))
     }
 
     fn apply_auth(&mut self, change: &AuthChange, at: Nanos, draft: &mut Draft) -> Result<Reply, Refusal> {
@@ -438,7 +471,7 @@ impl State {
             self.leases.check_attach(*reason_lease)?;
             self.delete(record, draft);
             if let Some(notice) = claim.notice() {
-                self.put(&notice, draft)?;
+                self.try_put(&notice, draft)?.expect("a notice has a value");
             }
             // A copy, because the resource would keep the whole entry in memory.
             let (resource, by) = (Bytes::copy_from_slice(resource), user.unwrap_or_default().into());
@@ -516,17 +549,12 @@ impl State {
 
     /// Statistics as of the last finished entry.
     pub fn stats(&self) -> Stats {
-        match &self.job {
-            Some(job) => job.stats,
-            None => Stats {
-                logical_bytes: self.logical_bytes(),
-                tombstone_bytes: self.mvcc.tombstone_bytes(),
-                living_bytes: self.logical_bytes() - self.mvcc.bytes() + self.mvcc.living_bytes(),
-                keys: self.mvcc.living(),
-                records: self.mvcc.record_count() as u64,
-                leases: self.leases.len() as u64,
-            },
+        if let Some(job) = &self.job {
+            return job.stats;
         }
+        let (of_records, logical_bytes) = (self.mvcc.stats(), self.logical_bytes());
+        let living_bytes = logical_bytes - of_records.logical_bytes + of_records.living_bytes;
+        Stats { logical_bytes, living_bytes, leases: self.leases.len() as u64, ..of_records }
     }
 
     /// The keys of a lease in ascending order. Empty if there is no such lease.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::applied::Meta;
 use crate::ids::{LeaseId, Revision, RevisionAt};
 use crate::record::Record;
+use crate::value::Value;
 use crate::{LoadError, State, quota};
 
 /// Stands for a key. The caller computes it with a secret seed, so that no client can choose two keys with the same digest.
@@ -92,6 +93,6 @@ impl Census {
 impl Latest {
     fn into_record(self) -> Record {
         let Latest { create, version, lease } = self;
-        Record { key: Bytes::new(), value: Bytes::new(), create, at: BEGINNING, version, lease }
+        Record { key: Bytes::new(), value: Value::EMPTY, create, at: BEGINNING, version, lease }
     }
 }

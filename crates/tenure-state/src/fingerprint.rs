@@ -12,6 +12,7 @@ use crate::caches::CachePrefix;
 use crate::command::{Alarm, Broken, LEASES_FORMAT, LeaseDetails, LeaseTerms};
 use crate::members::Member;
 use crate::record::Record;
+use crate::value::Value;
 
 /// The version of the fingerprint. Increase it when equal states get another fingerprint. Otherwise members of two versions would
 /// take each other for diverged.
@@ -72,6 +73,10 @@ impl Sum {
 
 pub(crate) fn of_record(record: &Record) -> u64 {
     let Record { key, value, create, at, version, lease } = record;
+    let value = match value {
+        Value::Inline(bytes) => bytes,
+        Value::Evictable { fingerprint, .. } => return *fingerprint,
+    };
     let mut mix = Mix::new();
     for number in [at.main.0, i64::from(at.sub), create.0, *version, lease.0] {
         mix.word(number.cast_unsigned());
@@ -256,7 +261,7 @@ mod tests {
     fn record() -> Record {
         Record {
             key: Bytes::from_static(b"key"),
-            value: Bytes::from_static(b"a value of more than one word"),
+            value: "a value of more than one word".into(),
             create: Revision(3),
             at: RevisionAt { main: Revision(5), sub: 1 },
             version: 2,
@@ -313,27 +318,27 @@ mod tests {
             // The same bytes in another place.
             Record {
                 key: Bytes::from_static(b"keya"),
-                value: Bytes::from_static(b" value of more than one word"),
+                value: " value of more than one word".into(),
                 ..record()
             },
-            Record { value: Bytes::from_static(b"a value of more than one wore"), ..record() },
+            Record { value: "a value of more than one wore".into(), ..record() },
             Record { create: Revision(4), ..record() },
             Record { at: at(6, 1), ..record() },
             Record { at: at(5, 0), ..record() },
             Record { version: 3, ..record() },
             Record { lease: LeaseId(-7), ..record() },
             Record { lease: LeaseId::NONE, ..record() },
-            Record { value: long(0), ..record() },
-            Record { value: long(1), ..record() },
-            Record { value: long(8), ..record() },
-            Record { value: long(9), ..record() },
+            Record { value: long(0).into(), ..record() },
+            Record { value: long(1).into(), ..record() },
+            Record { value: long(8).into(), ..record() },
+            Record { value: long(9).into(), ..record() },
         ];
         for (place, other) in others.iter().enumerate() {
             assert_ne!(of_record(other), same, "{other:?}");
             assert!(others[..place].iter().all(|before| of_record(before) != of_record(other)), "{other:?}");
         }
         for bit in 0..record().value.len() * 8 {
-            let mut value = record().value.to_vec();
+            let mut value = record().value.inline().to_vec();
             value[bit / 8] ^= 1 << (bit % 8);
             assert_ne!(of_record(&Record { value: value.into(), ..record() }), same);
         }

@@ -91,7 +91,7 @@ impl State {
         draft.changes.push(Change::Lease(self.leases.grant(terms.clone(), at)?));
         for (key, value) in claim.into_iter().chain(keys.iter().cloned()) {
             let put = Put { key, value: Some(value), lease: PutLease::Set(id), prev: false };
-            self.put(&put, draft).expect("a put with a value and a living lease is never refused");
+            self.try_put(&put, draft).expect("a put with a value and a living lease is never refused");
             if self.bugs.has(Bug::KeysInTwoRevisions) {
                 draft.next_revision();
             }

@@ -8,7 +8,8 @@ use crc::{CRC_32_ISCSI, CRC_64_XZ, Crc, Table};
 
 use crate::command::{HISTORY_FORMAT, LEASES_FORMAT};
 use crate::effort::{self, Effort};
-use crate::fingerprint::feed_lease;
+use crate::fetch::Fetch;
+use crate::fingerprint::{self, feed_lease};
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
 use crate::record::Record;
@@ -24,7 +25,7 @@ const DIGEST_BLOCK: usize = 4096;
 impl State {
     /// etcd's HashKV: a CRC32C of all keys at revision `at` (0 or less: the current one), in pages of about `limit` small keys. Pass the
     /// returned cursor again until it is done. Old versions do not count, so a compaction does not change the hash of a revision.
-    pub fn hash_kv(&self, cursor: HashKv, limit: usize) -> Result<HashKv, Refusal> {
+    pub fn hash_kv(&self, cursor: HashKv, limit: usize, fetch: &mut Fetch) -> Result<HashKv, Refusal> {
         let at = self.resolve(cursor.at.0)?;
         let mut hash = cursor;
         if hash.done {
@@ -46,7 +47,12 @@ impl State {
             }
             effort.spend(record.map_or(1, |record| effort::of_record(record)));
             if let Some(record) = record {
-                feed_record(record, &mut |bytes| digest.update(bytes));
+                let Some(record) = fetch.get(record) else {
+                    fetch.want(self.mvcc.upcoming(&all, key, at));
+                    hash.next = Some(key.clone());
+                    break;
+                };
+                feed_record(&record, &mut |bytes| digest.update(bytes));
             }
         }
         hash.done = hash.next.is_none();
@@ -78,7 +84,7 @@ impl State {
         self.auth.feed(&mut feed);
         feed(&(self.mvcc.record_count() as u64).to_le_bytes());
         for record in self.mvcc.records() {
-            feed_record(record, &mut feed);
+            feed(&fingerprint::of_record(record).to_le_bytes());
         }
         digest.update(&block);
         digest.finalize()
@@ -124,7 +130,7 @@ fn feed_record(record: &Arc<Record>, feed: &mut dyn FnMut(&[u8])) {
     for number in [record.at.main.0, i64::from(record.at.sub), record.create.0, record.version, lease] {
         feed(&number.to_le_bytes());
     }
-    for bytes in [&record.key, &record.value] {
+    for bytes in [&record.key, record.value.inline()] {
         feed(&(bytes.len() as u64).to_le_bytes());
         feed(bytes);
     }

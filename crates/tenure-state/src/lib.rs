@@ -15,6 +15,7 @@ mod forecast;
 mod grant;
 mod invariants;
 mod loader;
+mod memory;
 mod mvcc;
 mod permission;
 mod quota;
@@ -30,6 +31,7 @@ pub mod census;
 pub mod claim;
 pub mod command;
 pub mod effort;
+pub mod fetch;
 pub mod ids;
 pub mod jump;
 pub mod key;
@@ -40,6 +42,7 @@ pub mod receipts;
 pub mod record;
 pub mod refusal;
 pub mod txn;
+pub mod value;
 
 pub use crate::ended::{
     ARCHIVED_BYTES_MAX, ARCHIVED_MAX, FIRST_POSITION, Fact, KEPT_BYTES_MAX, KEPT_MAX, Kept, Sketch,
@@ -47,6 +50,7 @@ pub use crate::ended::{
 pub use crate::fingerprint::FINGERPRINT_FORM;
 pub use crate::forecast::Forecast;
 pub use crate::loader::Loader;
+pub use crate::mvcc::Departed;
 pub use crate::permission::{Denial, Need};
 pub use crate::quota::cost;
 
@@ -66,6 +70,7 @@ use crate::caches::CachePrefix;
 use crate::command::{Alarm, LeaseTerms, Range, TokenHash};
 use crate::effort::Effort;
 use crate::ended::EndedLeases;
+use crate::fetch::Fetch;
 use crate::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use crate::jump::Jump;
 use crate::key::KeyRange;
@@ -166,10 +171,11 @@ impl State {
         Loader::new(meta)
     }
 
-    /// Reads a whole range. For long ranges use [`State::range_page`].
+    /// Reads a whole range, for tools and tests. It cannot sort by evicted values. For long ranges use [`State::range_page`].
     pub fn range(&self, range: &Range) -> Result<RangeReply, Refusal> {
         let mut reading = self.mvcc.read(range.clone(), self.mvcc.revision())?;
-        Ok(reading.advance(&self.mvcc, &mut { Effort::UNLIMITED }).expect("the effort is not limited"))
+        let reply = reading.advance(&self.mvcc, &mut { Effort::UNLIMITED }, &mut Fetch::default());
+        Ok(reply.expect("the effort is not limited, and no value must be fetched"))
     }
 
     /// The revision at which a read of revision `asked` reads. 0 or less is the current one.
@@ -527,8 +533,12 @@ pub struct Stats {
     pub tombstone_bytes: u64,
     /// The part of it that current keys, leases, users and roles take.
     pub living_bytes: u64,
+    /// The part of it that can leave memory.
+    pub evictable_bytes: u64,
     /// Current keys.
     pub keys: u64,
+    /// Those of them that have a lease.
+    pub leased_keys: u64,
     /// Records in the history, including old versions and tombstones.
     pub records: u64,
     pub leases: u64,

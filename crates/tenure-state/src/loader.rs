@@ -22,12 +22,16 @@ use crate::receipts::Receipts;
 use crate::record::Record;
 use crate::{LoadError, State};
 
+/// The approximate memory of a lease.
+const LEASE_BYTES: u64 = 300;
+
 /// Rebuilds a [`State`] from rows. Records come in ascending order of revision. All other rows may come in any order and between them. The
 /// first error is returned at the end.
 pub struct Loader {
     meta: Meta,
     mvcc: Mvcc,
     leases: LeaseTable,
+    lease_count: u64,
     ended: Vec<EndedLease>,
     archived: Vec<EndedLease>,
     members: Members,
@@ -46,6 +50,7 @@ impl Loader {
             meta,
             mvcc,
             leases,
+            lease_count: 0,
             ended: Vec::new(),
             archived: Vec::new(),
             members: Members::default(),
@@ -60,14 +65,32 @@ impl Loader {
         self.leases.set_index_seed(seed);
     }
 
+    /// See [`State::set_memory_budget`]. Values are evicted as the records arrive.
+    pub fn set_memory_budget(&mut self, bytes: u64) {
+        self.mvcc.resident.budget = Some(bytes);
+    }
+
+    /// The approximate memory of the records and leases so far.
+    pub fn memory_bytes(&self) -> u64 {
+        self.mvcc.stats().fixed_memory_bytes() + self.mvcc.resident.bytes() + LEASE_BYTES * self.lease_count
+    }
+
+    fn evict(&mut self) {
+        let fixed_bytes = self.memory_bytes() - self.mvcc.resident.bytes();
+        while self.mvcc.resident.evict_one(fixed_bytes, self.meta.revision).is_some() {}
+    }
+
     pub fn record(&mut self, record: Record) {
         if self.error.is_none() {
             self.error = self.mvcc.load(record).err();
+            self.evict();
         }
     }
 
     pub fn lease(&mut self, row: LeaseRow) {
         self.leases.load(row);
+        self.lease_count += 1;
+        self.evict();
     }
 
     pub fn ended_lease(&mut self, lease: EndedLease) {
@@ -115,7 +138,18 @@ impl Loader {
 
     /// Fails with a description if the rows contradict each other. Then the checkpoint is damaged.
     pub fn finish(self) -> Result<State, LoadError> {
-        let Loader { meta, mut mvcc, mut leases, ended, archived, members, auth, receipts, error } = self;
+        let Loader {
+            meta,
+            mut mvcc,
+            mut leases,
+            lease_count: _,
+            ended,
+            archived,
+            members,
+            auth,
+            receipts,
+            error,
+        } = self;
         if let Some(error) = error {
             return Err(error);
         }

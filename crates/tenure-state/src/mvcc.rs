@@ -8,13 +8,18 @@ mod compaction;
 mod history;
 mod index;
 mod read;
+mod resident;
 mod tree;
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 pub(crate) use self::read::Reading;
+pub use self::resident::Departed;
+use self::resident::Resident;
+use crate::fetch::ROUND_LOOKS_MAX;
 use crate::fingerprint::{self, Sum};
 use crate::ids::{Revision, RevisionAt};
 use crate::key::KeyRange;
@@ -24,11 +29,12 @@ use crate::mvcc::tree::{Found, Key, Tree};
 use crate::quota;
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
-use crate::{CountPage, LoadError, Page};
+use crate::{CountPage, LoadError, Page, Stats};
 
 pub(crate) struct Mvcc {
     index: Tree,
     history: History,
+    pub resident: Resident,
     /// The last visible revision. Records above it belong to the entry that is being applied.
     revision: Revision,
     compacted: Revision,
@@ -45,6 +51,8 @@ pub(crate) struct Mvcc {
     tombstone_bytes: u64,
     /// The part of `bytes` that the current versions of keys take.
     living_bytes: u64,
+    /// How many current keys have a lease.
+    leased_count: u64,
     /// The fingerprint of all records.
     fingerprint: Sum,
 }
@@ -54,6 +62,7 @@ impl Mvcc {
         Mvcc {
             index: Tree::default(),
             history: History::default(),
+            resident: Resident::default(),
             revision,
             compacted,
             compacted_before: compacted,
@@ -62,6 +71,7 @@ impl Mvcc {
             bytes: 0,
             tombstone_bytes: 0,
             living_bytes: 0,
+            leased_count: 0,
             fingerprint: Sum::default(),
         }
     }
@@ -82,16 +92,23 @@ impl Mvcc {
         self.bytes
     }
 
-    pub fn tombstone_bytes(&self) -> u64 {
-        self.tombstone_bytes
+    /// The part of the records in the statistics of the state.
+    pub fn stats(&self) -> Stats {
+        Stats {
+            logical_bytes: self.bytes,
+            tombstone_bytes: self.tombstone_bytes,
+            living_bytes: self.living_bytes,
+            evictable_bytes: self.resident.evictable_bytes,
+            keys: self.index.living(),
+            leased_keys: self.leased_count,
+            records: self.history.len() as u64,
+            leases: 0,
+        }
     }
 
-    pub fn living(&self) -> u64 {
-        self.index.living()
-    }
-
-    pub fn living_bytes(&self) -> u64 {
-        self.living_bytes
+    pub fn into_departed(mut self) -> Vec<Departed> {
+        self.history.iter().for_each(|record| self.resident.remove(record));
+        self.resident.departed
     }
 
     pub fn fingerprint(&self) -> Sum {
@@ -145,7 +162,9 @@ impl Mvcc {
         key: &[u8],
         make: impl FnOnce(Option<&Record>) -> Record,
     ) -> Result<(Arc<Record>, Option<Arc<Record>>), &'static str> {
-        let (record, before) = self.index.push(key, make)?;
+        let (record, before) = self.index.push(key, |before| self.resident.add(make(before), before))?;
+        self.leased_count += u64::from(!record.lease.is_none());
+        self.leased_count -= u64::from(before.as_ref().is_some_and(|before| !before.lease.is_none()));
         self.bytes += quota::record_bytes(&record);
         self.tombstone_bytes += quota::tombstone_bytes(&record);
         self.fingerprint.add(fingerprint::of_record(&record));
@@ -192,6 +211,16 @@ impl Mvcc {
         at: Revision,
     ) -> impl Iterator<Item = (&'a Bytes, Option<&'a Arc<Record>>)> + use<'a, 'b> {
         self.index.walk(range, from, at).keys().map(move |key| (&key.name, living_at(&key.versions, at)))
+    }
+
+    /// The next few records of [`Mvcc::keys_in`], to fetch their values together.
+    pub fn upcoming<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        from: &'a Bytes,
+        at: Revision,
+    ) -> impl Iterator<Item = &'a Arc<Record>> {
+        self.keys_in(range, Some(from), at).take(ROUND_LOOKS_MAX).filter_map(|(_, record)| record)
     }
 
     /// Fails if a scrub may have deleted versions of this revision.
@@ -327,6 +356,8 @@ impl Mvcc {
         assert_eq!((bytes, tombstone_bytes), (self.bytes, self.tombstone_bytes), "bytes are counted");
         assert_eq!(living_bytes, self.living_bytes, "living keys are counted");
         assert_eq!(fingerprint, self.fingerprint, "the fingerprint is that of the records");
+        let evictable_bytes: usize = self.records().map(|record| record.value.evictable_len()).sum();
+        assert_eq!(evictable_bytes as u64, self.resident.evictable_bytes, "evictable values are counted");
         assert_eq!(self.unscrubbed(), None, "what was scrubbed is gone");
     }
 }

@@ -72,6 +72,11 @@ pub fn trim(records: &mut Vec<Arc<Record>>, range: &Range) {
     }
 }
 
+/// Whether [`finish`] and [`trim`] need records with inline values.
+pub fn sorts_by_value(range: &Range) -> bool {
+    range.sort.target == SortTarget::Value
+}
+
 /// Whether [`finish`] must reorder the records.
 pub(crate) fn is_sorted(range: &Range) -> bool {
     !range.count_only && !is_sorted_as_stored(range.sort)
@@ -85,7 +90,7 @@ pub(crate) fn kept_max(range: &Range) -> usize {
 
 /// The additional [effort](crate::effort) of sorting keys and values of these sizes. Each is compared many times.
 pub(crate) fn sort_effort(range: &Range, key_bytes: usize, value_bytes: usize) -> usize {
-    let value_bytes = if range.sort.target == SortTarget::Value { value_bytes } else { 0 };
+    let value_bytes = if sorts_by_value(range) { value_bytes } else { 0 };
     if is_sorted(range) { key_bytes / 256 + value_bytes / 64 } else { 0 }
 }
 
@@ -130,7 +135,7 @@ fn compare(a: &Record, b: &Record, sort: Sort) -> Ordering {
         SortTarget::Version => a.version.cmp(&b.version),
         SortTarget::Create => a.create.cmp(&b.create),
         SortTarget::Mod => a.at.main.cmp(&b.at.main),
-        SortTarget::Value => a.value.cmp(&b.value),
+        SortTarget::Value => a.value.inline().cmp(b.value.inline()),
     };
     let wanted = if sort.order == SortOrder::Descend { ascending.reverse() } else { ascending };
     wanted.then_with(|| a.key.cmp(&b.key))

@@ -5,13 +5,14 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{LeaseId, Revision, RevisionAt};
+use crate::value::Value;
 
 /// One version of a key, or its deletion. The index, the history, replies and events share it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub key: Bytes,
     /// Empty in a tombstone.
-    pub value: Bytes,
+    pub value: Value,
     /// The revision that created the key. 0 in a tombstone, as in etcd.
     pub create: Revision,
     /// The revision of this record and its position within it.
@@ -25,6 +26,16 @@ pub struct Record {
 impl Record {
     pub fn is_tombstone(&self) -> bool {
         self.version == 0
+    }
+
+    /// This record with an inline value. `None` if the value is evicted.
+    pub fn inlined(self: &Arc<Record>) -> Option<Arc<Record>> {
+        match &self.value {
+            Value::Inline(_) => Some(Arc::clone(self)),
+            evictable => {
+                Some(Arc::new(Record { key: self.key.clone(), value: evictable.get()?.into(), ..**self }))
+            }
+        }
     }
 
     /// Checks whether this record can follow `before`, the previous known version of its key.

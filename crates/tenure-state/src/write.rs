@@ -8,17 +8,15 @@ use core::mem;
 use bytes::Bytes;
 
 use crate::State;
-use crate::applied::{Change, DeleteReply, EndedLease};
+use crate::applied::{Change, DeleteReply, EndedLease, PutReply};
 use crate::cache_prefix::PrefixChanges;
 use crate::command::{DeleteRange, Put, PutLease};
 use crate::effort::{self, Effort};
+use crate::fetch::Fetch;
 use crate::ids::{LeaseId, Revision, RevisionAt, WriteDigest};
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
-
-/// Keys, and values up to this size, are copied. Otherwise they would keep their whole log entry in memory. Larger values are most of
-/// their entry.
-const COPIED_BYTES_MAX: usize = 4096;
+use crate::value::Value;
 
 /// What the current entry has done so far. Its records are already in the store, but invisible until it is done.
 pub(crate) struct Draft {
@@ -28,6 +26,7 @@ pub(crate) struct Draft {
     sub: u32,
     /// The work of this turn.
     pub effort: Effort,
+    pub fetch: Fetch,
     pub events: Vec<Event>,
     pub changes: Vec<Change>,
     /// The leases that end. They move to `ended` when the state keeps them.
@@ -50,6 +49,7 @@ impl Draft {
             main: current.next(),
             sub: 0,
             effort,
+            fetch: Fetch::default(),
             events,
             changes,
             described: VecDeque::new(),
@@ -124,8 +124,8 @@ impl Deleting {
 }
 
 impl State {
-    /// Applies a put and returns the previous version.
-    pub(crate) fn put(&mut self, put: &Put, draft: &mut Draft) -> Result<Option<Arc<Record>>, Refusal> {
+    /// Applies a put. `None` if it keeps a value that must be fetched first.
+    pub(crate) fn try_put(&mut self, put: &Put, draft: &mut Draft) -> Result<Option<PutReply>, Refusal> {
         // As in etcd, a missing lease is reported before a missing key.
         if let PutLease::Set(id) = put.lease {
             self.leases.check_attach(id)?;
@@ -134,16 +134,23 @@ impl State {
         if (put.value.is_none() || put.lease == PutLease::Keep) && self.mvcc.latest(&put.key).is_none() {
             return Err(Refusal::KeyNotFound);
         }
+        // The key and the value are copied. Otherwise, they would keep their whole log entry in memory.
+        let value = if let Some(value) = &put.value {
+            Bytes::copy_from_slice(value)
+        } else {
+            let latest = self.mvcc.latest(&put.key).expect("the key was just found");
+            let Some(kept) = draft.fetch.get(latest) else {
+                draft.fetch.want([latest]);
+                return Ok(None);
+            };
+            kept.value.inline().clone()
+        };
         let (record, before) = self.record(&put.key, draft, |last, at| {
             let before = last.filter(|last| !last.is_tombstone());
             let kept = || before.expect("the key was just found");
             Record {
                 key: last.map_or_else(|| Bytes::copy_from_slice(&put.key), |last| last.key.clone()),
-                value: match &put.value {
-                    Some(value) if value.len() <= COPIED_BYTES_MAX => Bytes::copy_from_slice(value),
-                    Some(value) => value.clone(),
-                    None => kept().value.clone(),
-                },
+                value: value.into(),
                 create: before.map_or(at.main, |before| before.create),
                 at,
                 version: before.map_or(1, |before| before.version + 1),
@@ -152,7 +159,7 @@ impl State {
         });
         let lease_before = before.as_ref().map_or(LeaseId::NONE, |before| before.lease);
         self.move_key(&record.key, lease_before, record.lease);
-        Ok(before)
+        Ok(Some(PutReply { revision: draft.revision(), prev: before.filter(|_| put.prev) }))
     }
 
     /// Deletes a key. `record` is its current version.
@@ -165,7 +172,7 @@ impl State {
     pub(crate) fn bury(&mut self, key: &Bytes, draft: &mut Draft) {
         self.record(key, draft, |_, at| Record {
             key: key.clone(),
-            value: Bytes::new(),
+            value: Value::EMPTY,
             create: Revision::ZERO,
             at,
             version: 0,
@@ -205,7 +212,7 @@ impl State {
         if !record.is_tombstone() {
             draft.put_bytes += (record.key.len() + record.value.len()) as u64;
         }
-        draft.changes.push(Change::Record(Arc::clone(&record)));
+        draft.changes.push(Change::Record(record.inlined().expect("a new value is in memory")));
         draft.events.push(Event { record: Arc::clone(&record), prev });
         (record, before)
     }

@@ -12,6 +12,7 @@ use tenure_replica::Input;
 use tenure_replica::effect::{Append, Checkpoint};
 use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::wal::Origin;
+use tenure_state::Departed;
 use tenure_state::applied::Change;
 
 use crate::files::abort;
@@ -19,6 +20,7 @@ use crate::incoming::Arrived;
 use crate::options::{StorageOptions, Tell, Timings};
 use crate::reserve::Reserve;
 use crate::store::{PIECE_BYTES, Store, StoreError};
+use crate::values::Values;
 use tenure_mailbox::{Nothing, Receiver, Sender, mailbox};
 
 /// The interval of attempts to commit on a full disk.
@@ -56,6 +58,8 @@ pub type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 pub(crate) enum ToCheckpoint {
     /// Changes, and the size of the log entries since the previous ones.
     Add(Checkpoint, u64),
+    /// The next changes, or the next snapshot, delete these records.
+    Keep(Vec<Departed>),
     /// Commit all changes before this message.
     Flush(Done),
     Defragment(Done),
@@ -90,7 +94,7 @@ pub(crate) struct Checkpoints {
 
 impl Checkpoints {
     pub(crate) fn start(
-        store: Arc<Store>,
+        (store, values): (Arc<Store>, Arc<Values>),
         origin: Origin,
         applied: u64,
         options: &StorageOptions,
@@ -107,6 +111,8 @@ impl Checkpoints {
         let bytes_max = options.checkpoint_bytes;
         let mut worker = Worker {
             store,
+            values,
+            departed: Vec::new(),
             origin,
             interval: options.checkpoint_interval,
             bytes_max,
@@ -213,6 +219,9 @@ impl Drop for Checkpoints {
 
 struct Worker {
     store: Arc<Store>,
+    values: Arc<Values>,
+    /// Most of their readers finish before the next commit.
+    departed: Vec<Departed>,
     origin: Origin,
     interval: Duration,
     bytes_max: u64,
@@ -264,6 +273,7 @@ impl Worker {
                         self.commit_under_load();
                     }
                 }
+                Ok(ToCheckpoint::Keep(departed)) => self.departed.extend(departed),
                 Ok(ToCheckpoint::Flush(done)) => {
                     self.waiting.push(done);
                     self.commit();
@@ -273,11 +283,14 @@ impl Worker {
                     self.write();
                     let started = Instant::now();
                     let result = self.store.defragment();
+                    self.values.reopen();
                     (self.timings.defragment)(started.elapsed());
                     done(result);
                 }
                 Ok(ToCheckpoint::Replace { arrived, applied, done }) => {
+                    self.keep_values();
                     self.store.replace(&arrived.import);
+                    self.values.reopen();
                     // Before `done`, so that the next snapshot can be received after it.
                     drop(arrived);
                     self.merged = MergedCheckpoint::default();
@@ -329,7 +342,12 @@ impl Worker {
         self.due.get_or_insert(Instant::now() + self.interval);
     }
 
+    fn keep_values(&mut self) {
+        self.values.keep(&std::mem::take(&mut self.departed));
+    }
+
     fn write(&mut self) {
+        self.keep_values();
         if !self.merged.is_empty() {
             let started = Instant::now();
             let applied = self.merged.applied();

@@ -83,7 +83,7 @@ impl KeyLine {
         let Record { key, value, create, at, version, lease } = record;
         KeyLine {
             key: BASE64.encode(key),
-            value: BASE64.encode(value),
+            value: BASE64.encode(value.inline()),
             create_revision: create.0,
             mod_revision: at.main.0,
             version: *version,
@@ -102,7 +102,7 @@ impl KeyLine {
         }
         Ok(Record {
             key: bytes("key", &not_empty("key", key)?)?,
-            value: bytes("value", &value)?,
+            value: bytes("value", &value)?.into(),
             create: Revision(count("create_revision", create_revision)?),
             at: RevisionAt { main: Revision(count("mod_revision", mod_revision)?), sub: 0 },
             version: count("version", version)?,

@@ -1,17 +1,24 @@
 //! Receives snapshots from other members, one at a time. Each row is checked and written to a file beside the checkpoint. When the
 //! snapshot is complete, the replica decides whether it replaces the checkpoint.
+//!
+//! The new state is built as the rows arrive. If it does not fit beside the old one, it stays *hollow*: it lacks its records and leases
+//! until the replica has freed the old state.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use tenure_replica::input::Snapshot;
 use tenure_replica::recover::{FileOffset, Loaded, RecoverError, RowReader, read_row};
 use tenure_replica::row::{Head, Row};
 use tenure_replica::snapshot::{Reader, SnapshotError};
 use tenure_replica::wal::Origin;
+use tenure_state::State;
 use thiserror::Error;
 
 use crate::dir::Dir;
+use crate::files::abort;
 use crate::store::import::Import;
+use crate::store::pages::{Met, walk};
 use crate::store::{StoreError, remove_store};
 
 /// The directory for a snapshot, in the data directory.
@@ -48,6 +55,9 @@ pub struct Incoming {
     map_bytes: usize,
     sync: bool,
     origin: Origin,
+    memory_budget: OnceLock<Option<u64>>,
+    /// The memory that a second state may take.
+    spare_bytes: AtomicU64,
     slot: Mutex<Slot>,
 }
 
@@ -56,7 +66,10 @@ enum Slot {
     /// A snapshot is being received, installed or deleted.
     Occupied,
     /// A snapshot is complete, checked and durable.
-    Ready(Import),
+    Ready {
+        import: Import,
+        is_hollow: bool,
+    },
 }
 
 /// Keeps the slot occupied. The next snapshot uses the same files, so it has to wait until this is dropped.
@@ -83,7 +96,50 @@ impl Incoming {
     pub fn new(root: &Dir, map_bytes: usize, sync: bool, origin: Origin) -> std::io::Result<Arc<Incoming>> {
         remove_store(root, DIR)?;
         let slot = Mutex::new(Slot::Free);
-        Ok(Arc::new(Incoming { root: root.clone(), map_bytes, sync, origin, slot }))
+        Ok(Arc::new(Incoming {
+            root: root.clone(),
+            map_bytes,
+            sync,
+            origin,
+            memory_budget: OnceLock::new(),
+            spare_bytes: AtomicU64::new(u64::MAX),
+            slot,
+        }))
+    }
+
+    pub(crate) fn set_memory_budget(&self, bytes: Option<u64>) {
+        self.memory_budget.get_or_init(|| bytes);
+    }
+
+    /// Sets the memory that a received state may take beside the current one.
+    pub fn set_spare_memory(&self, bytes: u64) {
+        self.spare_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether the state of the complete snapshot lacks its data.
+    pub fn is_hollow(&self) -> bool {
+        matches!(*self.slot(), Slot::Ready { is_hollow: true, .. })
+    }
+
+    /// Loads the whole state of the complete snapshot. An error ends the process, whose own files are still unchanged.
+    pub fn load(&self) -> State {
+        let path = match &*self.slot() {
+            Slot::Ready { import, .. } => import.path(),
+            Slot::Free | Slot::Occupied => panic!("the replica was not told of a snapshot"),
+        };
+        let (file, mut reader) = ("the snapshot", self.rows(self.origin).reader);
+        let read = walk::<Box<dyn std::error::Error>>(&path, |met| match met {
+            Met::Row { offset, key, value } => Ok(reader.row(FileOffset { file, offset }, key, value)?),
+            Met::Damage { what, .. } => Err(what.into()),
+        });
+        read.and_then(|()| Ok(reader.finish(file)?.state))
+            .unwrap_or_else(|error| abort("cannot load", &path, &error))
+    }
+
+    fn rows(&self, origin: Origin) -> Rows {
+        let reader =
+            RowReader::new(origin, rand::random()).with_budget(self.memory_budget.get().copied().flatten());
+        Rows { reader, head: None, is_hollow: false }
     }
 
     /// Starts to receive a snapshot from this member. Fails if there is another snapshot.
@@ -100,7 +156,7 @@ impl Incoming {
             import: Some(import),
             place: Occupant(Arc::clone(self)),
             reader: Reader::new(),
-            rows: Rows { reader: RowReader::new(origin, rand::random()), head: None },
+            rows: self.rows(origin),
         })
     }
 
@@ -111,7 +167,7 @@ impl Incoming {
     /// If there is no complete snapshot.
     pub fn take(self: &Arc<Self>) -> Arrived {
         match std::mem::replace(&mut *self.slot(), Slot::Occupied) {
-            Slot::Ready(import) => Arrived { import, _place: Occupant(Arc::clone(self)) },
+            Slot::Ready { import, .. } => Arrived { import, _place: Occupant(Arc::clone(self)) },
             Slot::Free | Slot::Occupied => panic!("the replica was not told of a snapshot"),
         }
     }
@@ -134,17 +190,24 @@ pub struct Receiving {
 struct Rows {
     reader: RowReader,
     head: Option<Head>,
+    is_hollow: bool,
 }
 
 impl Rows {
-    fn row(&mut self, offset: u64, key: &[u8], value: &[u8]) -> Result<(), IncomingError> {
+    fn row(&mut self, offset: u64, key: &[u8], value: &[u8], spare_bytes: u64) -> Result<(), IncomingError> {
         let place = FileOffset { file: "the snapshot", offset };
-        if self.head.is_none()
-            && let Row::Head(head) = read_row(place, key, value)?
-        {
-            self.head = Some(head);
+        let row = read_row(place, key, value)?;
+        match &row {
+            Row::Head(head) => self.head = Some(head.clone()),
+            Row::Record(_) | Row::Lease(_) if self.is_hollow || self.reader.memory_bytes() > spare_bytes => {
+                if !std::mem::replace(&mut self.is_hollow, true) {
+                    self.reader.drop_data();
+                }
+                return Ok(self.reader.skip(place, row.key())?);
+            }
+            _ => {}
         }
-        Ok(self.reader.row(place, key, value)?)
+        Ok(self.reader.read(place, row)?)
     }
 
     fn finish(self) -> Result<(Head, Loaded), IncomingError> {
@@ -157,10 +220,11 @@ impl Rows {
 impl Receiving {
     /// Adds the next bytes.
     pub fn take(&mut self, piece: &[u8]) -> Result<(), IncomingError> {
+        let spare_bytes = self.place.0.spare_bytes.load(Ordering::Relaxed);
         let Receiving { reader, rows, import, .. } = self;
         let import = import.as_mut().expect("there until it is ready");
         reader.take(piece, |offset, key, value| {
-            rows.row(offset, key, value)?;
+            rows.row(offset, key, value, spare_bytes)?;
             Ok(import.row(key, value)?)
         })
     }
@@ -174,12 +238,12 @@ impl Receiving {
     pub fn finish(mut self) -> Result<Snapshot, IncomingError> {
         std::mem::take(&mut self.reader).finish()?;
         let incoming = Arc::clone(&self.place.0);
-        let rows = Rows { reader: RowReader::new(incoming.origin, rand::random()), head: None };
+        let (rows, is_hollow) = (incoming.rows(incoming.origin), self.rows.is_hollow);
         let (head, loaded) = std::mem::replace(&mut self.rows, rows).finish()?;
         let Loaded { state, applied_term, membership, .. } = loaded;
         let mut import = self.import.take().expect("there until it is ready");
         import.finish(incoming.origin, &head, &membership, true)?;
-        *incoming.slot() = Slot::Ready(import);
+        *incoming.slot() = Slot::Ready { import, is_hollow };
         Ok(Snapshot { state, applied_term, membership })
     }
 }

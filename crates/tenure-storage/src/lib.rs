@@ -23,6 +23,7 @@ mod reserve;
 mod segments;
 mod storage;
 mod store;
+mod values;
 
 pub use checkpoint::Done;
 pub use datadir::{DirError, DirIdentity, Layout, Note, owner_of};

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 
 use crossbeam_channel::Sender;
@@ -10,11 +11,14 @@ use tenure_replica::recover::{
     self, CHECKPOINT_FILE, FileOffset, Loaded, Log, LogReader, RecoverError, Recovered, RowReader,
 };
 use tenure_replica::row::Row;
+use tenure_state::record::Record;
 
 use crate::datadir::{DataDir, DirIdentity};
+use crate::dir::Dir;
 use crate::error::OpenError;
 use crate::segments;
 use crate::store::pages::{Met, walk};
+use crate::values::Values;
 
 /// How far a start has come: `done` of `total` units of this phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,34 +54,47 @@ impl From<RecoverError> for LoadError {
 }
 
 /// Loads the checkpoint and the log after it.
-pub(crate) fn load(dir: &DataDir, progress: &mut dyn FnMut(Progress)) -> Result<Recovered, OpenError> {
+pub(crate) fn load(
+    dir: &DataDir,
+    memory_budget: Option<u64>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Recovered, OpenError> {
     let read = |path: PathBuf| {
         move |error| match error {
             LoadError::Recover(error) => OpenError::Recover { root: dir.root().to_owned(), error },
             LoadError::Io(error) => OpenError::Io { path, what: "cannot read", error },
         }
     };
-    let (loaded, log) = load_checkpoint_and(dir, progress, |log, progress| load_log(dir, log, progress))
-        .map_err(read(dir.checkpoint()))?;
+    let (loaded, log) =
+        load_checkpoint_and(dir, memory_budget, progress, |log, progress| load_log(dir, log, progress))
+            .map_err(read(dir.checkpoint()))?;
     Ok(loaded.with(log.map_err(read(dir.log()))?))
 }
 
-/// Loads only the checkpoint.
-pub(crate) fn load_checkpoint(dir: &DataDir) -> Result<Loaded, LoadError> {
-    load_checkpoint_and(dir, &mut |_| {}, |_, _| ()).map(|(loaded, ())| loaded)
+/// Loads only the checkpoint, for a tool. All large values are evicted, and the function returns a record with its value.
+pub(crate) fn load_checkpoint(dir: &DataDir) -> Result<(Loaded, Box<ReadValue>), LoadError> {
+    let (loaded, ()) = load_checkpoint_and(dir, Some(0), &mut |_| {}, |_, _| ())?;
+    if !dir.checkpoint_file().try_exists()? {
+        return Ok((loaded, Box::new(Arc::clone)));
+    }
+    let values = Values::open(&Dir::open(&dir.checkpoint())?)?;
+    Ok((loaded, Box::new(move |record| values.read_one(record))))
 }
+
+pub(crate) type ReadValue = dyn Fn(&Arc<Record>) -> Arc<Record>;
 
 /// Loads the checkpoint on two threads. One reads the rows, and this one builds the state from them, which takes longer. So the
 /// reading thread continues with `then`, which gets the reader for the log after the checkpoint.
 fn load_checkpoint_and<T: Send>(
     dir: &DataDir,
+    memory_budget: Option<u64>,
     progress: &mut dyn FnMut(Progress),
     then: impl FnOnce(LogReader, &Sender<Progress>) -> T + Send,
 ) -> Result<(Loaded, T), LoadError> {
     let file = CHECKPOINT_FILE;
     // Bounded by the number of log segments.
     let (tell, told) = crossbeam_channel::unbounded();
-    let mut rows = RowReader::new(dir.identity.origin, rand::random());
+    let mut rows = RowReader::new(dir.identity.origin, rand::random()).with_budget(memory_budget);
     let path = dir.checkpoint_file();
     if !path.try_exists()? {
         let loaded = rows.finish(file)?;
@@ -114,7 +131,9 @@ fn load_checkpoint_and<T: Send>(
 /// Rows with their offsets in the file.
 type RowBatch = Vec<(u64, Row)>;
 
+/// A batch ends at this many rows or bytes.
 const BATCH_ROWS: usize = 256;
+const BATCH_BYTES: usize = 256 << 10;
 /// How many batches are read ahead: enough that neither thread waits for the other at each batch.
 const READ_AHEAD_BATCHES: usize = 16;
 
@@ -122,7 +141,7 @@ const READ_AHEAD_BATCHES: usize = 16;
 fn read_rows(path: &Path, batches: &Sender<RowBatch>) -> Result<LogReader, LoadError> {
     let file = CHECKPOINT_FILE;
     let mut log = LogReader::new(0, 0);
-    let mut batch = Vec::with_capacity(BATCH_ROWS);
+    let (mut batch, mut batch_bytes) = (Vec::with_capacity(BATCH_ROWS), 0);
     let read = walk::<LoadError>(path, |met| match met {
         Met::Damage { offset, what } => {
             Err(RecoverError::Damaged { file: file.to_owned(), offset, what }.into())
@@ -135,7 +154,9 @@ fn read_rows(path: &Path, batches: &Sender<RowBatch>) -> Result<LogReader, LoadE
                 _ => {}
             }
             batch.push((offset, row));
-            if batch.len() == BATCH_ROWS {
+            batch_bytes += value.len();
+            if batch.len() == BATCH_ROWS || batch_bytes >= BATCH_BYTES {
+                batch_bytes = 0;
                 let full = std::mem::replace(&mut batch, Vec::with_capacity(BATCH_ROWS));
                 // The receiver has returned an error of its own, which is reported instead of this one.
                 batches.send(full).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;

@@ -20,6 +20,8 @@ pub struct StorageOptions {
     pub checkpoint_bytes: u64,
     /// The address space for the checkpoint, and so its largest size. It gets at most half of `ulimit -v`.
     pub map_bytes: usize,
+    /// The memory for a loaded state, beyond which values are evicted. `None` evicts none.
+    pub memory_budget: Option<u64>,
     /// Acknowledge writes that a power loss can lose. For tests and temporary clusters.
     pub unsafe_no_fsync: bool,
     /// Remove all other members from the cluster. For a cluster that lost its majority. Ignored if the last start had it too.
@@ -39,6 +41,7 @@ impl Default for StorageOptions {
             checkpoint_interval: Duration::from_secs(5),
             checkpoint_bytes: 32 << 20,
             map_bytes: 1 << 40,
+            memory_budget: None,
             unsafe_no_fsync: false,
             force_new_cluster: None,
             peer_urls: Vec::new(),

@@ -10,9 +10,12 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use tenure_replica::effect::{Append, Checkpoint, HardState};
-use tenure_replica::input::Snapshot;
+use tenure_replica::ids::Fetcher;
+use tenure_replica::input::{Input, Snapshot};
 use tenure_replica::recover::Recovered;
 use tenure_replica::wal::Settings;
+use tenure_state::Departed;
+use tenure_state::record::Record;
 use thiserror::Error;
 
 use crate::checkpoint::{Checkpoints, Done, ToCheckpoint};
@@ -26,9 +29,13 @@ use crate::options::{Fresh, StorageOptions, Tell, Timings};
 use crate::reserve::{self, Reserve};
 use crate::segments;
 use crate::store::{Store, StoreError, Wanted};
+use crate::values::{Readers, Values};
 
 mod force;
 mod owner;
+
+/// How many reads of evicted values for clients can wait for the disk at once.
+const READER_COUNT: usize = 4;
 
 /// The size of the files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,6 +61,10 @@ pub struct Storage {
     reserve: Arc<Reserve>,
     reserve_thread: Option<JoinHandle<()>>,
     store: Arc<Store>,
+    client_readers: Readers,
+    /// Entries have their own thread, so that expiry and locks never wait behind the reads of clients.
+    entry_reader: Readers,
+    tell: Tell,
     incoming: Arc<Incoming>,
     timings: Arc<Timings>,
     dir: Arc<Mutex<DataDir>>,
@@ -76,7 +87,7 @@ impl Storage {
         }
         let sync = !options.unsafe_no_fsync;
         // Before LMDB opens its file: LMDB does not check it, and would crash on damage that is reported here.
-        let mut recovered = load(&dir, progress)?;
+        let mut recovered = load(&dir, options.memory_budget, progress)?;
         dir.check_in_place()?;
         let mut first_members = Vec::new();
         if dir.identity.boot == 0 {
@@ -91,10 +102,16 @@ impl Storage {
         let store = Store::open_in(dir.child("checkpoint")?, options.map_bytes, sync)?;
         if !first_members.is_empty() {
             store.begin(origin, first_members)?;
-            recovered = load(&dir, progress)?;
+            recovered = load(&dir, options.memory_budget, progress)?;
         }
         let incoming = Incoming::new(dir.opened(), options.map_bytes, sync, origin).map_err(|error| {
             OpenError::Io { path: dir.incoming(), what: "cannot empty the directory", error }
+        })?;
+        incoming.set_memory_budget(options.memory_budget);
+        let values = Values::open(store.dir()).map(Arc::new).map_err(|error| OpenError::Io {
+            path: store.path(),
+            what: "cannot open",
+            error,
         })?;
         let settings = Settings { origin, segment_bytes: options.segment_bytes, salt: rand::random::<u32>() };
         let log_dir = dir.child("log")?;
@@ -123,16 +140,28 @@ impl Storage {
             Arc::clone(&timings),
         );
         let checkpoints = Checkpoints::start(
-            Arc::clone(&store),
+            (Arc::clone(&store), Arc::clone(&values)),
             origin,
             recovered.state.meta().applied,
             options,
             Arc::clone(&reserve),
-            tell,
+            Arc::clone(&tell),
             Arc::clone(&timings),
         );
         let reserve_thread = Some(reserve_thread);
-        let storage = Storage { log, checkpoints, reserve, reserve_thread, store, incoming, timings, dir };
+        let storage = Storage {
+            log,
+            checkpoints,
+            reserve,
+            reserve_thread,
+            store,
+            client_readers: Readers::start(&values, "values", READER_COUNT),
+            entry_reader: Readers::start(&values, "entry-values", 1),
+            tell,
+            incoming,
+            timings,
+            dir,
+        };
         Ok((recovered, storage))
     }
 
@@ -176,15 +205,40 @@ impl Storage {
         self.dir.lock().expect("nothing panics while it holds this lock")
     }
 
-    /// Completed by [`Input::Appended`](tenure_replica::Input::Appended).
+    /// Completed by [`Input::Appended`].
     pub fn append(&self, append: Append) {
         self.checkpoints.appended(&append);
         self.log.send(ToLog::Append(append));
     }
 
-    /// Completed by [`Input::Checkpointed`](tenure_replica::Input::Checkpointed), which may complete several.
+    /// Completed by [`Input::Checkpointed`], which may complete several.
     pub fn checkpoint(&self, checkpoint: Checkpoint) {
         self.checkpoints.add(checkpoint);
+    }
+
+    /// Completed by [`Input::ValuesFetched`].
+    pub fn fetch_values(&self, fetcher: Fetcher, records: Vec<Arc<Record>>) {
+        let readers =
+            if matches!(fetcher, Fetcher::Entry(_)) { &self.entry_reader } else { &self.client_readers };
+        let tell = Arc::clone(&self.tell);
+        readers.read(records, move |records| tell(Input::ValuesFetched { fetcher, records }));
+    }
+
+    /// Reads evicted values for a response. `done` gets the records with inline values, or `None` if a value is gone.
+    pub fn read_values(
+        &self,
+        records: Vec<Arc<Record>>,
+        done: impl FnOnce(Option<Vec<Arc<Record>>>) + Send + 'static,
+    ) {
+        self.client_readers.read(records, done);
+    }
+
+    /// See [`Effect::KeepValues`](tenure_replica::Effect::KeepValues).
+    pub fn keep_values(&self, mut departed: Vec<Departed>) {
+        departed.retain(|departed| departed.record.strong_count() > 0);
+        if !departed.is_empty() {
+            self.checkpoints.send(ToCheckpoint::Keep(departed));
+        }
     }
 
     /// Whether so many changes wait for the checkpoint that writes should be refused.

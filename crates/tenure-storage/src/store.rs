@@ -27,7 +27,7 @@ use crate::dir::Dir;
 use crate::files::{abort, allocate, free_bytes, ignore_missing, is_broken, is_full};
 use crate::os;
 
-const FILE: &str = "data.mdb";
+pub(crate) const FILE: &str = "data.mdb";
 const LOCK_FILE: &str = "lock.mdb";
 /// The size of LMDB's lock file with its default number of readers.
 const LOCK_BYTES: u64 = 8192;
@@ -95,6 +95,10 @@ impl Store {
 
     pub(crate) fn wanted(&self) -> Wanted {
         Wanted(Arc::clone(&self.wanted))
+    }
+
+    pub(crate) fn dir(&self) -> &Dir {
+        &self.dir
     }
 
     pub(crate) fn path(&self) -> PathBuf {

@@ -11,7 +11,7 @@ use crate::effect::Append;
 /// Streams also end after this many election timeouts without a leader.
 const LEFT_BEHIND_ELECTIONS: u64 = 3;
 /// Early enough for a waiter to get its lock at another member within 10 s.
-pub(super) const STUCK_ELECTIONS: u64 = 5;
+pub(crate) const STUCK_ELECTIONS: u64 = 5;
 
 /// How well this member follows the commits of the others. Each state includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

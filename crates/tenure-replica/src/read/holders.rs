@@ -34,7 +34,7 @@ impl Holders {
         if is_of_other_lock {
             return;
         }
-        if matches!(&record.value[..], SHARED | PERMITTED) {
+        if matches!(record.value.small(), Some(SHARED | PERMITTED)) {
             self.together.insert((record.create, record.key.clone()), Arc::clone(record));
         } else if self.exclusive.as_ref().is_none_or(|oldest| age(record) < age(oldest)) {
             self.exclusive = Some(Arc::clone(record));
@@ -51,7 +51,7 @@ impl Holders {
             Some(first) => {
                 let permits =
                     || state.get(resource, at).and_then(|setting| number(setting)).unwrap_or(1).max(1);
-                let count_max = if first.value == SHARED { usize::MAX } else { permits() };
+                let count_max = if first.value.small() == Some(SHARED) { usize::MAX } else { permits() };
                 together
                     .values()
                     .take(count_max)
@@ -77,7 +77,7 @@ fn age(record: &Record) -> (Revision, &Bytes) {
 }
 
 fn number(record: &Record) -> Option<usize> {
-    str::from_utf8(&record.value).ok()?.parse().ok()
+    str::from_utf8(record.value.small()?).ok()?.parse().ok()
 }
 
 /// The part of the [census](super::census) that knows the holders of all locks. All other leases with a claim are waiting.

@@ -2,6 +2,7 @@
 
 use tenure_state::State;
 use tenure_state::applied::Change;
+use tenure_state::fetch::Fetch;
 use tenure_state::ids::{Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
@@ -30,19 +31,20 @@ pub(super) enum LongRead {
 }
 
 impl LongRead {
-    /// Reads until there is an answer or `looks` is used up. Returns `None` in the second case, and continues in the next turn.
+    /// Reads until there is an answer. Returns `None` if `looks` is used up first, or if values must be fetched.
     pub(super) fn advance(
         &mut self,
         state: &State,
         census: &mut Census,
         looks: &mut usize,
+        fetch: &mut Fetch,
     ) -> Result<Option<Answer>, Refusal> {
         Ok(match self {
             LongRead::Range(read) => read.advance(state, PAGE, looks)?.map(Answer::Page),
-            LongRead::Txn(read) => read.advance(state, PAGE, looks)?.map(Answer::Txn),
+            LongRead::Txn(read) => read.advance(state, PAGE, looks, fetch)?.map(Answer::Txn),
             LongRead::HashKv(hash) => {
                 *looks = looks.saturating_sub(PAGE.records);
-                *hash = state.hash_kv(hash.clone(), PAGE.records)?;
+                *hash = state.hash_kv(hash.clone(), PAGE.records, fetch)?;
                 hash.done.then(|| Answer::HashKv(hash.clone()))
             }
             LongRead::List(read) => {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tenure_state::State;
 use tenure_state::command::{Op, Txn};
 use tenure_state::effort::Effort;
+use tenure_state::fetch::Fetch;
 use tenure_state::ids::{Nanos, Revision};
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
@@ -75,10 +76,11 @@ impl TxnRead {
         state: &State,
         room: Room,
         looks: &mut usize,
+        fetch: &mut Fetch,
     ) -> Result<Option<TxnPage>, Refusal> {
         if let Phase::Compare(txn, comparing) = &mut self.phase {
             let mut effort = Effort::new(*looks);
-            let decided = comparing.advance(state, &txn.compare, self.at, &mut effort)?;
+            let decided = comparing.advance(state, &txn.compare, self.at, &mut effort, fetch)?;
             *looks = effort.left();
             let Some(succeeded) = decided else { return Ok(None) };
             let txn = std::mem::take(txn);

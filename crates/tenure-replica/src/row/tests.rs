@@ -31,7 +31,7 @@ prop_compose! {
     fn record()(
         key in bytes(0..600), value in bytes(0..600), create in count(), at in at(), version in count(), lease: i64,
     ) -> Record {
-        Record { key, value, create: Revision(create), at, version, lease: LeaseId(lease) }
+        Record { key, value: value.into(), create: Revision(create), at, version, lease: LeaseId(lease) }
     }
 }
 

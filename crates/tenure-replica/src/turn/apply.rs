@@ -29,7 +29,7 @@ struct After {
 impl Replica {
     /// Applies as many entries as a turn may.
     pub(crate) fn apply(&mut self, now: Nanos) {
-        if !self.commits.has_work() || self.hub.is_publishing() {
+        if !self.commits.has_work() || self.hub.is_publishing() || self.state.is_fetching() {
             return;
         }
         // Renewals of this turn. The next denials are those of entries.
@@ -85,6 +85,9 @@ impl Replica {
                 // This member may be the only voter now.
                 self.consensus.campaign_if_alone();
             }
+            let departed = self.state.take_departed();
+            self.keep_values(departed);
+            self.values.sent(&self.state);
             self.effects.push(Effect::Checkpoint(Checkpoint {
                 meta: self.checkpoint_meta(applied_before),
                 term,

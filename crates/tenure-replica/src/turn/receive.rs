@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use tenure_state::FINGERPRINT_FORM;
-use tenure_state::command::{BOUNDED_FORMAT, Write};
+use tenure_state::command::Write;
 use tenure_state::ids::{MemberId, Nanos};
 use tenure_state::refusal::Refusal;
+use tenure_state::{FINGERPRINT_FORM, State};
 
 use crate::cluster::log_loss::{self, LogLoss};
 use crate::effect::{Answer, Effect, Failure, Halt};
@@ -16,6 +16,7 @@ use crate::membership::others;
 use crate::message::{Message, Raft, RaftKind, Why};
 use crate::proposals::Submitted;
 use crate::read::Asked;
+use crate::values::Values;
 use crate::{Input, Lag, Replica, forwarding, watch};
 
 impl Replica {
@@ -81,7 +82,11 @@ impl Replica {
             }
             Input::Checkpointed { applied } => self.checkpointed(applied),
             Input::DiskSpace { full } => self.alarms.disk_said(full),
-            Input::Peer { message, .. } if self.slow_checkpoints.drops(&message) => {}
+            Input::ValuesFetched { fetcher, records } => self.values_fetched(fetcher, records),
+            Input::MemoryUsed { bytes } => self.memory_measured(bytes),
+            Input::Peer { message: Message::Raft(raft), .. } if self.has_no_room_for(&raft) => {
+                self.catch_up.heard((raft.term, raft.commit))
+            }
             Input::Peer { from, message } => self.message(now, from, message),
             Input::PeerConnected { member, entry_format, holds_formats } => {
                 self.formats.announce(member, entry_format, holds_formats);
@@ -90,7 +95,7 @@ impl Replica {
             Input::FinishUpgrade { ticket } => self.finishing.push(ticket),
             Input::PeerLost { member, refused } => self.disconnected(now, member, refused),
             Input::SnapshotSent { to, ok } => self.consensus.snapshot_sent(to, ok),
-            Input::Snapshot(snapshot) => self.install(*snapshot),
+            Input::Snapshot(snapshot) => self.install(*snapshot, |state| state),
             Input::MoveLeader { ticket, to } => {
                 let (consensus, liveness) = (&self.consensus, &self.liveness);
                 match self.transfer.request(now, ticket, to, self.role, consensus, liveness) {
@@ -111,6 +116,13 @@ impl Replica {
         }
     }
 
+    /// Whether to treat a message as lost. The leader sends its entries again, because this member still answers heartbeats.
+    fn has_no_room_for(&self, raft: &Raft) -> bool {
+        raft.kind() == RaftKind::Append
+            && !raft.entries.is_empty()
+            && (self.slow_checkpoints.is_full() || self.room.stays_behind(&self.state))
+    }
+
     fn write(&mut self, now: Nanos, ticket: Ticket, submitted: Submitted, timeout: ClientTimeout) {
         if self.lag() == Lag::Stuck && timeout != ClientTimeout::Left {
             return self.fail([ticket], Failure::Stuck);
@@ -120,6 +132,9 @@ impl Replica {
         }
         if self.cache_waits.is_full() && !self.state.prefixes_named(&submitted.write).is_empty() {
             return self.fail([ticket], Failure::TooManyRequests);
+        }
+        if let Err(key_count_max) = self.room.admit_deletions(&self.state, &submitted.write) {
+            return self.fail([ticket], Failure::DeletesTooMuch { key_count_max });
         }
         if matches!(submitted.write, Write::Renew(_)) {
             // Its response may have to follow those of earlier renewals on its stream.
@@ -164,6 +179,8 @@ impl Replica {
         // This can report a commit from before a snapshot in the turn that installs the snapshot, when the log does not start after it yet.
         if applied >= self.checkpointed {
             self.checkpointed = applied;
+            self.values.checkpointed(applied);
+            self.room.checkpointed();
             self.consensus.cut(applied, self.config.memory_bytes);
             self.effects.push(Effect::CutLog { through: applied });
         }
@@ -178,10 +195,8 @@ impl Replica {
         if self.log_loss.has_lost(member) {
             self.notify_log_loss(member);
         }
-        // Older members close the connection if they get this message.
-        if entry_format >= BOUNDED_FORMAT {
-            self.send(member, Message::Memory { bytes: self.config.memory_bytes });
-        }
+        self.room.connected(member, entry_format);
+        self.announce_capacity(member);
         if let Some(message) = self.slow_checkpoints.connected() {
             self.send(member, message);
         }
@@ -190,6 +205,7 @@ impl Replica {
     fn disconnected(&mut self, now: Nanos, member: MemberId, refused: bool) {
         self.consensus.unreachable(member);
         self.formats.lost(member);
+        self.room.lost(member);
         self.liveness.disconnected(member);
         if member.0 != self.role.leader {
             return;
@@ -305,7 +321,10 @@ impl Replica {
     }
 
     /// Replaces the state with that of a snapshot if the snapshot is newer.
-    fn install(&mut self, snapshot: Snapshot) {
+    ///
+    /// A member without memory for two states calls this between turns, with a state that lacks its data. `complete` runs after the old
+    /// state is freed.
+    pub fn install(&mut self, snapshot: Snapshot, complete: impl FnOnce(State) -> State) {
         let Snapshot { state, applied_term, membership } = snapshot;
         let applied = state.applied();
         // Revisions never go back, so this member has another history than the others.
@@ -317,8 +336,11 @@ impl Replica {
             return;
         };
         tracing::info!(applied, revision = state.revision().0, "installing a snapshot");
+        let departed = std::mem::take(&mut self.state).into_departed();
+        self.keep_values(departed);
         self.effects.push(Effect::InstallSnapshot { applied, hard_state });
-        self.replace_state(state);
+        self.replace_state(complete(state));
+        self.values = Values::new(&self.state);
         self.divergence.replaced();
         self.commits.clear();
         self.lookahead = None;

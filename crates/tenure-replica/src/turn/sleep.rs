@@ -19,7 +19,7 @@ pub struct Doze {
 impl Replica {
     /// When to run the next turn if no input arrives: at once while there is work left.
     pub fn next_deadline(&self, now: Nanos) -> Nanos {
-        let work = self.commits.has_work()
+        let work = (self.commits.has_work() && !self.state.is_fetching())
             || self.reads.has_work()
             || self.hub_work
             || self.lease_changes.has_work()

@@ -2,6 +2,7 @@
 
 use tenure_state::ids::{MemberId, Nanos};
 
+use crate::cluster::disk_lag::STUCK_ELECTIONS;
 use crate::cluster::stalls::{Stall, StalledStep};
 use crate::effect::Failure;
 use crate::ids::Ticket;
@@ -14,8 +15,10 @@ impl Replica {
         if now < self.pauses.held_until() {
             return;
         }
-        // An entry that takes long to apply is no stall. But renewals that cannot be committed must move to another member.
-        if self.is_behind() {
+        // An entry that takes long to apply is no stall, unless it waits for the disk. But renewals that cannot be committed must move to
+        // another member.
+        if self.is_behind() && self.values.fetching_for(now).saturating_mul(4) < self.config.election_timeout
+        {
             if self.is_leaderless(now) {
                 let mut renewals = Vec::new();
                 self.renewals.expire(Nanos::MAX, |ticket| renewals.push(ticket));
@@ -84,6 +87,8 @@ impl Replica {
             missed_election,
             self.stalls.disk_waiting(now),
         );
+        self.values.is_stuck =
+            self.values.fetching_for(now) >= self.config.election_timeout.saturating_mul(STUCK_ELECTIONS);
         self.catch_up.measure(now, self.role, self.consensus.last());
         if self.lag() < Lag::Stuck {
             return;

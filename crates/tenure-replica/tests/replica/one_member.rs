@@ -11,4 +11,5 @@ mod member;
 mod reads;
 mod renewals;
 mod space;
+mod values;
 mod writes;

@@ -2,6 +2,15 @@
 //!
 //! A response is kept until its client has read it, and a client could request more responses than it reads. So a large response
 //! waits until there is enough memory for it. Connections that hold such memory and do not read are closed.
+//!
+//! The budget has fixed shares, so that a call that holds one share can wait for another without a deadlock:
+//!
+//! | share | for | if it is used up |
+//! |---|---|---|
+//! | 1/2 | responses, backups, and messages in JSON streams | they wait |
+//! | 1/4 | events in the queues of watches | watches get small batches |
+//! | 1/8 | encoded events that watches share | each watch encodes its events in pieces |
+//! | 1/8 | values that were read from the checkpoint | readers wait |
 
 use std::future::Future;
 use std::pin::Pin;
@@ -25,23 +34,41 @@ const UNIT_BYTES: u64 = 1 << 12;
 /// Maximum time that a response waits for memory. The deadline of the call may end earlier.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// The limit, shared by all calls.
+/// How many calls may have a long list of records before they have reserved memory for it.
+const GATHERERS_MAX: usize = 2;
+
+/// The budget, shared by all calls.
 pub(crate) struct ResponseMemory {
+    pub(crate) responses: Pool,
+    pub(crate) shared_events: Pool,
+    pub(crate) fetched_values: Pool,
+    pub(crate) gatherers: Arc<Semaphore>,
+    wait: Duration,
+    refused: IntCounter,
+}
+
+/// A share of the budget. What exceeds the whole share must be alone in it.
+pub(crate) struct Pool {
     units: Arc<Semaphore>,
     units_max: u32,
-    wait: Duration,
     held: IntGauge,
-    refused: IntCounter,
+}
+
+/// The share of the budget that the replica manages.
+pub(crate) fn for_queued_events(bytes_max: u64) -> u64 {
+    bytes_max / 4
 }
 
 impl ResponseMemory {
     pub(crate) fn new(bytes_max: u64, metrics: &Metrics) -> ResponseMemory {
-        let units_max = (bytes_max / UNIT_BYTES).clamp(1, u64::from(u32::MAX >> 4)) as u32;
+        let [responses, shared_events, fetched_values] =
+            [2, 8, 8].map(|parts| Pool::new(bytes_max / parts, metrics));
         ResponseMemory {
-            units: Arc::new(Semaphore::new(units_max as usize)),
-            units_max,
+            responses,
+            shared_events,
+            fetched_values,
+            gatherers: Arc::new(Semaphore::new(GATHERERS_MAX)),
             wait: WAIT,
-            held: metrics.responses_held_bytes.clone(),
             refused: metrics.responses_refused.clone(),
         }
     }
@@ -51,30 +78,82 @@ impl ResponseMemory {
         ResponseMemory { wait, ..self }
     }
 
-    /// Waits until there is enough memory for a response of this size. If the response exceeds the whole limit, it waits until no others
-    /// use memory. Fails after a timeout.
+    /// Waits until there is enough memory for a response of this size. Fails after a timeout.
     pub(crate) async fn take(&self, bytes: usize) -> Result<Option<Held>, Status> {
         if bytes <= FREE_BYTES {
             return Ok(None);
         }
-        let units = (bytes as u64 / UNIT_BYTES).min(u64::from(self.units_max)) as u32;
-        let Ok(Ok(permit)) = timeout(self.wait, Arc::clone(&self.units).acquire_many_owned(units)).await
-        else {
+        self.in_time(self.responses.take(bytes)).await.map(Some)
+    }
+
+    /// Waits until a call may collect a long list of records. Fails after a timeout.
+    pub(crate) async fn gatherer(&self) -> Result<OwnedSemaphorePermit, Status> {
+        Ok(self.in_time(Arc::clone(&self.gatherers).acquire_owned()).await?.expect("nothing closes it"))
+    }
+
+    async fn in_time<T>(&self, waiting: impl Future<Output = T>) -> Result<T, Status> {
+        timeout(self.wait, waiting).await.map_err(|_| {
             self.refused.inc();
-            return Err(super::over_limit());
-        };
+            super::over_limit()
+        })
+    }
+}
+
+impl Pool {
+    fn new(bytes_max: u64, metrics: &Metrics) -> Pool {
+        let units_max = (bytes_max / UNIT_BYTES).clamp(1, u64::from(u32::MAX >> 4)) as u32;
+        Pool {
+            units: Arc::new(Semaphore::new(units_max as usize)),
+            units_max,
+            held: metrics.responses_held_bytes.clone(),
+        }
+    }
+
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.units_max as usize * UNIT_BYTES as usize
+    }
+
+    pub(crate) async fn take(&self, bytes: usize) -> Held {
+        let permit = Arc::clone(&self.units).acquire_many_owned(self.units_of(bytes)).await;
+        self.hold(permit.expect("nothing closes it"), bytes)
+    }
+
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<Held> {
+        Some(self.hold(Arc::clone(&self.units).try_acquire_many_owned(self.units_of(bytes)).ok()?, bytes))
+    }
+
+    fn units_of(&self, bytes: usize) -> u32 {
+        (bytes as u64).div_ceil(UNIT_BYTES).min(u64::from(self.units_max)) as u32
+    }
+
+    fn hold(&self, permit: OwnedSemaphorePermit, bytes: usize) -> Held {
         let bytes = bytes as i64;
         self.held.add(bytes);
-        Ok(Some(Held(Arc::new(Part { _permit: permit, bytes, held: self.held.clone() }))))
+        Held(Arc::new(Part { permit, bytes, held: self.held.clone() }))
     }
 }
 
 /// Memory that is reserved for a response. It is released when the response was delivered or dropped.
 #[derive(Clone)]
-pub(crate) struct Held(#[expect(dead_code, reason = "held for the sake of its end")] Arc<Part>);
+pub(crate) struct Held(Arc<Part>);
+
+impl Held {
+    /// Releases what exceeds `bytes`.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        let part = Arc::get_mut(&mut self.0).expect("it is shrunk before it is shared");
+        let surplus = part.permit.num_permits().saturating_sub(bytes.div_ceil(UNIT_BYTES as usize));
+        drop(part.permit.split(surplus));
+        part.held.sub(std::mem::replace(&mut part.bytes, bytes as i64) - bytes as i64);
+    }
+
+    /// Keeps the memory reserved as long as the data exists.
+    pub(crate) fn carry(self, data: Bytes) -> Bytes {
+        Bytes::from_owner(Carried { data, _with: self })
+    }
+}
 
 struct Part {
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     bytes: i64,
     held: IntGauge,
 }
@@ -114,7 +193,7 @@ impl Delivery {
 
     /// Wraps data of the response. The delivery lasts until all of its data was sent and dropped.
     pub(crate) fn carry(self: &Arc<Delivery>, data: Bytes) -> Bytes {
-        Bytes::from_owner(Carried { data, _delivery: self.clone() })
+        Bytes::from_owner(Carried { data, _with: self.clone() })
     }
 }
 
@@ -124,12 +203,12 @@ impl Drop for Delivery {
     }
 }
 
-struct Carried {
+struct Carried<T> {
     data: Bytes,
-    _delivery: Arc<Delivery>,
+    _with: T,
 }
 
-impl AsRef<[u8]> for Carried {
+impl<T> AsRef<[u8]> for Carried<T> {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }
@@ -176,7 +255,7 @@ mod tests {
     const LARGE: usize = 2 * FREE_BYTES;
 
     fn room(bytes_max: usize) -> ResponseMemory {
-        let room = ResponseMemory::new(bytes_max as u64, &Metrics::new(MemberId(1), 1, false));
+        let room = ResponseMemory::new(2 * bytes_max as u64, &Metrics::new(MemberId(1), 1, false));
         room.waiting(Duration::from_millis(20))
     }
 
@@ -186,7 +265,7 @@ mod tests {
         let first = room.take(2 * LARGE).await.expect("there is room");
         let second = room.take(LARGE).await.expect("it just fits");
         assert!(room.take(FREE_BYTES).await.expect("it needs none").is_none());
-        assert_eq!(room.held.get(), 3 * LARGE as i64);
+        assert_eq!(room.responses.held.get(), 3 * LARGE as i64);
         let refused = room.take(LARGE).await.map(|_| ()).expect_err("nobody reads");
         assert_eq!((refused.code(), room.refused.get()), (tonic::Code::ResourceExhausted, 1));
         let patient = room.waiting(Duration::from_secs(600));
@@ -196,7 +275,7 @@ mod tests {
         let third = waiting.await.expect("there is room again");
         assert!(third.is_some());
         drop((first, third));
-        assert_eq!(patient.held.get(), 0);
+        assert_eq!(patient.responses.held.get(), 0);
     }
 
     #[tokio::test]

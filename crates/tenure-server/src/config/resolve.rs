@@ -147,6 +147,8 @@ pub(super) fn resolve(mut values: Values, layout: Layout) -> Result<(Config, Vec
             bytes => Some(bytes.max(0).unsigned_abs()),
         },
         max_request_bytes: settings.size("max-request-bytes"),
+        store_memory_bytes: Some(settings.int("store-memory-bytes").unsigned_abs())
+            .filter(|bytes| *bytes > 0),
         request_memory_bytes: settings.int("request-memory-bytes").unsigned_abs(),
         response_memory_bytes: settings.int("response-memory-bytes").unsigned_abs(),
         max_txn_ops: settings.size("max-txn-ops"),

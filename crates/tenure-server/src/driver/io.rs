@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use tenure_replica::effect::{Append, Checkpoint, HardState};
+use tenure_replica::ids::Fetcher;
 use tenure_replica::message::Message;
 use tenure_state::ids::MemberId;
 use tenure_state::members::Member;
+use tenure_state::record::Record;
+use tenure_state::{Departed, State};
 use tenure_storage::Storage;
 
 use crate::outgoing::Outgoing;
@@ -22,6 +25,12 @@ pub(crate) trait Io: Send + 'static {
     fn install_snapshot(&mut self, applied: u64, hard_state: HardState);
     fn drop_snapshot(&mut self);
     fn take_back_start(&mut self);
+
+    fn fetch_values(&mut self, fetcher: Fetcher, records: Vec<Arc<Record>>);
+    fn keep_values(&mut self, departed: Vec<Departed>);
+    fn set_spare_memory(&mut self, bytes: u64);
+    fn is_snapshot_hollow(&self) -> bool;
+    fn complete_snapshot(&mut self, hollow: State) -> State;
 
     fn set_members(&mut self, members: Vec<Member>);
     fn connected(&mut self, member: MemberId, outgoing: Outgoing);
@@ -74,6 +83,27 @@ impl Io for SystemIo {
 
     fn drop_snapshot(&mut self) {
         self.storage.drop_snapshot();
+    }
+
+    fn fetch_values(&mut self, fetcher: Fetcher, records: Vec<Arc<Record>>) {
+        self.storage.fetch_values(fetcher, records);
+    }
+
+    fn keep_values(&mut self, departed: Vec<Departed>) {
+        self.storage.keep_values(departed);
+    }
+
+    fn set_spare_memory(&mut self, bytes: u64) {
+        self.storage.incoming().set_spare_memory(bytes);
+    }
+
+    fn is_snapshot_hollow(&self) -> bool {
+        self.storage.incoming().is_hollow()
+    }
+
+    fn complete_snapshot(&mut self, hollow: State) -> State {
+        drop(hollow);
+        self.storage.incoming().load()
     }
 
     fn take_back_start(&mut self) {

@@ -186,6 +186,12 @@ pub(crate) fn failure(failure: Failure) -> Status {
         Failure::Refused(why) => refusal(why),
         Failure::NoLeader => no_leader(),
         Failure::LeaderChanged => leader_changed(),
+        Failure::Unreadable => {
+            Status::unavailable("tenure: this member cannot read a value from its checkpoint")
+        }
+        Failure::DeletesTooMuch { key_count_max } => no_memory(&format!(
+            "to delete so many keys at once; delete at most {key_count_max} keys, compact, and repeat"
+        )),
         // etcd's Go client retries a write only after this text, which means to it that nothing was sent.
         Failure::Stuck => Status::new(Code::Unavailable, "there is no connection available"),
         // etcd returns this error without its code. Clients recognize it by its text.
@@ -223,6 +229,16 @@ pub(crate) fn failure(failure: Failure) -> Status {
 pub(crate) fn reply_too_large(bytes: usize, bytes_max: usize) -> Status {
     let text = format!("grpc: trying to send message larger than max ({bytes} vs. {bytes_max})");
     Status::new(Code::ResourceExhausted, text)
+}
+
+/// Other members have the same limits, so clients must not repeat the request there.
+pub(crate) fn no_memory(for_what: &str) -> Status {
+    Status::resource_exhausted(format!("tenure: not enough memory {for_what}"))
+}
+
+/// Its code must not tell clients that nothing was done.
+pub(crate) fn response_dropped() -> Status {
+    Status::unknown("tenure: the write was applied, but this member has no memory for its response")
 }
 
 pub(crate) fn no_leader() -> Status {

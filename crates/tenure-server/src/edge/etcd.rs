@@ -10,6 +10,8 @@ pub(super) mod kv;
 pub(super) mod lease;
 pub(super) mod lock;
 pub(super) mod maintenance;
+mod outline;
+mod pieces;
 mod queue;
 mod to_proto;
 pub(super) mod watch;

@@ -223,7 +223,12 @@ where
             State::Passed(service) => Pin::new(service).poll(cx).map_ok(encoded_body::unpack),
             State::Led(service, loss) => Pin::new(service).poll(cx).map_ok(|response| {
                 let loss = loss.take().expect("a future is not polled after its end");
-                encoded_body::unpack(response).map(|body| Body::new(WhileLed::new(body, loss)))
+                let response = encoded_body::unpack(response);
+                // A unary call has its result by now, and needs no leader to deliver it.
+                if response.extensions().get::<large::Encoded>().is_some() {
+                    return response;
+                }
+                response.map(|body| Body::new(WhileLed::new(body, loss)))
             }),
         });
         let Poll::Ready(Ok(mut response)) = answered else {
@@ -234,7 +239,7 @@ where
         }
         // If an error ends a call before its first message, the response has its status as an extension.
         let better = response.extensions().get::<Status>().and_then(|status| self.wording.of(status));
-        Poll::Ready(Ok(better.map_or_else(|| large::unpack(response), Status::into_http)))
+        Poll::Ready(Ok(better.map_or(response, Status::into_http)))
     }
 }
 

@@ -1,19 +1,15 @@
 //! Large responses. Building, encoding and freeing one takes long, and each runtime serves many clients on one thread. So the helper thread
 //! of the runtime does this work for responses above a certain size, and the response is sent as encoded bytes.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
-use http_body::Frame;
-use http_body_util::StreamBody;
+use futures_util::stream::{self, Stream};
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
-use tonic::body::Body;
-use tonic::codegen::http;
+
 use tonic::{Response, Status};
 
-use super::{REPLY_BYTES_MAX, errors};
+use super::{REPLY_BYTES_MAX, encoded_body, errors};
 use crate::calls::response_memory::Held;
 
 /// Work on this much data takes less than a millisecond, even if it consists of many small keys. For less, waking the helper thread would
@@ -59,10 +55,6 @@ impl<T: Send + 'static> Weighed<T> {
         self.value.as_mut().expect("only the methods that consume it take the value")
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     pub(crate) fn take(mut self) -> (T, usize) {
         (self.value.take().expect("only the methods that consume it take the value"), self.bytes)
     }
@@ -92,10 +84,8 @@ impl<T: Send + 'static> Weighed<T> {
         make: impl FnOnce(T) -> M + Send + 'static,
     ) -> Result<Response<M>, Status> {
         let mut response = if self.is_large() {
-            let mut response = Response::new(M::default());
-            let encoded = self.map(move |value| Encoded::new(&make(value))).await??;
-            response.extensions_mut().insert(encoded);
-            response
+            let encoded = self.map(move |value| encode(&make(value))).await??;
+            in_pieces(encoded.len() - PREFIX_BYTES, stream::iter([Ok(encoded)]))
         } else {
             Response::new(self.map(make).await?)
         };
@@ -123,19 +113,27 @@ impl AsRef<[u8]> for Weighed<Vec<u8>> {
     }
 }
 
-/// An encoded message. It is an extension of an empty response, and replaces its body.
+/// The length of a message that is not in its response, but in an encoded body.
 #[derive(Clone)]
-struct Encoded(Bytes);
+pub(super) struct Encoded(usize);
 
-impl Encoded {
-    fn new(message: &impl Message) -> Result<Encoded, Status> {
-        let len = message.encoded_len();
-        let prefix = prefix(len)?;
-        let mut bytes = Vec::with_capacity(PREFIX_BYTES + len);
-        bytes.extend(prefix);
-        message.encode_raw(&mut bytes);
-        Ok(Encoded(shared(bytes)))
-    }
+/// The response to a unary request. The pieces have the prefix, and a message of this length.
+pub(super) fn in_pieces<M: Default>(
+    len: usize,
+    pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+) -> Response<M> {
+    let mut response = encoded_body::replace(Response::new(M::default()), encoded_body::of(pieces));
+    response.extensions_mut().insert(Encoded(len));
+    response
+}
+
+fn encode(message: &impl Message) -> Result<Bytes, Status> {
+    let len = message.encoded_len();
+    let prefix = prefix(len)?;
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + len);
+    bytes.extend(prefix);
+    message.encode_raw(&mut bytes);
+    Ok(shared(bytes))
 }
 
 /// Makes the bytes shareable without a copy.
@@ -147,18 +145,9 @@ pub(crate) fn shared(bytes: Vec<u8>) -> Bytes {
 /// The length of the message in `response`.
 pub(super) fn message_len<M: Message>(response: &Response<M>) -> usize {
     match response.extensions().get::<Encoded>() {
-        Some(Encoded(bytes)) => bytes.len() - PREFIX_BYTES,
+        Some(Encoded(len)) => *len,
         None => response.get_ref().encoded_len(),
     }
-}
-
-/// If the response has an encoded message as an extension, makes it the body.
-pub(super) fn unpack(mut response: http::Response<Body>) -> http::Response<Body> {
-    let Some(Encoded(bytes)) = response.extensions_mut().remove::<Encoded>() else { return response };
-    let mut trailers = http::HeaderMap::new();
-    trailers.insert(http::HeaderName::from_static("grpc-status"), http::HeaderValue::from_static("0"));
-    let frames = [Frame::data(bytes), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
-    response.map(|_| Body::new(StreamBody::new(tokio_stream::iter(frames))))
 }
 
 #[cfg(test)]

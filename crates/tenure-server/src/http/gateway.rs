@@ -84,7 +84,8 @@ impl Gateway {
         add_metadata(&mut parts.headers);
         let deadline = Deadline::of(&parts.headers).map_err(|why| Status::invalid_argument(why.message()))?;
         let Ok(response) = api.call(Request::from_parts(parts, Full::new(messages))).await;
-        let messages = Messages::of(response, route, api.dispatcher.reading.clone())?;
+        let messages =
+            Messages::of(response, route, api.dispatcher.reading.clone(), http.response_memory.clone())?;
         if route.has_response_stream { messages.stream(deadline).await } else { messages.unary().await }
     }
 }

@@ -44,6 +44,7 @@ fn http(script: Script) -> Http {
     Http {
         handle: Handle::new(to_loop),
         audit: Arc::default(),
+        response_memory: Arc::new(ResponseMemory::new(1 << 30, &metrics)),
         request_memory: Arc::new(RequestMemory::new(1 << 20, &metrics)),
         metrics,
         request_timeout: Duration::from_secs(5),

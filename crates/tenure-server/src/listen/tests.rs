@@ -117,6 +117,7 @@ fn serve_with(
         metrics: metrics.clone(),
         audit: Arc::default(),
         request_memory: Arc::new(request_memory(RequestMemory::new(config.request_memory_bytes, &metrics))),
+        response_memory: Arc::clone(&room),
         request_timeout: Duration::from_secs(1),
         cors: config.cors.clone(),
         host_whitelist: config.host_whitelist.clone(),

@@ -40,8 +40,17 @@ const FEATURE_GATES: [(&str, &str); 11] = [
     ("PriorityRequest", "ALPHA"),
 ];
 
+/// `quota_bytes` is the limit that applies: the quota, or what fits into memory.
+pub(super) fn expose_quota(out: &mut Exposition, quota_bytes: u64) {
+    out.gauge(
+        "etcd_server_quota_backend_bytes",
+        "Maximum logical bytes in the store, +Inf if unlimited.",
+        if quota_bytes == 0 { f64::INFINITY } else { quota_bytes as f64 },
+    );
+}
+
 /// Metrics that do not change while the process runs.
-pub(super) fn expose_constants(out: &mut Exposition, member: MemberId, quota_bytes: u64) {
+pub(super) fn expose_constants(out: &mut Exposition, member: MemberId) {
     let member = label(member);
     out.gauges(
         "etcd_server_version",
@@ -66,11 +75,6 @@ pub(super) fn expose_constants(out: &mut Exposition, member: MemberId, quota_byt
         "Whether a feature gate of etcd is enabled.",
         gates.iter().map(|labels| (&labels[..], 0.0)),
     );
-    out.gauge(
-        "etcd_server_quota_backend_bytes",
-        "Maximum logical bytes in the store, +Inf if unlimited.",
-        if quota_bytes == 0 { f64::INFINITY } else { quota_bytes as f64 },
-    );
     out.counter(
         "tenure_log_lines_dropped_total",
         "Log lines dropped because their reader was too slow.",
@@ -85,6 +89,16 @@ pub(super) fn expose_constants(out: &mut Exposition, member: MemberId, quota_byt
 }
 
 pub(super) fn expose(out: &mut Exposition, status: &Status) {
+    out.gauge(
+        "tenure_store_fixed_memory_bytes",
+        "Approximate memory for keys, leases and small values, which cannot be evicted.",
+        status.stats.fixed_memory_bytes() as f64,
+    );
+    out.gauge(
+        "tenure_store_evicted_bytes",
+        "Size of the values that are only on disk.",
+        status.stats.evictable_bytes.saturating_sub(status.resident_bytes) as f64,
+    );
     consensus(out, status);
     store(out, status);
     watches(out, status);

@@ -26,6 +26,11 @@ pub(crate) fn memory_limit() -> Option<u64> {
     machine.map(|bytes| bytes as u64).into_iter().chain(group).min()
 }
 
+/// The memory of this process that the kernel cannot drop, unlike cached files.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    kibibytes(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:").map(|bytes| bytes as u64)
+}
+
 pub(crate) fn usage() -> Usage {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();

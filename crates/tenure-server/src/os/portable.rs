@@ -27,6 +27,11 @@ pub(crate) fn memory_limit() -> Option<u64> {
     Some(system.total_memory()).filter(|bytes| *bytes > 0)
 }
 
+/// Unknown, because the resident size includes the mapped checkpoint.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    None
+}
+
 pub(crate) fn usage() -> Usage {
     // Reading the directory uses a descriptor itself, which is not counted.
     let descriptor_count = fs::read_dir("/dev/fd").ok().map(|all| all.count().saturating_sub(1));

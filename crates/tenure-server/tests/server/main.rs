@@ -2,6 +2,7 @@
 
 mod cluster;
 mod etcd_api;
+mod evicted;
 mod gateway;
 mod leases;
 mod limits;

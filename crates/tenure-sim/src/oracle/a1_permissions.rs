@@ -22,7 +22,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     let commits = history.commits.iter();
     let written: BTreeMap<&Bytes, (i64, u64)> = commits
         .flat_map(|(revision, commit)| {
-            commit.records.iter().map(|record| (&record.value, (*revision, commit.at)))
+            commit.records.iter().map(|record| (record.value.inline(), (*revision, commit.at)))
         })
         .collect();
     let rights_of = |client: usize| {

@@ -61,7 +61,7 @@ impl Example {
             let lives = value.is_some();
             Arc::new(Record {
                 key: Bytes::copy_from_slice(key.as_bytes()),
-                value: value.map_or(Bytes::new(), |value| Bytes::copy_from_slice(value.as_bytes())),
+                value: value.map_or("".into(), |value| Bytes::copy_from_slice(value.as_bytes()).into()),
                 create: Revision(if lives { prev.map_or(revision, |prev| prev.create.0) } else { 0 }),
                 at: RevisionAt { main: Revision(revision), sub },
                 version: if lives { prev.map_or(1, |prev| prev.version + 1) } else { 0 },

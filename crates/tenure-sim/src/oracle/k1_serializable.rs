@@ -93,7 +93,7 @@ fn is_put(evidence: &Evidence<'_>, put: &Put, revision: i64) -> Option<String> {
     let before = evidence.versions.get(&put.key, revision - 1);
     let create = before.map_or(revision, |before| before.create.0);
     let version = before.map_or(1, |before| before.version + 1);
-    let right = Some(&record.value) == put.value.as_ref()
+    let right = Some(record.value.inline()) == put.value.as_ref()
         && tenure_state::command::PutLease::Set(record.lease) == put.lease
         && (record.create.0, record.version) == (create, version);
     (!right).then(|| format!("{record:?} after {before:?}"))
@@ -180,7 +180,7 @@ fn holds(evidence: &Evidence<'_>, compare: &Compare, revision: i64) -> bool {
         CompareTarget::Create(of) => wanted(record.map_or(0, |record| record.create.0).cmp(of)),
         CompareTarget::Mod(of) => wanted(record.map_or(0, |record| record.at.main.0).cmp(of)),
         CompareTarget::Lease(of) => wanted(record.map_or(0, |record| record.lease.0).cmp(of)),
-        CompareTarget::Value(of) => record.is_some_and(|record| wanted(record.value.cmp(of))),
+        CompareTarget::Value(of) => record.is_some_and(|record| wanted(record.value.inline().cmp(of))),
     };
     let living = evidence.versions.range(&compare.range, revision);
     if living.is_empty() { one(None) } else { living.iter().all(|record| one(Some(record))) }
@@ -258,7 +258,7 @@ fn everything_was_asked_for(evidence: &Evidence<'_>, report: &mut Report) {
         }
         let put = commit.records.iter().find(|record| !record.is_tombstone());
         let asked = match put {
-            Some(record) => values.get(&(record.key.clone(), &record.value)).is_some_and(|op| {
+            Some(record) => values.get(&(record.key.clone(), record.value.inline())).is_some_and(|op| {
                 // A batch of grants makes several revisions, and its response names only the last one.
                 let is_batch = matches!(op.ask, Ask::Write(Write::GrantAll(_)));
                 op.send <= commit.at && (op.is_unknown() || is_batch)

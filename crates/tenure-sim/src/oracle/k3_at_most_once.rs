@@ -13,7 +13,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     let mut written: BTreeMap<(&Bytes, &Bytes), Vec<i64>> = BTreeMap::new();
     for (revision, commit) in &evidence.history.commits {
         for record in commit.records.iter().filter(|record| !record.is_tombstone()) {
-            written.entry((&record.key, &record.value)).or_default().push(*revision);
+            written.entry((&record.key, record.value.inline())).or_default().push(*revision);
         }
     }
     for ((key, value), revisions) in &written {

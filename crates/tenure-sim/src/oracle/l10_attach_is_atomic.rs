@@ -51,7 +51,8 @@ fn grants(evidence: &Evidence<'_>, report: &mut Report) {
     let mut written: BTreeMap<_, i64> = BTreeMap::new();
     for (revision, commit) in &evidence.history.commits {
         let of_leases = commit.records.iter().filter(|record| !record.lease.is_none());
-        written.extend(of_leases.map(|record| ((record.lease, &record.key, &record.value), *revision)));
+        written
+            .extend(of_leases.map(|record| ((record.lease, &record.key, record.value.inline()), *revision)));
     }
     for op in &evidence.history.ops {
         let (

@@ -21,7 +21,7 @@ fn increments(evidence: &Evidence<'_>, report: &mut Report) {
     let records = evidence.history.commits.values().flat_map(|commit| &commit.records);
     let mut before = 0;
     for record in records.filter(|record| record.key == COUNTER) {
-        let count = count_of(&record.value);
+        let count = count_of(record.value.inline());
         if count != before + 1 {
             broken(report, PROMISE, format!("the counter went from {before} to {count}: {record:?}"));
         }

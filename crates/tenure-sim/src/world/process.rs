@@ -14,7 +14,7 @@ impl World {
             return;
         }
         let (disk, bugs) = (member.disk.clone(), member.shape.bugs());
-        let recovered = match disk.recover(bugs) {
+        let recovered = match disk.recover_within(member.draw_budget(), bugs) {
             Ok(recovered) => recovered,
             Err(error) => {
                 self.history.findings.push(Finding::Refused { why: error.to_string() });
@@ -174,7 +174,8 @@ impl World {
         let h = self.h;
         let mut effects = effects.into_iter();
         let mut ended = Vec::new();
-        while let Some(effect) = effects.next() {
+        while let Some(mut effect) = effects.next() {
+            self.member(id).complete(&mut effect);
             let Some(process) = &mut self.member(id).process else { return };
             if process.installing.is_some() {
                 process.held.push(effect);
@@ -221,6 +222,8 @@ impl World {
                     process.installing = Some((applied, hard_state));
                     self.divergence.restarted(id, process_state(&self.members, id));
                 }
+                Effect::FetchValues { fetcher, records } => self.fetch_values(id, fetcher, records),
+                Effect::KeepValues(departed) => self.member(id).keep_values(&departed),
                 Effect::DropSnapshot => self.member(id).staged = None,
                 Effect::Members(members) => {
                     let others = members.iter().map(|member| member.id.0).filter(|other| *other != id);
@@ -312,6 +315,7 @@ impl World {
             && member.shape.slice_max == 0
             && let Some(process) = &member.process
             && process.replica.state().applied() == applied
+            && !process.replica.state().is_in_entry()
         {
             self.journal.digest(&mut self.history, applied, || process.replica.state().digest());
         }

@@ -63,7 +63,7 @@ impl World {
         let ok = !lost && !busy && receiver.life == lives.1 && receiver.process.is_some();
         if ok {
             self.trace.event(h, "snapshot", to);
-            let mut snapshot = store::snapshot(origin, &rows);
+            let mut snapshot = store::snapshot(origin, &rows, self.member(to).draw_budget());
             let receiver = self.member(to);
             if receiver.shape.slice_max > 0 {
                 snapshot.state.set_slice_max(receiver.shape.slice_max);

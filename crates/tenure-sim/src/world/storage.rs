@@ -100,7 +100,10 @@ impl World {
         let merged = std::mem::take(&mut checkpoint.merged);
         let applied = merged.applied();
         checkpoint.committing = Some(merged);
-        if keep_digest && process.replica.state().applied() == applied {
+        if keep_digest
+            && process.replica.state().applied() == applied
+            && !process.replica.state().is_in_entry()
+        {
             let digest = process.replica.state().digest();
             member.digests.push((applied, digest));
             self.journal.digest(&mut self.history, applied, || digest);

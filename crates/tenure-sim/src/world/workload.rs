@@ -162,7 +162,10 @@ impl Cx<'_> {
         let number = self.world.next_value;
         self.world.next_value += 1;
         let mut value = format!("v{number}").into_bytes();
-        let rng = &mut self.world.rng;
+        let (evicts, rng) = (self.world.evicts(), &mut self.world.rng);
+        if evicts {
+            value.resize(300, b'.');
+        }
         if rng.chance(20) {
             value.resize(rng.between(100, 3000) as usize, b'.');
         }

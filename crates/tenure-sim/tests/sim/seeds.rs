@@ -13,6 +13,7 @@ fn fixed_seeds_violate_no_guarantee() {
     let seeds = seeds
         .chain(first(Workload::Users, 6))
         .chain(first(Workload::Full, 6))
+        .chain(first(Workload::Values, 6))
         .chain(first(Workload::Caches, 6))
         .chain(first(Workload::Upgrades, 6));
     let seeds = Mutex::new(seeds);
@@ -28,6 +29,11 @@ fn fixed_seeds_violate_no_guarantee() {
             scope.spawn(run_some);
         }
     });
+}
+
+#[test]
+fn some_entries_and_reads_wait_for_evicted_values() {
+    assert!((1..=6).any(|seed| run(Workload::Values, seed, None, false).history.fetch_count > 10));
 }
 
 /// Otherwise the checks for locks would prove nothing.

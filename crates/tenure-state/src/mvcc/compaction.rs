@@ -105,6 +105,7 @@ impl Mvcc {
         if count > 0 {
             self.index.drop_oldest(&record.key, count, |dropped| {
                 self.history.remove(dropped.at);
+                self.resident.remove(&dropped);
                 self.bytes -= quota::record_bytes(&dropped);
                 self.tombstone_bytes -= quota::tombstone_bytes(&dropped);
                 self.fingerprint.remove(fingerprint::of_record(&dropped));

@@ -10,6 +10,7 @@ use super::Mvcc;
 use crate::applied::RangeReply;
 use crate::command::Range;
 use crate::effort::Effort;
+use crate::fetch::Fetch;
 use crate::ids::Revision;
 use crate::range;
 use crate::record::Record;
@@ -37,14 +38,19 @@ impl Mvcc {
 
 impl Reading {
     /// Returns the reply once the range is complete.
-    pub(crate) fn advance(&mut self, mvcc: &Mvcc, effort: &mut Effort) -> Option<RangeReply> {
+    pub(crate) fn advance(
+        &mut self,
+        mvcc: &Mvcc,
+        effort: &mut Effort,
+        fetch: &mut Fetch,
+    ) -> Option<RangeReply> {
         if self.records.len() < range::needed(&self.range) {
-            self.collect(mvcc, effort);
+            self.collect(mvcc, effort, fetch);
             if self.next.is_none() {
                 return Some(self.finish(effort));
             }
         }
-        if effort.is_spent() {
+        if effort.is_spent() || fetch.is_waiting() {
             return None;
         }
         let page = mvcc.count(&self.range.range, self.next.as_ref(), self.at, effort.left());
@@ -55,7 +61,7 @@ impl Reading {
     }
 
     /// Stops when it has all records that it needs. The other keys are only counted.
-    fn collect(&mut self, mvcc: &Mvcc, effort: &mut Effort) {
+    fn collect(&mut self, mvcc: &Mvcc, effort: &mut Effort, fetch: &mut Fetch) {
         let (from, needed) = (self.next.take(), range::needed(&self.range));
         for (key, record) in mvcc.keys_in(&self.range.range, from.as_ref(), self.at) {
             if self.records.len() == needed || effort.is_spent() {
@@ -66,8 +72,17 @@ impl Reading {
                 1 + range::sort_effort(&self.range, key.len(), record.map_or(0, |record| record.value.len())),
             );
             if let Some(record) = record {
+                let kept = if range::sorts_by_value(&self.range) {
+                    fetch.get(record)
+                } else {
+                    Some(Arc::clone(record))
+                };
+                let Some(kept) = kept else {
+                    self.next = Some(key.clone());
+                    return fetch.want(mvcc.upcoming(&self.range.range, key, self.at));
+                };
                 self.count += 1;
-                self.records.push(Arc::clone(record));
+                self.records.push(kept);
                 range::trim(&mut self.records, &self.range);
             }
         }

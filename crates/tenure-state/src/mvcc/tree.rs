@@ -432,7 +432,7 @@ mod tests {
                     let lives = versions.last().is_some_and(|last| !last.is_tombstone());
                     let at = RevisionAt { main: Revision(now), sub: 0 };
                     let (value, create, lease) = (Bytes::new(), at.main, LeaseId::NONE);
-                    let record = Record { key: key.clone(), value, create, at, version: (!lives).into(), lease };
+                    let record = Record { key: key.clone(), value: value.into(), create, at, version: (!lives).into(), lease };
                     match (kind, lives) {
                         (0, false) | (1, true) => versions.push(Arc::new(record)),
                         (2, false) => versions.clear(),

@@ -1,5 +1,6 @@
 //! Evaluates the comparisons of a transaction, over several turns if their ranges have many keys.
 
+use alloc::sync::Arc;
 use core::cmp::Ordering;
 use core::mem;
 
@@ -10,6 +11,7 @@ use crate::State;
 use crate::claim::{queue_of, resource_of};
 use crate::command::{Compare, CompareResult, CompareTarget};
 use crate::effort::{self, Effort};
+use crate::fetch::Fetch;
 use crate::ids::{LeaseId, Revision};
 use crate::record::Record;
 use crate::refusal::Refusal;
@@ -24,14 +26,15 @@ pub struct Comparing {
 }
 
 impl Comparing {
-    /// Whether each comparison is true for all keys of its range at revision `at`. `None` if `effort` is spent first. All turns together
-    /// spend the same on each member.
+    /// Whether each comparison is true for all keys of its range at revision `at`. `None` if `effort` is spent first, or a value
+    /// must be fetched. All turns together spend the same on each member.
     pub fn advance(
         &mut self,
         state: &State,
         compares: &[Compare],
         at: Revision,
         effort: &mut Effort,
+        fetch: &mut Fetch,
     ) -> Result<Option<bool>, Refusal> {
         while let Some(compare) = compares.get(self.place) {
             if effort.is_spent() {
@@ -51,8 +54,14 @@ impl Comparing {
                     self.next = Some(key.clone());
                     return Ok(None);
                 }
+                let Some(holds) = record.map_or(Some(true), |record| holds_with(record, compare, fetch))
+                else {
+                    fetch.want(state.mvcc.upcoming(&compare.range, key, at));
+                    self.next = Some(key.clone());
+                    return Ok(None);
+                };
                 effort.spend(effort::of_key(record.map_or(0, |record| compared_bytes(record, compare))));
-                if record.is_some_and(|record| !holds_for(Some(record), compare)) {
+                if !holds {
                     return Ok(Some(false));
                 }
                 self.has_keys |= record.is_some();
@@ -94,16 +103,28 @@ impl Comparing {
 }
 
 impl State {
-    /// Evaluates comparisons at once, on the current keys.
-    pub(crate) fn holds(&self, compares: &[Compare]) -> bool {
+    /// Evaluates comparisons at once, on the current keys. `fetch` must have their values.
+    pub(crate) fn holds(&self, compares: &[Compare], fetch: &mut Fetch) -> bool {
         let result =
-            Comparing::default().advance(self, compares, self.revision(), &mut { Effort::UNLIMITED });
+            Comparing::default().advance(self, compares, self.revision(), &mut { Effort::UNLIMITED }, fetch);
+        assert!(!fetch.is_waiting(), "the caller has fetched the values");
         result == Ok(Some(true))
     }
 }
 
 fn compared_bytes(record: &Record, compare: &Compare) -> usize {
     if let CompareTarget::Value(value) = &compare.target { value.len().min(record.value.len()) } else { 0 }
+}
+
+/// `None` if the value must be fetched first.
+fn holds_with(record: &Arc<Record>, compare: &Compare, fetch: &Fetch) -> Option<bool> {
+    let CompareTarget::Value(wanted) = &compare.target else { return Some(holds_for(Some(record), compare)) };
+    if wanted.len() != record.value.len()
+        && matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual)
+    {
+        return Some(compare.result == CompareResult::NotEqual);
+    }
+    fetch.get(record).map(|record| holds_for(Some(&record), compare))
 }
 
 /// Whether a comparison is true for a current key. `None`: no key of the range exists.
@@ -120,7 +141,7 @@ fn ordering(target: &CompareTarget, record: Option<&Record>) -> Option<Ordering>
         CompareTarget::Create(wanted) => number(|record| record.create.0, wanted),
         CompareTarget::Mod(wanted) => number(|record| record.at.main.0, wanted),
         CompareTarget::Lease(wanted) => number(|record| record.lease.0, wanted),
-        CompareTarget::Value(wanted) => record.map(|record| record.value.cmp(wanted)),
+        CompareTarget::Value(wanted) => record.map(|record| record.value.inline().cmp(wanted)),
     }
 }
 

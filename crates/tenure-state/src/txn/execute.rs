@@ -4,8 +4,9 @@ use alloc::vec::{self, Vec};
 
 use super::plan::{Planning, Step, check_revision};
 use crate::State;
-use crate::applied::{OpReply, PutReply, RangeReply, Shown, TxnReply};
-use crate::command::{Op, Range, Txn};
+use crate::applied::{OpReply, RangeReply, Shown, TxnReply};
+use crate::command::{Op, Put, Range, Txn};
+use crate::fetch::Fetch;
 use crate::mvcc::Reading;
 use crate::refusal::Refusal;
 use crate::write::{Deleting, Draft};
@@ -29,6 +30,7 @@ pub(crate) struct Executing {
 
 enum Begun {
     Read(Reading),
+    Put(Put),
     Delete(Deleting),
 }
 
@@ -45,10 +47,12 @@ impl Executing {
         draft: &mut Draft,
     ) -> Result<Option<TxnReply>, Refusal> {
         if let Some(planning) = &mut self.planning {
-            let Some(steps) = planning.advance(state, &mut draft.effort)? else { return Ok(None) };
+            let Some(steps) = planning.advance(state, &mut draft.effort, &mut draft.fetch)? else {
+                return Ok(None);
+            };
             (self.planning, self.steps) = (None, steps.into_iter());
         }
-        while !draft.effort.is_spent() {
+        while !draft.effort.is_spent() && !draft.fetch.is_waiting() {
             let response = match self.begun.take() {
                 Some(begun) => self.resume(state, begun, draft),
                 None => self.next_step(state, draft),
@@ -80,10 +84,7 @@ impl Executing {
                 let reading = state.mvcc.read(range, revision).expect("the plan has checked the revision");
                 self.resume(state, Begun::Read(reading), draft)
             }
-            Step::Put(put) => {
-                let before = state.put(&put, draft).expect("the plan has checked the lease and the key");
-                Some(OpReply::Put(PutReply { revision: draft.revision(), prev: before.filter(|_| put.prev) }))
-            }
+            Step::Put(put) => self.resume(state, Begun::Put(put), draft),
             Step::Delete(delete) => self.resume(state, Begun::Delete(Deleting::new(delete)), draft),
             Step::End => self.open.pop().map(|txn| OpReply::Txn(TxnReply { revision, ..txn })),
         }
@@ -91,12 +92,18 @@ impl Executing {
 
     fn resume(&mut self, state: &mut State, mut begun: Begun, draft: &mut Draft) -> Option<OpReply> {
         let response = match &mut begun {
-            Begun::Read(reading) => reading.advance(&state.mvcc, &mut draft.effort).map(|mut reply| {
-                // Otherwise, records that were filtered out would still take memory.
-                reply.records.shrink_to_fit();
-                self.read_count += reply.records.len();
-                OpReply::Range(reply)
-            }),
+            Begun::Read(reading) => {
+                reading.advance(&state.mvcc, &mut draft.effort, &mut draft.fetch).map(|mut reply| {
+                    // Otherwise, records that were filtered out would still take memory.
+                    reply.records.shrink_to_fit();
+                    self.read_count += reply.records.len();
+                    OpReply::Range(reply)
+                })
+            }
+            Begun::Put(put) => state
+                .try_put(put, draft)
+                .expect("the plan has checked the lease and the key")
+                .map(OpReply::Put),
             Begun::Delete(deleting) => deleting.advance(state, draft).map(OpReply::DeleteRange),
         };
         self.begun = response.is_none().then_some(begun);
@@ -108,7 +115,7 @@ impl State {
     /// Evaluates a read-only transaction at once. Members serve them in pages, and tests compare their result with this one.
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, Refusal> {
         assert!(txn.is_read_only(), "a transaction that writes goes through the log");
-        let (revision, succeeded) = (self.revision(), self.holds(&txn.compare));
+        let (revision, succeeded) = (self.revision(), self.holds(&txn.compare, &mut Fetch::default()));
         let read = |range: &Range| {
             check_revision(range.revision, revision, self.compacted())?;
             self.range(range).map(OpReply::Range)

@@ -9,6 +9,7 @@ use super::compare::Comparing;
 use crate::State;
 use crate::command::{BOUNDED_FORMAT, DeleteRange, Op, Put, PutLease, Range, Txn};
 use crate::effort::Effort;
+use crate::fetch::Fetch;
 use crate::ids::Revision;
 use crate::key::KeyRange;
 use crate::mvcc::Mvcc;
@@ -71,10 +72,11 @@ impl Planning {
         &mut self,
         state: &State,
         effort: &mut Effort,
+        fetch: &mut Fetch,
     ) -> Result<Option<Vec<Step>>, Refusal> {
-        while !effort.is_spent() {
+        while !effort.is_spent() && !fetch.is_waiting() {
             if let Some((txn, comparing)) = self.deciding.take() {
-                self.decide(state, txn, comparing, effort)?;
+                self.decide(state, txn, comparing, effort, fetch)?;
             } else if let Some(mut counting) = self.counting.take() {
                 let is_done = counting.advance(&state.mvcc, &mut self.keys_read, effort);
                 self.counting = (!is_done).then_some(counting);
@@ -100,9 +102,10 @@ impl Planning {
         txn: Txn,
         mut comparing: Comparing,
         effort: &mut Effort,
+        fetch: &mut Fetch,
     ) -> Result<(), Refusal> {
         let before = effort.spent();
-        match comparing.advance(state, &txn.compare, state.revision(), effort)? {
+        match comparing.advance(state, &txn.compare, state.revision(), effort, fetch)? {
             Some(succeeded) => {
                 self.steps.push(Step::Begin(succeeded));
                 self.open.push(if succeeded { txn.success } else { txn.failure }.into_iter());

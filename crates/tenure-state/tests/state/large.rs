@@ -254,19 +254,23 @@ fn paged_hashes_and_reads_are_not_affected_by_scrubs() {
     let at = log.state.revision();
     log.apply(Write::compact(Revision(2000))).reply.expect("it can be compacted");
     let start = HashKv { at, ..HashKv::default() };
-    let expected = log.state.hash_kv(start.clone(), usize::MAX).expect("it may be hashed").hash;
+    let expected =
+        log.state.hash_kv(start.clone(), usize::MAX, &mut Default::default()).expect("it may be hashed").hash;
     let mut hash = start;
     while !hash.done {
-        hash = log.state.hash_kv(hash, 100).expect("it may be hashed");
+        hash = log.state.hash_kv(hash, 100, &mut Default::default()).expect("it may be hashed");
         log.apply(Command::Scrub { limit: 10 }).reply.expect("it is scrubbed");
     }
     assert_eq!(hash.hash, expected);
     // A compaction between two pages changes nothing.
-    let half = log.state.hash_kv(HashKv { at, ..HashKv::default() }, 100).expect("it may be hashed");
+    let half = log
+        .state
+        .hash_kv(HashKv { at, ..HashKv::default() }, 100, &mut Default::default())
+        .expect("it may be hashed");
     log.apply(Write::compact(Revision(2500))).reply.expect("it can be compacted");
     let mut hash = half;
     while !hash.done {
-        hash = log.state.hash_kv(hash, 100).expect("it may be hashed");
+        hash = log.state.hash_kv(hash, 100, &mut Default::default()).expect("it may be hashed");
     }
     assert_eq!(hash.hash, expected);
 }

@@ -61,7 +61,7 @@ fn sound() -> Rows {
 fn put(key: &'static str, main: i64, create: i64, version: i64, lease: i64) -> Record {
     Record {
         key: Bytes::from(key),
-        value: Bytes::from("v"),
+        value: "v".into(),
         create: Revision(create),
         at: RevisionAt { main: Revision(main), sub: 0 },
         version,
@@ -70,7 +70,7 @@ fn put(key: &'static str, main: i64, create: i64, version: i64, lease: i64) -> R
 }
 
 fn tombstone(key: &'static str, main: i64) -> Record {
-    Record { value: Bytes::new(), ..put(key, main, 0, 0, 0) }
+    Record { value: "".into(), ..put(key, main, 0, 0, 0) }
 }
 
 fn lease(id: i64, parent: LeaseId, depth: u32) -> LeaseRow {
@@ -160,10 +160,7 @@ fn records_must_follow_each_other() {
         "record 5.0: a key that lives on after its deletion",
     );
     refused(|rows| rows.records[3] = tombstone("a", 5), "record 5.0: a tombstone after a tombstone");
-    refused(
-        |rows| rows.records[2].value = Bytes::from("v"),
-        "record 4.0: a tombstone that carries something",
-    );
+    refused(|rows| rows.records[2].value = "v".into(), "record 4.0: a tombstone that carries something");
     refused(|rows| rows.records[4].key = Bytes::new(), "record 6.0: an empty key");
     refused(|rows| rows.records[4].create = Revision(7), "record 6.0: a version that cannot be");
     refused(|rows| rows.records[4].version = 2, "record 6.0: a later version that created its key");

@@ -2,6 +2,7 @@
 
 mod auth;
 mod caches;
+mod eviction;
 mod holders;
 mod invalid;
 mod large;

@@ -529,12 +529,13 @@ fn compare_pages(state: &State, model: &Model, revision: i64, events: &[Event]) 
     }
     assert_eq!(count, records.len() as u64);
     let start = HashKv { at: Revision(revision), ..HashKv::default() };
-    let at_once = state.hash_kv(start.clone(), usize::MAX).expect("it may be hashed");
+    let at_once =
+        state.hash_kv(start.clone(), usize::MAX, &mut Default::default()).expect("it may be hashed");
     assert!(at_once.done);
     assert_eq!(at_once.hash, model.hash_kv(revision));
     let mut hash = start;
     while !hash.done {
-        hash = state.hash_kv(hash, 1).expect("it may be hashed");
+        hash = state.hash_kv(hash, 1, &mut Default::default()).expect("it may be hashed");
     }
     assert_eq!(hash.hash, at_once.hash);
 }

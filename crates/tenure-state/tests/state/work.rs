@@ -190,7 +190,10 @@ fn large_values_take_more_turns_to_keep_hash_and_scrub() {
         log.done(txn((0..20).map(keep).collect()));
         assert!(log.turns >= 5, "{} turns", log.turns);
 
-        let hash = log.state.hash_kv(HashKv::default(), 1000).expect("the present can be hashed");
+        let hash = log
+            .state
+            .hash_kv(HashKv::default(), 1000, &mut Default::default())
+            .expect("the present can be hashed");
         assert_eq!(hash.next, Some(name(1)));
 
         log.done(Write::compact(log.state.revision()));

@@ -163,7 +163,7 @@ impl Rows {
                 let what = "it does not begin with the row that names the format".to_owned();
                 return Err(RecoverError::Damaged { file: String::new(), offset, what }.into());
             };
-            let mut reader = RowReader::new(origin, rand::random());
+            let mut reader = RowReader::new(origin, rand::random()).with_budget(Some(0));
             reader.row(place, key, value)?;
             self.of = Some((origin, reader));
             return Ok(false);

@@ -9,7 +9,7 @@ use tenure_state::{LoadError, State};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Records {
-    /// The state gets them, so it needs as much memory as a server.
+    /// The state gets them, without their large values.
     Load,
     /// The state lacks them.
     Count,

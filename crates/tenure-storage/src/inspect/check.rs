@@ -113,7 +113,7 @@ fn check_rows(dir: &DataDir, report: &mut Report) -> io::Result<Option<(u64, u64
     let path = dir.checkpoint_file();
     let findings = report.findings.len();
     let mut behind = None;
-    let mut rows = RowReader::new(dir.identity.origin, rand::random());
+    let mut rows = RowReader::new(dir.identity.origin, rand::random()).with_budget(Some(0));
     if path.try_exists()? {
         walk::<io::Error>(&path, |met| {
             match met {

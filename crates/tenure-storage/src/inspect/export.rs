@@ -23,7 +23,7 @@ use tenure_state::record::Record;
 use super::{InspectError, guess_origin};
 use crate::datadir::DataDir;
 use crate::export_format::{CachesLine, ClusterLine, KeyLine, LeaseLine, Line, RoleLine, UserLine};
-use crate::load::load_checkpoint;
+use crate::load::{ReadValue, load_checkpoint};
 use crate::segments;
 use crate::store::pages::{Met, walk};
 
@@ -48,18 +48,25 @@ pub fn export(root: &Path, out: &mut dyn Write) -> Result<Exported, InspectError
 pub fn export_before(root: &Path, end: Option<u64>, out: &mut dyn Write) -> Result<Exported, InspectError> {
     let (dir, damage) = DataDir::open_read_only(root, guess_origin)?;
     let (contents, is_complete) = match load_checkpoint(&dir) {
-        Ok(loaded) => {
+        Ok((loaded, read)) => {
             let mut log = LogReader::behind(&loaded);
             let is_complete = read_log(&dir, &mut log)?;
             let mut state = loaded.state;
             let mut entries = log.readable();
             entries.retain(|entry| end.is_none_or(|end| entry.index < end));
-            let is_complete = apply(&mut state, entries) && is_complete && damage.is_none() && end.is_none();
-            (Contents::of(&state), is_complete)
+            let is_complete =
+                apply(&mut state, entries, &read) && is_complete && damage.is_none() && end.is_none();
+            let contents = Contents::of(&state);
+            // While the state exists, because only it has the values from the log.
+            contents.write_reading(is_complete, &read, out)?;
+            (contents, is_complete)
         }
-        Err(_) => (of_rows(&dir)?, false),
+        Err(_) => {
+            let contents = of_rows(&dir)?;
+            contents.write(false, out)?;
+            (contents, false)
+        }
     };
-    contents.write(is_complete, out)?;
     Ok(Exported { keys: contents.keys.len() as u64, leases: contents.leases.len() as u64, is_complete })
 }
 
@@ -91,6 +98,10 @@ impl Contents {
     }
 
     pub fn write(&self, is_complete: bool, out: &mut dyn Write) -> io::Result<()> {
+        self.write_reading(is_complete, &Arc::clone, out)
+    }
+
+    fn write_reading(&self, is_complete: bool, read: &ReadValue, out: &mut dyn Write) -> io::Result<()> {
         let Contents { meta, keys, leases, users, roles } = self;
         let (revision, auth) = match meta {
             Some(meta) => (meta.revision, Some(meta.auth)),
@@ -98,7 +109,7 @@ impl Contents {
         };
         let cache_prefixes = meta.iter().flat_map(|meta| &*meta.cache_prefixes);
         let lines = iter::once(Line::Cluster(ClusterLine::of(revision, auth, !is_complete)))
-            .chain(keys.iter().map(|record| Line::Key(KeyLine::of(record))))
+            .chain(keys.iter().map(|record| Line::Key(KeyLine::of(&read(record)))))
             .chain(leases.values().map(|row| Line::Lease(self.lease_line(row))))
             .chain(users.iter().map(|user| Line::User(UserLine::of(user))))
             .chain(roles.iter().map(|role| Line::Role(RoleLine::of(role))))
@@ -145,7 +156,7 @@ pub(super) fn read_log(dir: &DataDir, log: &mut LogReader) -> io::Result<bool> {
 
 /// Applies entries up to the first one that cannot be decoded. Returns whether there was none. Also applies entries that were not
 /// committed, because for saving data, too much is better than too little.
-fn apply(state: &mut State, entries: Vec<LogEntry>) -> bool {
+fn apply(state: &mut State, entries: Vec<LogEntry>, read: &ReadValue) -> bool {
     for LogEntry { term, index, kind, data } in entries {
         let entry = match kind {
             EntryKind::Members => Entry::new(index, term, Command::Nothing),
@@ -154,7 +165,7 @@ fn apply(state: &mut State, entries: Vec<LogEntry>) -> bool {
                 Err(_) => return false,
             },
         };
-        state.apply_whole(&entry);
+        state.apply_reading(&entry, read);
     }
     true
 }

@@ -33,13 +33,13 @@ pub struct BadEntry {
 pub fn replay(root: &Path, mut announce: impl FnMut(u64) -> io::Result<()>) -> Result<(), InspectError> {
     let (dir, _) = DataDir::open_read_only(root, guess_origin)?;
     // No entry is applied to a damaged checkpoint.
-    let Ok(loaded) = load_checkpoint(&dir) else { return Ok(()) };
+    let Ok((loaded, read)) = load_checkpoint(&dir) else { return Ok(()) };
     let mut log = LogReader::behind(&loaded);
     read_log(&dir, &mut log)?;
     let mut state = loaded.state;
     for entry in log.readable() {
         announce(entry.index)?;
-        for change in tenure_replica::apply_whole(&mut state, entry).changes {
+        for change in tenure_replica::apply_whole(&mut state, entry, &read).changes {
             row::encode_change(&change);
         }
     }

@@ -217,7 +217,7 @@ fn fill_checkpoint(running: &Running) {
     let big = |revision: i64, len: usize| match put(revision) {
         Change::Record(record) => {
             let value = Bytes::from(vec![revision as u8; len]);
-            Change::Record(Arc::new(Record { value, ..(*record).clone() }))
+            Change::Record(Arc::new(Record { value: value.into(), ..(*record).clone() }))
         }
         other => other,
     };

@@ -13,6 +13,8 @@
 //!
 //! The content of rows is not checked here. Rows have their own checksums.
 
+pub(crate) mod find;
+
 use std::cmp::Ordering;
 use std::fs::File;
 use std::io;
@@ -294,21 +296,7 @@ impl Walk {
             return Ok(Err((offset, "the file ends before this page".to_owned())));
         }
         let bytes = self.read_page(offset)?;
-        let kind = u16_at(&bytes, 10) & KINDS;
-        let (lower, upper) = (usize::from(u16_at(&bytes, 12)), usize::from(u16_at(&bytes, 14)));
-        let what = if u64_at(&bytes, 0) != number {
-            format!("this page has the number {}, not {number}", u64_at(&bytes, 0))
-        } else if kind != BRANCH && kind != LEAF {
-            format!("unexpected page type {kind:#x} in a tree")
-        } else if lower < PAGE_HEADER || lower % 2 != 0 || lower > upper || upper > self.page_bytes {
-            "a page whose bounds contradict each other".to_owned()
-        } else if (kind == BRANCH) != (depth_left > 1) {
-            "the tree is not as deep as its head says".to_owned()
-        } else {
-            let is_branch = kind == BRANCH;
-            return Ok(Ok(Page { node_count: (lower - PAGE_HEADER) / 2, lower, bytes, is_branch }));
-        };
-        Ok(Err((offset, what)))
+        Ok(Page::check(bytes, number, depth_left).map_err(|what| (offset, what)))
     }
 
     /// Reads a page that is within the file. While pages follow each other, it reads an increasing number at once.
@@ -412,6 +400,28 @@ struct Node {
 }
 
 impl Page {
+    fn check(bytes: Vec<u8>, number: u64, depth_left: u32) -> Result<Page, String> {
+        let kind = u16_at(&bytes, 10) & KINDS;
+        let (lower, upper) = (usize::from(u16_at(&bytes, 12)), usize::from(u16_at(&bytes, 14)));
+        let what = if u64_at(&bytes, 0) != number {
+            format!("this page has the number {}, not {number}", u64_at(&bytes, 0))
+        } else if kind != BRANCH && kind != LEAF {
+            format!("unexpected page type {kind:#x} in a tree")
+        } else if lower < PAGE_HEADER || lower % 2 != 0 || lower > upper || upper > bytes.len() {
+            "a page whose bounds contradict each other".to_owned()
+        } else if (kind == BRANCH) != (depth_left > 1) {
+            "the tree is not as deep as its head says".to_owned()
+        } else {
+            let is_branch = kind == BRANCH;
+            return Ok(Page { node_count: (lower - PAGE_HEADER) / 2, lower, bytes, is_branch });
+        };
+        Err(what)
+    }
+
+    fn place_of(&self, index: usize) -> usize {
+        usize::from(u16_at(&self.bytes, PAGE_HEADER + 2 * index))
+    }
+
     fn key(&self, node: &Node) -> &[u8] {
         &self.bytes[node.key_at..node.key_at + node.key_len]
     }
@@ -419,7 +429,7 @@ impl Page {
     /// Each node with its place. `None` if it is not within the page.
     fn nodes(&self) -> impl Iterator<Item = (usize, Option<Node>)> {
         (0..self.node_count).map(|index| {
-            let at = usize::from(u16_at(&self.bytes, PAGE_HEADER + 2 * index));
+            let at = self.place_of(index);
             (at, self.node(at))
         })
     }

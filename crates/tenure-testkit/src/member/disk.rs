@@ -169,7 +169,7 @@ impl Storage {
     }
 
     pub(super) fn receive_snapshot(&self, sender: Origin, rows: Rows) -> Input {
-        let snapshot = store::snapshot(sender, &rows);
+        let snapshot = store::snapshot(sender, &rows, None);
         self.received_snapshots.borrow_mut().push_back(store::installed(self.disk.origin(), rows));
         Input::Snapshot(Box::new(snapshot))
     }

@@ -25,6 +25,7 @@ mod harness;
 mod leases;
 mod limits;
 mod locks;
+mod memory;
 mod quota;
 mod reasons;
 mod secured;

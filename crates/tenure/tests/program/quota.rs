@@ -3,7 +3,7 @@
 use serde_json::Value;
 use tenure_client::{Get, Put, Reason};
 
-use crate::harness::{Endpoints, SMALL_QUOTA, Server, ServerProcess, block_on, fill_store, wait_for};
+use crate::harness::{Endpoints, SMALL_QUOTA, Server, ServerProcess, block_on, wait_for};
 
 /// Each value takes a quarter of the quota.
 fn put(server: &Server, keys: &[&str]) {
@@ -64,8 +64,10 @@ fn metrics_and_status_warn_of_current_keys_also_after_a_restart() {
 fn a_store_that_is_full_of_history_recovers_by_itself() {
     for limit in [SMALL_QUOTA, "--memory-limit-bytes=4000000"] {
         let server = Server::start_with(&[limit]);
-        fill_store(&server);
-        let revision = server.admin().json(&["del", "filler"])["header"]["revision"].to_string();
+        // Unlike a large value, a key cannot leave memory.
+        let key = "k".repeat(100_000);
+        wait_for("the store is full", || server.admin().run(&["put", &key, ""]).2.contains("space exceeded"));
+        let revision = server.admin().json(&["del", &key])["header"]["revision"].to_string();
         server.done(&["compact", &revision]);
         server.process().wait_for("the alarm NOSPACE is off");
         put(&server, &["k"]);
@@ -79,12 +81,14 @@ fn writes_are_refused_before_the_data_ulimit_ends_the_server() {
     let dir = tempfile::tempdir().expect("a directory");
     let limited = ["sh", "-c", "ulimit -d 300000 && exec \"$@\"", "sh"];
     let start = || ServerProcess::spawn_under(&limited, dir.path(), &["--unsafe-no-fsync"]);
+    let key = |number| format!("{number}{}", "k".repeat(1 << 20));
     let mut server = start();
     let client = server.must_serve();
     server.wait_for("does not fit the memory limit");
     block_on(async {
         for number in 0.. {
-            match client.put(Put::new(format!("k{number}"), vec![b'v'; 1 << 20])).await {
+            match client.put(Put::new(key(number), "")).await {
+                Err(error) if error.reason() == Some(Reason::TooManyRequests) => {}
                 Err(error) if error.reason() == Some(Reason::StoreFull) => break,
                 done => drop(done.expect("the server runs")),
             }
@@ -93,7 +97,7 @@ fn writes_are_refused_before_the_data_ulimit_ends_the_server() {
     server.kill();
     let mut server = start();
     let client = server.must_serve();
-    assert_eq!(block_on(async { client.get(Get::key("k9")).await }).expect("it serves").count, 1);
+    assert_eq!(block_on(async { client.get(Get::key(key(0))).await }).expect("it serves").count, 1);
 }
 
 #[test]

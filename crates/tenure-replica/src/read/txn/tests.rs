@@ -33,7 +33,7 @@ fn paged(
     let mut records = Vec::new();
     loop {
         let mut looks = looks_max;
-        let page = read.advance(state, room, &mut looks)?;
+        let page = read.advance(state, room, &mut looks, &mut Default::default())?;
         assert!(page.is_some() || looks == 0, "a turn ends with a page or with its share");
         if let Some(command) = moving.pop() {
             apply(state, command);

@@ -88,7 +88,7 @@ pub fn holding(value: &'static str, members: &[Member]) -> State {
     let meta = Meta { revision: at.main, ..State::first(members.to_vec()).meta() };
     let mut loader = State::load(meta);
     let (key, value) = (Bytes::from_static(b"first"), Bytes::from_static(value.as_bytes()));
-    loader.record(Record { key, value, create: at.main, at, version: 1, lease: LeaseId::NONE });
+    loader.record(Record { key, value: value.into(), create: at.main, at, version: 1, lease: LeaseId::NONE });
     members.iter().for_each(|member| loader.member(member.clone()));
     loader.finish().expect("a sound state")
 }
@@ -227,6 +227,8 @@ impl Cluster {
                 Effect::DropSnapshot => node.dropped += 1,
                 Effect::Watch { output, .. } => node.watched.push(output),
                 Effect::Checkpoint(_)
+                | Effect::FetchValues { .. }
+                | Effect::KeepValues(_)
                 | Effect::FlushCheckpoint
                 | Effect::LeasesEnded(_)
                 | Effect::CachesAwaited(_)

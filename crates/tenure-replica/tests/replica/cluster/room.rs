@@ -1,8 +1,11 @@
 //! The quota and the memory limits: when writes are refused, and when the alarm NOSPACE ends.
 
 use tenure_replica::effect::Failure;
-use tenure_replica::room::{budget_bytes, data_bytes};
-use tenure_state::command::{Alarm, AlarmAction, DeleteRange, Put, PutLease, RESERVED_FORMAT, Write};
+use tenure_replica::room::{assumed_capacity, needed_bytes};
+use tenure_replica::{Input, Lag};
+use tenure_state::command::{
+    Alarm, AlarmAction, DeleteRange, Op, Put, PutLease, RESERVED_FORMAT, Txn, Write,
+};
 use tenure_state::ids::{LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
@@ -96,23 +99,76 @@ fn with_older_members_the_alarm_is_one_that_they_know() {
     assert!(cluster.nodes.values().all(|node| node.replica.state().alarmed_member(Alarm::Quota).is_none()));
 }
 
+const SMALL: u64 = 100_000;
+
+fn with_one_small_member() -> Cluster {
+    let mut cluster = Cluster::with(3, |config| {
+        config.memory_bytes = if config.member == MemberId(3) { SMALL } else { 100 * SMALL };
+    });
+    cluster.ids().into_iter().for_each(|id| cluster.turn(id, vec![Input::DiskSpace { full: false }]));
+    cluster.run(LONG);
+    cluster
+}
+
 #[test]
-fn the_voter_with_the_least_memory_limits_the_data() {
-    const SMALL: u64 = 100_000;
+fn a_minority_with_too_little_memory_stays_behind_and_is_named() {
+    let mut cluster = with_one_small_member();
+    for number in 0..100 {
+        cluster.until_done(MemberId(1), || put(number, 2000));
+        cluster.run(Nanos::from_millis(100));
+    }
+    cluster.run(LONG);
+    let (status, small) = (cluster.status(MemberId(1)), &cluster.nodes[&MemberId(3)].replica);
+    assert_eq!((status.alarms, status.is_out_of_space), (vec![(MemberId(3), Alarm::NoSpace)], false));
+    assert_eq!(status.short_of_memory.map(|fit| fit.member), Some(MemberId(3)));
+    assert!(small.state().memory_bytes() < SMALL);
+    assert_eq!(small.lag(), Lag::Stuck);
+}
+
+#[test]
+fn a_small_member_limits_the_data_if_the_quorum_needs_it() {
     for len in [0, 2000] {
-        let mut cluster = Cluster::with(3, |config| {
-            config.memory_bytes = if config.member == MemberId(3) { SMALL } else { 100 * SMALL };
-        });
-        // It is no leader then, and must be able to start again.
-        cluster.run(LONG);
-        cluster.kill(MemberId(3));
+        let mut cluster = with_one_small_member();
+        cluster.kill(MemberId(1));
         cluster.run(LONG);
         fill(&mut cluster, len);
         let leader = cluster.leader();
-        let percent = 100 * data_bytes(&cluster.status(leader).stats) / budget_bytes(SMALL);
-        assert!((75..=101).contains(&percent), "{percent}");
+        let percent = 100 * needed_bytes(&cluster.status(leader).stats) / assumed_capacity(SMALL);
+        assert!((90..=101).contains(&percent), "{percent}");
         assert!(is_alarmed_later(&mut cluster));
         free(&mut cluster, 1000);
         assert!(!is_alarmed_later(&mut cluster));
     }
+}
+
+#[test]
+fn measured_memory_decides_and_freed_memory_counts_even_if_the_allocator_keeps_it() {
+    let mut cluster = Cluster::with(1, |config| config.memory_bytes = SMALL);
+    fill(&mut cluster, 2000);
+    let member = cluster.leader();
+    cluster.turn(member, vec![Input::MemoryUsed { bytes: SMALL / 2 }]);
+    assert!(!is_alarmed_later(&mut cluster), "half of the memory is free");
+    cluster.turn(member, vec![Input::MemoryUsed { bytes: SMALL }]);
+    fill(&mut cluster, 2000);
+    assert!(is_alarmed_later(&mut cluster));
+    free(&mut cluster, 4);
+    cluster.turn(member, vec![Input::MemoryUsed { bytes: SMALL }]);
+    assert!(!is_alarmed_later(&mut cluster));
+}
+
+#[test]
+fn a_deletion_that_would_exhaust_the_memory_is_refused_but_its_parts_are_not() {
+    let mut cluster = Cluster::with(1, |config| config.memory_bytes = 12 * SMALL);
+    let member = cluster.leader();
+    for number in 0..1500 {
+        cluster.write(member, put(number, 0)).expect("it fits");
+    }
+    let delete = DeleteRange { range: KeyRange::From("0".into()), prev: false };
+    let in_txn = Txn { failure: vec![Op::DeleteRange(delete.clone())], ..Txn::default() };
+    for write in [Write::DeleteRange(delete), Write::txn(in_txn)] {
+        assert_eq!(cluster.write(member, write).err(), Some(Failure::DeletesTooMuch { key_count_max: 1000 }));
+    }
+    free(&mut cluster, 1000);
+    free(&mut cluster, 2000);
+    assert_eq!(cluster.status(member).stats.keys, 0);
 }

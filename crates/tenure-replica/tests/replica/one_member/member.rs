@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_replica::effect::{Answer, Append, CacheWait, Effect, Failure, LeasePage, WatchOutput};
-use tenure_replica::ids::{StreamId, Ticket};
+use tenure_replica::ids::{Fetcher, StreamId, Ticket};
 use tenure_replica::input::{Consistency, Input, LeaseQuery, Pace, Read};
 use tenure_replica::{Config, Replica, Start};
 use tenure_state::applied::{EndedLease, Reply};
 use tenure_state::command::{DeleteRange, LeaseDetails, LeaseTerms, NewLease, Put, PutLease, Range, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
+use tenure_state::record::Record;
 
 pub const MEMBER: MemberId = MemberId(0x8e9e_05c5_2164_694d);
 
@@ -47,6 +48,7 @@ pub struct Member {
     pub flushed: Option<u64>,
     pub ended: Vec<Arc<EndedLease>>,
     pub cache_waits: Vec<CacheWait>,
+    pub fetches: Vec<(Fetcher, Vec<Arc<Record>>)>,
 }
 
 impl Member {
@@ -81,6 +83,7 @@ impl Member {
             ended: Vec::new(),
             cache_waits: Vec::new(),
             flushed: None,
+            fetches: Vec::new(),
         }
     }
 
@@ -114,7 +117,12 @@ impl Member {
                 Effect::FlushCheckpoint => self.flushed = Some(self.handed),
                 Effect::LeasesEnded(leases) => self.ended.extend(leases),
                 Effect::CachesAwaited(wait) => self.cache_waits.push(wait),
-                Effect::CutLog { .. } | Effect::Members(_) | Effect::Auth(_) | Effect::Denied(..) => {}
+                Effect::FetchValues { fetcher, records } => self.fetches.push((fetcher, records)),
+                Effect::KeepValues(_)
+                | Effect::CutLog { .. }
+                | Effect::Members(_)
+                | Effect::Auth(_)
+                | Effect::Denied(..) => {}
                 Effect::Send { .. }
                 | Effect::SendSnapshot { .. }
                 | Effect::InstallSnapshot { .. }

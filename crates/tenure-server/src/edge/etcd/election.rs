@@ -75,7 +75,7 @@ impl election_server::Election for Election {
     ) -> Result<Response<pb::LeaderResponse>, Status> {
         let found = leader_of(&self.ctx, &request.into_inner().name).await.map_err(queue::failed)?;
         let (header, Some(leader)) = found else { return Err(Status::unknown("election: no leader")) };
-        Ok(Response::new(response(&self.ctx, header, &leader)))
+        Ok(Response::new(response(&self.ctx, header, leader).await?))
     }
 
     async fn observe(
@@ -106,9 +106,12 @@ impl election_server::Election for Election {
     }
 }
 
-fn response(ctx: &Context, header: Header, leader: &Record) -> pb::LeaderResponse {
-    let kv = Some(to_proto::key_value(leader, Shown::All));
-    pb::LeaderResponse { header: Some(ctx.header(header)), kv }
+async fn response(ctx: &Context, header: Header, leader: Arc<Record>) -> Result<pb::LeaderResponse, Status> {
+    let inlined = ctx.values().inline(vec![leader]).await?;
+    Ok(pb::LeaderResponse {
+        header: Some(ctx.header(header)),
+        kv: Some(to_proto::key_value(&inlined[0], Shown::All)),
+    })
 }
 
 /// The oldest key in the queue.
@@ -132,14 +135,14 @@ struct Observer {
     last: Revision,
     /// Of the leader's key, or of the queue if there is no leader. `None` if the leader must be looked up.
     watch: Option<(WatchStream, mpsc::UnboundedReceiver<WatchOutput>)>,
-    ready: VecDeque<pb::LeaderResponse>,
+    ready: VecDeque<(Header, Arc<Record>)>,
 }
 
 impl Observer {
     async fn next(mut self) -> Result<Option<(pb::LeaderResponse, Observer)>, Status> {
         loop {
-            if let Some(response) = self.ready.pop_front() {
-                return Ok(Some((response, self)));
+            if let Some((header, leader)) = self.ready.pop_front() {
+                return Ok(Some((response(&self.ctx, header, leader).await?, self)));
             }
             let Some((stream, outputs)) = &mut self.watch else {
                 self.look_up().await?;
@@ -157,7 +160,7 @@ impl Observer {
                             break;
                         }
                         self.last = event.record.at.main;
-                        self.ready.push_back(response(&self.ctx, header, &event.record));
+                        self.ready.push_back((header, Arc::clone(&event.record)));
                     }
                 }
                 // For example, because the revision was compacted.
@@ -173,7 +176,7 @@ impl Observer {
             Some(leader) => {
                 if leader.at.main != self.last {
                     self.last = leader.at.main;
-                    self.ready.push_back(response(&self.ctx, header, &leader));
+                    self.ready.push_back((header, Arc::clone(&leader)));
                 }
                 KeyRange::One(leader.key.clone())
             }

@@ -2,6 +2,7 @@
 
 mod gathered;
 mod range_stream;
+mod respond;
 
 use std::pin::pin;
 
@@ -9,26 +10,26 @@ use prost::Message;
 use tenure_proto::etcdserverpb::{self as pb, kv_server};
 use tenure_replica::effect::{Header, RangePage};
 use tenure_replica::input::Consistency;
-use tenure_state::applied::{DeleteReply, OpReply, RangeReply, Shown, TxnReply};
+use tenure_state::applied::{OpReply, RangeReply, TxnReply};
 use tenure_state::command::{Op, Range, Txn};
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
-use tenure_state::range::{finish, shown};
+use tenure_state::range::{finish, shown, sorts_by_value};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use self::gathered::{Gathered, RECORD_BYTES, Weight};
+use self::gathered::{Gathered, Gathering, Weight};
 use self::range_stream::RangeStream;
 use super::from_proto::{self, TxnPath};
-use super::to_proto;
+
 use crate::audit::Access;
 use crate::calls::ReadOnly;
 use crate::calls::caller::Caller;
 use crate::calls::response_memory::FREE_BYTES;
-use crate::edge::Context;
 use crate::edge::admission::Release;
 use crate::edge::errors::{self, Invalid};
 use crate::edge::large::Weighed;
+use crate::edge::{Context, encoded_body};
 use crate::handle::{Handle, Pages};
 
 /// What etcd's log adds to a request. It counts towards the maximum size of a request.
@@ -52,29 +53,6 @@ impl Kv {
         }
     }
 
-    /// Responds to a write that returned `records` records. `add` adds their size to the weight.
-    async fn respond_done<R: Send + 'static, M: Message + Default + 'static>(
-        &self,
-        reply: R,
-        records: usize,
-        add: impl FnOnce(&mut Weight, &R) -> Result<(), Status> + Send + 'static,
-        make: impl FnOnce(R) -> M + Send + 'static,
-    ) -> Result<Response<M>, Status> {
-        let mut weight = self.weight();
-        let weighed = Weighed::new(reply, records * RECORD_BYTES).map(move |reply| {
-            add(&mut weight, &reply)?;
-            Ok::<_, Status>(Weighed::new(reply, weight.bytes()))
-        });
-        let reply = weighed.await??;
-        // The write has been applied, so it must not fail now, even if there is not enough memory for the response in time.
-        let held = self.ctx.response_memory.take(reply.bytes()).await.ok().flatten();
-        reply.respond(held, make).await
-    }
-
-    fn weight(&self) -> Weight {
-        Weight::new(self.ctx.limits.reply_bytes_max)
-    }
-
     async fn read(
         &self,
         range: Range,
@@ -83,14 +61,14 @@ impl Kv {
         let mut pages = self.ctx.handle.range(range.clone(), consistency);
         let (answered, page) = pages.next().await.map_err(errors::failure)?;
         let header = self.ctx.header(range_header(answered, page.at, &range));
-        let mut weight = self.weight();
+        let mut weight = Weight::new(self.ctx.limits.reply_bytes_max);
         // Nearly all responses are small. They need none of what the others need. Too large ones are refused after bounds and limits.
         let is_small = weight.add(&page.records, shown(&range)).is_ok() && weight.bytes() <= FREE_BYTES;
         match page.count {
-            Some(count) if is_small => {
+            Some(count) if is_small && !sorts_by_value(&range) => {
                 let (records, more) = finish(page.records, &range);
                 let reply = RangeReply { revision: page.at, records, count, more, shown: shown(&range) };
-                Ok(Response::new(to_proto::range(header, reply)))
+                respond::to_read(&self.ctx, header, reply, weight).await
             }
             _ => Box::pin(self.collect(range, header, page, pages)).await,
         }
@@ -104,14 +82,13 @@ impl Kv {
         mut page: RangePage,
         mut pages: Pages<RangePage>,
     ) -> Result<Response<pb::RangeResponse>, Status> {
-        let mut weight = self.weight();
+        let mut call = Gathering::new(&self.ctx, self.ctx.limits.reply_bytes_max);
         let mut gathered = Gathered::new(range);
         loop {
-            gathered.add(page.records, &mut weight)?;
+            gathered.add(page.records, &mut call).await?;
             if let Some(count) = page.count {
-                let reply = gathered.finish(page.at, count, &mut weight).await?;
-                let held = self.ctx.response_memory.take(reply.bytes()).await?;
-                return reply.respond(held, move |reply| to_proto::range(header, reply)).await;
+                let (reply, _) = gathered.finish(page.at, count, &mut call.weight).await?.take();
+                return respond::to_read(&self.ctx, header, reply, call.weight).await;
             }
             page = pages.next().await.map_err(errors::failure)?.1;
         }
@@ -140,10 +117,7 @@ impl Kv {
                 if let Some(txn) = audited {
                     caller.subject().applied(&txn, &reply);
                 }
-                let header = self.ctx.header(header);
-                let records = gathered::records_in(&reply);
-                let make = move |reply| to_proto::txn(header, reply);
-                self.respond_done(reply, records, Weight::add_txn, make).await
+                respond::to_write(&self.ctx, self.ctx.header(header), reply).await
             }
         }
     }
@@ -155,7 +129,7 @@ impl Kv {
         consistency: Consistency,
     ) -> Result<Response<pb::TxnResponse>, Status> {
         let mut pages = self.ctx.handle.read_txn(txn.clone(), consistency);
-        let mut weight = self.weight();
+        let mut call = Gathering::new(&self.ctx, self.ctx.limits.reply_bytes_max);
         let mut responses = Weighed::new(Vec::new(), 0);
         let mut begun: Option<Gathered> = None;
         loop {
@@ -166,21 +140,19 @@ impl Kv {
                     Op::Range(range) => Gathered::new(range.clone()),
                     other => unreachable!("a transaction that only reads has no {other:?}"),
                 });
-                gathered.add(part.records, &mut weight)?;
+                gathered.add(part.records, &mut call).await?;
                 let Some(count) = part.count else {
                     begun = Some(gathered);
                     continue;
                 };
-                let (reply, bytes) = gathered.finish(page.at, count, &mut weight).await?.take();
+                let (reply, bytes) = gathered.finish(page.at, count, &mut call.weight).await?.take();
                 responses.grow(bytes).push(OpReply::Range(reply));
             }
             if page.done {
-                let held = self.ctx.response_memory.take(weight.bytes()).await?;
                 let header = self.ctx.header(Header { revision: page.at, ..header });
-                let (revision, succeeded) = (page.at, page.succeeded);
-                let make =
-                    move |responses| to_proto::txn(header, TxnReply { revision, succeeded, responses });
-                return responses.respond(held, make).await;
+                let reply =
+                    TxnReply { revision: page.at, succeeded: page.succeeded, responses: responses.take().0 };
+                return respond::to_read(&self.ctx, header, reply, call.weight).await;
             }
         }
     }
@@ -215,7 +187,7 @@ impl kv_server::Kv for Kv {
         caller.subject().add(Access::Get, KeyRange::new(request.key.clone(), request.range_end.clone()));
         let consistency = from_proto::consistency(request.serializable);
         let range = from_proto::range_stream(request)?;
-        Ok(Response::new(Box::pin(RangeStream::new(&self.ctx, range, consistency))))
+        Ok(encoded_body::respond(RangeStream::new(&self.ctx, range, consistency).into_body()))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
@@ -231,7 +203,7 @@ impl kv_server::Kv for Kv {
             self.fits(request_bytes)?;
             let (header, reply) = writer.put(put).await.map_err(errors::failure)?;
             caller.subject().revision = Some(header.revision);
-            Ok(to_proto::put(self.ctx.header(header), reply))
+            respond::to_write(&self.ctx, self.ctx.header(header), reply).await
         });
         self.ctx.timed("Put", &caller, request_bytes, work).await
     }
@@ -250,11 +222,7 @@ impl kv_server::Kv for Kv {
             self.fits(request_bytes)?;
             let (header, reply) = writer.delete_range(delete).await.map_err(errors::failure)?;
             caller.subject().deleted(&reply);
-            let header = self.ctx.header(header);
-            let records = reply.prevs.len();
-            let add = |weight: &mut Weight, reply: &DeleteReply| weight.add(&reply.prevs, Shown::All);
-            let make = move |reply| to_proto::delete_range(header, reply);
-            self.respond_done(reply, records, add, make).await
+            respond::to_write(&self.ctx, self.ctx.header(header), reply).await
         });
         self.ctx.timed("DeleteRange", &caller, request_bytes, work).await
     }

@@ -21,6 +21,7 @@ use tenure_state::command::{
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
+use tenure_state::value::Value;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
@@ -116,7 +117,7 @@ impl Claim {
         };
         let is_alone = is_alone(&reply);
         let place = Claim { ctx, queue, key, lease, token, undo, is_adopted: !is_new, is_alone, header };
-        if known.is_some_and(|known| known != value) {
+        if known.is_some_and(|known| known != Value::Inline(value.clone())) {
             put_if(&place.ctx, &place.key, token, lease, value).await?.ok_or_else(expired)?;
         }
         Ok(place)
@@ -292,7 +293,7 @@ fn put(key: &Bytes, lease: LeaseId, value: Bytes) -> Op {
 }
 
 /// The revision that created the existing key, and its value.
-fn existing(reply: &TxnReply) -> (Revision, Option<Bytes>) {
+fn existing(reply: &TxnReply) -> (Revision, Option<Value>) {
     let OpReply::Range(range) = &reply.responses[0] else { unreachable!("the first operation is a read") };
     let record = range.records.first().expect("the comparison found it");
     (record.create, Some(record.value.clone()))

@@ -132,7 +132,7 @@ async fn a_range_is_collected_from_its_pages() {
     let record = |number: i64| {
         Arc::new(Record {
             key: Bytes::from(format!("k{number}")),
-            value: Bytes::from_static(b"v"),
+            value: "v".into(),
             create: Revision(2),
             at: RevisionAt { main: Revision(10 - number), sub: 0 },
             version: 1,

@@ -29,7 +29,7 @@ pub(crate) fn inner_header(revision: Revision) -> pb::ResponseHeader {
 /// Shares the key and the value with the record. As on etcd, a tombstone only has a key and a mod revision.
 pub(crate) fn key_value(record: &Record, shown: Shown) -> mvccpb::KeyValue {
     let (value, lease) = match shown {
-        Shown::All => (record.value.clone(), record.lease.0),
+        Shown::All => (record.value.inline().clone(), record.lease.0),
         Shown::NoValue => (Default::default(), record.lease.0),
         Shown::KeyOnly => Default::default(),
     };
@@ -47,17 +47,20 @@ fn full(record: impl AsRef<Record>) -> mvccpb::KeyValue {
     key_value(record.as_ref(), Shown::All)
 }
 
-/// The event for a watcher, with the previous version if the watcher requested it.
-pub(crate) fn event(event: &Event, prev: bool) -> mvccpb::Event {
+/// The event for a watcher, with the previous version if the watcher requested it. `None` if a value is evicted.
+pub(crate) fn event(event: &Event, prev: bool) -> Option<mvccpb::Event> {
     let kind = match event.record.is_tombstone() {
         true => mvccpb::event::EventType::Delete,
         false => mvccpb::event::EventType::Put,
     };
-    mvccpb::Event {
-        r#type: kind.into(),
-        kv: Some(full(&event.record)),
-        prev_kv: event.prev.as_ref().filter(|_| prev).map(full),
-    }
+    let resident = |record: &Record| {
+        Some(mvccpb::KeyValue { value: record.value.get()?, ..key_value(record, Shown::NoValue) })
+    };
+    let prev_kv = match event.prev.as_ref().filter(|_| prev) {
+        Some(prev) => Some(resident(prev)?),
+        None => None,
+    };
+    Some(mvccpb::Event { r#type: kind.into(), kv: Some(resident(&event.record)?), prev_kv })
 }
 
 pub(crate) fn range(header: pb::ResponseHeader, reply: RangeReply) -> pb::RangeResponse {
@@ -150,7 +153,7 @@ mod tests {
     fn record() -> Record {
         Record {
             key: Bytes::from_static(b"k"),
-            value: Bytes::from_static(b"v"),
+            value: "v".into(),
             create: Revision(3),
             at: RevisionAt { main: Revision(7), sub: 2 },
             version: 4,
@@ -160,14 +163,7 @@ mod tests {
 
     fn tombstone() -> Record {
         let at = RevisionAt { main: Revision(8), sub: 0 };
-        Record {
-            value: Bytes::new(),
-            create: Revision::ZERO,
-            at,
-            version: 0,
-            lease: LeaseId::NONE,
-            ..record()
-        }
+        Record { value: "".into(), create: Revision::ZERO, at, version: 0, lease: LeaseId::NONE, ..record() }
     }
 
     #[test]
@@ -197,18 +193,18 @@ mod tests {
     #[test]
     fn a_deletion_carries_key_and_revision_only() {
         let deletion = Event { record: Arc::new(tombstone()), prev: Some(Arc::new(record())) };
-        let shown = event(&deletion, false);
+        let shown = event(&deletion, false).unwrap();
         assert_eq!(shown.r#type, mvccpb::event::EventType::Delete as i32);
         assert_eq!(
             shown.kv,
             Some(mvccpb::KeyValue { key: "k".into(), mod_revision: 8, ..Default::default() })
         );
         assert_eq!(shown.prev_kv, None);
-        assert_eq!(event(&deletion, true).prev_kv.map(|kv| kv.mod_revision), Some(7));
+        assert_eq!(event(&deletion, true).unwrap().prev_kv.map(|kv| kv.mod_revision), Some(7));
 
         let put = Event { record: Arc::new(record()), prev: None };
-        assert_eq!(event(&put, true).r#type, mvccpb::event::EventType::Put as i32);
-        assert_eq!(event(&put, true).prev_kv, None);
+        assert_eq!(event(&put, true).unwrap().r#type, mvccpb::event::EventType::Put as i32);
+        assert_eq!(event(&put, true).unwrap().prev_kv, None);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use std::task::{Context as TaskContext, Poll, ready};
 use bytes::Bytes;
 use tenure_proto::codec::SmallCodec;
 use tenure_proto::etcdserverpb as pb;
-use tenure_replica::effect::{Header, WatchOutput, WatchRefusal};
+use tenure_replica::effect::{Header, WatchBatch, WatchOutput, WatchRefusal};
 use tenure_replica::input::{WatchCreate, WatchInput};
 use tenure_state::ids::Revision;
 use tenure_state::key::KeyRange;
@@ -39,7 +39,7 @@ use tonic::{Status, Streaming};
 
 use self::body::WatchBody;
 use self::counted::Counted;
-use self::response::{Pieces, Response};
+use self::response::{Events, Response};
 use crate::calls::caller::Caller;
 use crate::edge::gate::Wording;
 use crate::edge::large::{self, Weighed};
@@ -95,30 +95,16 @@ impl Service<http::Request<Body>> for WatchServer {
             let caller = Caller::of(request.extensions());
             let requests =
                 Streaming::new_request(decoder, request.into_body(), encoding, Some(request_bytes_max));
+            let values = ctx.values();
             let mut response =
-                http::Response::new(Body::new(WatchBody::new(Watching::new(ctx, caller, requests))));
+                http::Response::new(Body::new(WatchBody::new(Watching::new(ctx, caller, requests), values)));
             response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
             Ok(response)
         })
     }
 }
 
-type Packing = Pin<Box<dyn Future<Output = Result<WatchOutput, Status>> + Send>>;
-
-fn takes_long(output: &WatchOutput) -> bool {
-    matches!(output, WatchOutput::Events { batch, bytes, .. } if large::is_large(*bytes) && !batch.is_packed())
-}
-
-async fn pack(output: WatchOutput) -> Result<WatchOutput, Status> {
-    let bytes = if let WatchOutput::Events { bytes, .. } = &output { *bytes } else { 0 };
-    let pack = |output| {
-        if let WatchOutput::Events { batch, prev, .. } = &output {
-            response::packed(batch, *prev);
-        }
-        output
-    };
-    Weighed::new(output, bytes).map(pack).await
-}
+type Packing = Pin<Box<dyn Future<Output = Result<Response, Status>> + Send>>;
 
 /// A watch stream: turns requests and outputs of the hub into responses.
 pub(crate) struct Watching<R> {
@@ -134,8 +120,8 @@ pub(crate) struct Watching<R> {
     fragmented: BTreeSet<i64>,
     /// A large batch of events that the helper thread is encoding.
     packing: Option<Packing>,
-    /// The remaining fragments of a response.
-    pieces: Option<Pieces>,
+    /// The rest of a fragmented response.
+    rest: Option<Response>,
     /// The watch and the credit of the response that is being sent.
     sending: Option<(i64, usize)>,
     /// Credit by watch that was used and not returned to the hub yet.
@@ -156,7 +142,7 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             asked: VecDeque::new(),
             fragmented: BTreeSet::new(),
             packing: None,
-            pieces: None,
+            rest: None,
             sending: None,
             sent: BTreeMap::new(),
             sent_bytes: 0,
@@ -257,19 +243,29 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             WatchOutput::Progress { id, revision } => self.message(id, revision, |_| ()),
             WatchOutput::Events { id, revision, batch, prev, bytes } => {
                 self.sending = Some((id, bytes));
-                let mut response = self.message(id, revision, |_| ());
-                response.pack(&batch, prev);
-                let bytes_max = self.ctx.limits.max_request_bytes + MESSAGE_OVERHEAD_BYTES;
-                if self.fragmented.contains(&id) && response.is_over(bytes_max, &batch) {
-                    let mut pieces = Pieces::new(response, bytes_max);
-                    response = pieces.next().expect("what is over the limit has a first piece");
-                    self.pieces = Some(pieces);
-                }
-                // This may be the last reference to the batch, and freeing a large one takes long.
-                drop(Weighed::new(batch, bytes));
-                response
+                let events =
+                    Some(Events::prepare(batch, prev, bytes, &self.ctx.response_memory.shared_events));
+                self.first_fragment(Response { events, ..self.message(id, revision, |_| ()) })
             }
         }
+    }
+
+    /// Lets the helper thread prepare a large batch.
+    fn begin_packing(&mut self, response: Response, batch: Arc<WatchBatch>, prev: bool, bytes: usize) {
+        self.sending = Some((response.head.watch_id, bytes));
+        let memory = Arc::clone(&self.ctx.response_memory);
+        let pack = move |batch| Response {
+            events: Some(Events::prepare(batch, prev, bytes, &memory.shared_events)),
+            ..response
+        };
+        self.packing = Some(Box::pin(Weighed::new(batch, bytes).map(pack)));
+    }
+
+    fn first_fragment(&mut self, mut response: Response) -> Response {
+        if self.fragmented.contains(&response.head.watch_id) {
+            self.rest = response.split_off(self.ctx.limits.max_request_bytes + MESSAGE_OVERHEAD_BYTES);
+        }
+        response
     }
 
     fn forget(&mut self, id: i64) {
@@ -281,7 +277,7 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
         let header = Some(self.ctx.header(Header { revision, term: self.ctx.handle.term() }));
         let mut head = pb::WatchResponse { header, watch_id: id, ..Default::default() };
         fill(&mut head);
-        Response { head, events: Bytes::new() }
+        Response { head, events: None }
     }
 
     /// Called when the next response is requested, which means that the last one was sent.
@@ -306,24 +302,22 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
         if self.stopped.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(errors::stopped()));
         }
-        if let Some(pieces) = &mut self.pieces {
-            match pieces.next() {
-                Some(piece) => return Poll::Ready(Ok(piece)),
-                None => self.pieces = None,
-            }
+        if let Some(packing) = &mut self.packing {
+            self.rest = Some(ready!(packing.as_mut().poll(cx))?);
+            self.packing = None;
+        }
+        if let Some(rest) = self.rest.take() {
+            return Poll::Ready(Ok(self.first_fragment(rest)));
         }
         self.count_sent();
-        if let Some(packing) = &mut self.packing {
-            let output = ready!(packing.as_mut().poll(cx))?;
-            self.packing = None;
-            return Poll::Ready(Ok(self.respond(output)));
-        }
         // Reads one request per response; the comment at the top of the file says why.
         for _ in 0..REQUESTS_PER_POLL {
             let request = self.poll_request(cx)?;
             match self.outputs.poll_recv(cx) {
-                Poll::Ready(Some(output)) if takes_long(&output) => {
-                    self.packing = Some(Box::pin(pack(output)));
+                Poll::Ready(Some(WatchOutput::Events { id, revision, batch, prev, bytes }))
+                    if large::is_large(bytes) && batch.already_packed().is_none() =>
+                {
+                    self.begin_packing(self.message(id, revision, |_| ()), batch, prev, bytes);
                     return self.poll_response(cx);
                 }
                 Poll::Ready(Some(WatchOutput::Forbidden { why: Refusal::UserEmpty, .. })) => {

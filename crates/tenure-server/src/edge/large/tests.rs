@@ -27,7 +27,7 @@ fn a_response_of_two_gibibytes_is_refused() {
     assert!(prefix(2 << 30).is_err());
     // The keys share their memory.
     let keys = vec![Bytes::from(vec![0; 1 << 20]); 5000];
-    let refused = Encoded::new(&pb::LeaseTimeToLiveResponse { keys, ..Default::default() }).err();
+    let refused = encode(&pb::LeaseTimeToLiveResponse { keys, ..Default::default() }).err();
     assert_eq!(refused.map(|status| status.code()), Some(tonic::Code::ResourceExhausted));
 }
 
@@ -54,7 +54,7 @@ async fn the_helper_thread_works_on_what_is_large_and_frees_it() {
 fn records() -> Vec<Arc<Record>> {
     let record = |number| Record {
         key: Bytes::from(format!("k{number:06}")),
-        value: Bytes::from_static(b"v"),
+        value: "v".into(),
         create: Revision(2),
         at: RevisionAt { main: Revision(2), sub: number },
         version: 1,
@@ -90,7 +90,7 @@ fn generous(input: Input) -> Answer {
 }
 
 #[tokio::test]
-async fn every_large_response_is_encoded_by_the_helper_thread_and_comes_whole() {
+async fn every_large_response_has_an_encoded_body_and_comes_whole() {
     fn encoded<M>(response: Result<Response<M>, Status>) -> bool {
         response.expect("an answer").extensions().get::<Encoded>().is_some()
     }

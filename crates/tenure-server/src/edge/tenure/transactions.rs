@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes};
 use futures_util::stream;
 use http_body::Frame;
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, Full};
 use prost::Message;
 use tenure_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use tenure_proto::leases as pb;
@@ -15,7 +15,7 @@ use tenure_proto::leases::transactions_server::{self, TransactionsServer};
 use tenure_replica::effect::WatchOutput;
 use tenure_replica::input::{WatchCreate, WatchInput};
 use tenure_state::key::KeyRange;
-use tonic::body::Body;
+
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::{BoxStream, http};
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -59,14 +59,9 @@ impl transactions_server::Transactions for Transactions {
         }
         let (ctx, stopped) = (self.ctx.clone(), self.ctx.stopped());
         let running = Box::new(Running { ctx, stopped, dispatcher, head, requests, response: None });
-        let frames = stream::unfold(Some(running), async |running| {
-            let mut running = running?;
-            Some(match running.next().await {
-                Ok(data) => (Ok(Frame::data(data)), Some(running)),
-                Err(end) => (trailers(&end), None),
-            })
-        });
-        Ok(encoded_body::respond(Body::new(StreamBody::new(frames))))
+        let data =
+            stream::try_unfold(running, async |mut running| Ok(Some((running.next().await?, running))));
+        Ok(encoded_body::respond(encoded_body::of(data)))
     }
 }
 
@@ -161,9 +156,4 @@ fn encode(txn: &TxnRequest) -> Full<Bytes> {
 fn check(headers: &http::HeaderMap) -> Result<(), Status> {
     let code = headers.get(Status::GRPC_STATUS).filter(|code| Code::from_bytes(code.as_bytes()) != Code::Ok);
     code.and_then(|_| Status::from_header_map(headers)).map_or(Ok(()), Err)
-}
-
-fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
-    let mut trailers = http::HeaderMap::new();
-    status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
 }

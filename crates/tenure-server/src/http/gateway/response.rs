@@ -11,15 +11,26 @@ use hyper::body::Frame;
 use hyper::{HeaderMap, Response, StatusCode};
 use tonic::{Code, Status};
 
+use super::errors;
 use super::routes::Route;
-use super::{errors, to_json};
+use super::to_json::{self, Converter};
 use crate::calls::Sent;
-use crate::calls::response_memory::{Delivery, Reading};
+use crate::calls::response_memory::{Delivery, FREE_BYTES, Reading, ResponseMemory};
 use crate::edge::deadline::Deadline;
-use crate::edge::large::{self, PREFIX_BYTES, Weighed};
+use crate::edge::large::{self, PREFIX_BYTES};
 use crate::http::{FrontBody, JSON, plain, with_type};
 
-/// The body of a stream. Each frame becomes one HTTP chunk, and must be exactly one message: some clients parse each chunk alone.
+/// A large message is converted in pieces of this size. Other calls run between them.
+const PIECE_BYTES: usize = 32 << 10;
+
+/// The JSON of the smallest events is up to this many times as long as their protobuf.
+const JSON_FACTOR_MAX: usize = 8;
+
+const LINE_OPEN: &str = "{\"result\":";
+const LINE_CLOSE: &str = "}\n";
+
+/// A body whose frames become HTTP chunks. In a stream, each is exactly one message, because some clients parse each chunk alone. Only a
+/// message that exceeds the whole budget takes several.
 pub(in crate::http) type Chunks = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
 
 /// The messages of a response. Its frames may split them anywhere.
@@ -29,6 +40,9 @@ pub(super) struct Messages {
     reading: Arc<Reading>,
     /// The rest of the last frame.
     unread: Bytes,
+    memory: Arc<ResponseMemory>,
+    /// The large message that is partly converted.
+    begun: Option<Converter>,
 }
 
 impl Messages {
@@ -37,18 +51,38 @@ impl Messages {
         response: Response<Sent>,
         route: &'static Route,
         reading: Arc<Reading>,
+        memory: Arc<ResponseMemory>,
     ) -> Result<Messages, Status> {
         check(response.headers())?;
-        Ok(Messages { body: response.into_body(), route, reading, unread: Bytes::new() })
+        Ok(Messages { body: response.into_body(), route, reading, unread: Bytes::new(), memory, begun: None })
     }
 
     pub(super) async fn unary(mut self) -> Result<Response<FrontBody>, Status> {
-        let json = self.next("", "").await?.ok_or_else(|| Status::internal("the call has no response"))?;
-        // The call ends with its trailers.
+        let mut json = self.begin("").await?.ok_or_else(|| Status::internal("the call has no response"))?;
+        if self.begun.is_none() {
+            self.finish().await?;
+            return Ok(plain(StatusCode::OK, JSON, self.body.carry(json.into())));
+        }
+        self.convert(&mut json, PIECE_BYTES).await?;
+        // After an error, the client gets incomplete JSON.
+        let rest = stream::unfold(self, async |mut messages| {
+            if messages.begun.is_none() {
+                messages.finish().await.ok()?;
+                return None;
+            }
+            let mut json = Vec::new();
+            messages.convert(&mut json, PIECE_BYTES).await.ok()?;
+            Some((messages.body.carry(json.into()), messages))
+        });
+        Ok(chunked(StatusCode::OK, stream::iter([json.into()]).chain(rest)))
+    }
+
+    /// A call ends with its trailers.
+    async fn finish(&mut self) -> Result<(), Status> {
         while self.fill().await? {
             self.unread.clear();
         }
-        Ok(plain(StatusCode::OK, JSON, self.body.carry(json)))
+        Ok(())
     }
 
     /// Waits for the first message, because an error before it sets the HTTP status. A later error is the last line.
@@ -67,28 +101,56 @@ impl Messages {
 
     /// The next line of a stream. If the client does not read it, its connection is closed.
     async fn line(&mut self, deadline: &mut Deadline) -> Result<Option<Bytes>, Status> {
-        let line = tokio::select! {
+        tokio::select! {
             biased;
             over = poll_fn(|cx| deadline.poll(cx)) => Err(over),
-            line = self.next("{\"result\":", "}\n") => line,
-        };
-        Ok(line?.map(|line| Arc::new(Delivery::new(None, self.reading.clone())).carry(line)))
+            line = self.next_line() => line,
+        }
     }
 
-    /// The next message as JSON, between `open` and `close`.
-    async fn next(&mut self, open: &'static str, close: &'static str) -> Result<Option<Bytes>, Status> {
+    async fn next_line(&mut self) -> Result<Option<Bytes>, Status> {
+        let begun = if self.begun.is_some() { Some(Vec::new()) } else { self.begin(LINE_OPEN).await? };
+        let Some(mut json) = begun else { return Ok(None) };
+        let mut held = None;
+        if let Some(len) = self.begun.as_ref().map(|converter| converter.missing) {
+            let len_max = (len * JSON_FACTOR_MAX).min(self.memory.responses.bytes_max());
+            let mut reserved = self.memory.responses.take(len_max).await;
+            json.reserve_exact((len + len / 2).min(len_max + PIECE_BYTES * JSON_FACTOR_MAX));
+            self.convert(&mut json, len_max).await?;
+            reserved.shrink_to(json.capacity());
+            held = Some(reserved);
+        }
+        if self.begun.is_none() {
+            json.extend(LINE_CLOSE.as_bytes());
+        }
+        Ok(Some(Arc::new(Delivery::new(held, self.reading.clone())).carry(large::shared(json))))
+    }
+
+    /// The next message as JSON after `open`. If it is large, this only begins it.
+    async fn begin(&mut self, open: &str) -> Result<Option<Vec<u8>>, Status> {
         let Some(prefix) = self.take(PREFIX_BYTES).await? else { return Ok(None) };
         let len = (&prefix[1..]).get_u32() as usize;
-        let wire = self.take(len).await?.ok_or_else(|| Status::internal("the response is incomplete"))?;
-        let message = self.route.response;
-        let convert = move |wire: Bytes| {
-            let mut json = Vec::with_capacity(len + len / 2 + 256);
-            json.extend(open.as_bytes());
-            to_json::convert(&wire, message, &mut json);
-            json.extend(close.as_bytes());
-            large::shared(json)
-        };
-        Weighed::new(wire, len).map(convert).await.map(Some)
+        let mut json = Vec::from(open);
+        if len > FREE_BYTES {
+            self.begun = Some(Converter::begin(self.route.response, len, &mut json));
+        } else {
+            json.reserve(len + len / 2 + 256);
+            to_json::convert(&self.take(len).await?.ok_or_else(incomplete)?, self.route.response, &mut json);
+        }
+        Ok(Some(json))
+    }
+
+    /// Continues the message that has begun, until it ends or `json` has this length.
+    async fn convert(&mut self, json: &mut Vec<u8>, len_max: usize) -> Result<(), Status> {
+        while json.len() < len_max
+            && let Some(mut converter) = self.begun.take()
+        {
+            converter
+                .add(&self.take(converter.missing.min(PIECE_BYTES)).await?.ok_or_else(incomplete)?, json);
+            self.begun = (converter.missing > 0).then_some(converter);
+            tokio::task::yield_now().await;
+        }
+        Ok(())
     }
 
     /// The next `len` bytes. `None` if the call ends before.
@@ -117,6 +179,10 @@ impl Messages {
         }
         Ok(true)
     }
+}
+
+fn incomplete() -> Status {
+    Status::internal("the response is incomplete")
 }
 
 /// The response if a stream fails before its first message. It is chunked too, because some clients can read nothing else here.

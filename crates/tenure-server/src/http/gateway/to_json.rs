@@ -1,12 +1,15 @@
 //! Converts protobuf to JSON as etcd does: fields have the names of the proto files, bytes are base64, and 64-bit numbers are strings.
 //! Fields with zero values are left out, because clients test whether a field is present.
 
+mod in_pieces;
+
 use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
+pub(super) use self::in_pieces::Converter;
 use super::schema::{Field, Kind, MessageId};
 
 const OUR_OWN: &str = "this server encoded the message";
@@ -88,7 +91,11 @@ fn value(value: Value<'_>, field: &Field, out: &mut Vec<u8>) {
         (Value::Delimited(text), Kind::String) => {
             serde_json::to_writer(out, &String::from_utf8_lossy(text)).expect(IN_MEMORY);
         }
-        (Value::Delimited(bytes), _) => base64(bytes, out),
+        (Value::Delimited(bytes), _) => {
+            out.push(b'"');
+            base64(bytes, out);
+            out.push(b'"');
+        }
         (Value::Varint(varint), kind) => number(varint, kind, out).expect(IN_MEMORY),
     }
 }
@@ -107,9 +114,7 @@ fn number(varint: u64, kind: &Kind, out: &mut Vec<u8>) -> std::io::Result<()> {
 }
 
 fn base64(bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(b'"');
     let start = out.len();
     out.resize(start + bytes.len().div_ceil(3) * 4, 0);
     STANDARD.encode_slice(bytes, &mut out[start..]).expect("it has room for the padding too");
-    out.push(b'"');
 }

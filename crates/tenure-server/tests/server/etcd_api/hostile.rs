@@ -8,7 +8,7 @@ use tenure_proto::etcdserverpb as pb;
 use tokio_stream::StreamExt;
 use tonic::Code;
 
-use crate::served::{Served, check, del, get, nest, op_put, put, then, within};
+use crate::served::{Served, check, del, get, nest, op_put, put, put_of, then, within};
 
 const MAX_REQUEST_BYTES: usize = 1_572_864;
 
@@ -138,7 +138,10 @@ async fn a_client_that_reads_no_responses_does_not_block_others() {
 #[tokio::test]
 async fn unread_large_responses_block_only_other_large_responses() {
     let served = Served::start_with(&["--response-memory-bytes=1048576"]).await;
-    served.fill_large(3).await;
+    // Unlike large values, the keys of a response stay in memory.
+    for byte in 1..=3 {
+        served.kv().put(put_of(vec![byte; 1 << 20], "")).await.expect("it fits");
+    }
     let all = || pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     // A client that sends a request, but reads only the headers of the response.
     let socket = tokio::net::TcpStream::connect(served.address()).await.expect("a connection");

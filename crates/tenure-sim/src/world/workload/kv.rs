@@ -91,6 +91,7 @@ fn range(cx: &mut Cx<'_>) -> Range {
 
 fn txn(cx: &mut Cx<'_>) -> Txn {
     let target = match cx.rng().below(3) {
+        0 | 1 if cx.world.evicts() => CompareTarget::Value(cx.value()),
         0 => CompareTarget::Mod((cx.world.last_header - cx.world.rng.below(20) as i64).max(0)),
         1 => CompareTarget::Create(0),
         _ => CompareTarget::Version(cx.rng().below(4) as i64),

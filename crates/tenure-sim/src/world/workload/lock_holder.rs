@@ -293,7 +293,7 @@ impl LockHolder {
                 }
             }
             (Step::Read, Answer::Page(page)) => {
-                Step::Write(page.records.first().map_or(0, |record| count_of(&record.value)) + 1)
+                Step::Write(page.records.first().map_or(0, |record| count_of(record.value.inline())) + 1)
             }
             (Step::Write(_), Answer::Applied(Reply::Txn(reply))) if reply.succeeded => {
                 match cx.rng().below(40) {

@@ -378,7 +378,7 @@ impl Model {
         let kept = before.as_ref().ok_or(Refusal::KeyNotFound);
         let value = match &put.value {
             Some(value) => value.clone(),
-            None => kept.map(|kept| kept.value.clone())?,
+            None => kept.map(|kept| kept.value.inline().clone())?,
         };
         let lease = match put.lease {
             PutLease::Set(id) => id,
@@ -386,7 +386,7 @@ impl Model {
         };
         let record = Arc::new(Record {
             key: put.key.clone(),
-            value,
+            value: value.into(),
             create: before.as_ref().map_or(Revision(work.main), |before| before.create),
             at: RevisionAt { main: Revision(work.main), sub: work.events.len() as u32 },
             version: before.as_ref().map_or(0, |before| before.version) + 1,
@@ -403,7 +403,7 @@ impl Model {
             work.keys.remove(&record.key);
             let record = Arc::new(Record {
                 key: record.key.clone(),
-                value: Bytes::new(),
+                value: "".into(),
                 create: Revision::ZERO,
                 at: RevisionAt { main: Revision(work.main), sub: work.events.len() as u32 },
                 version: 0,
@@ -450,7 +450,7 @@ impl Model {
             SortTarget::Version => (record.version, Bytes::new()),
             SortTarget::Create => (record.create.0, Bytes::new()),
             SortTarget::Mod => (record.at.main.0, Bytes::new()),
-            SortTarget::Value => (0, record.value.clone()),
+            SortTarget::Value => (0, record.value.inline().clone()),
         };
         if order == SortOrder::Descend {
             found.sort_by_key(|record| std::cmp::Reverse(rank(record)));
@@ -520,7 +520,7 @@ impl Model {
         };
         match &compare.target {
             CompareTarget::Value(value) => {
-                !living.is_empty() && living.iter().all(|record| wanted(record.value.cmp(value)))
+                !living.is_empty() && living.iter().all(|record| wanted(record.value.inline().cmp(value)))
             }
             number => {
                 let (numbers, than): (Vec<i64>, i64) = match number {
@@ -566,7 +566,7 @@ impl Model {
             for number in numbers {
                 digest.update(&number.to_le_bytes());
             }
-            for bytes in [&record.key, &record.value] {
+            for bytes in [&record.key, record.value.inline()] {
                 digest.update(&(bytes.len() as u64).to_le_bytes());
                 digest.update(bytes);
             }

@@ -12,7 +12,7 @@ use tenure_state::record::{Event, Record};
 pub fn record(record: &Record, shown: Shown) -> String {
     let mut line = text(&record.key);
     if shown == Shown::All {
-        line += &format!("={}", text(&record.value));
+        line += &format!("={}", text(record.value.inline()));
     }
     line += &format!(" v{} created@{} @{}", record.version, record.create, record.at);
     if shown != Shown::KeyOnly && !record.lease.is_none() {
@@ -23,7 +23,7 @@ pub fn record(record: &Record, shown: Shown) -> String {
 
 pub fn event(event: &Event) -> String {
     let prev = match &event.prev {
-        Some(prev) => format!("was {}", text(&prev.value)),
+        Some(prev) => format!("was {}", text(prev.value.inline())),
         None => "no prev".to_string(),
     };
     if event.record.is_tombstone() {

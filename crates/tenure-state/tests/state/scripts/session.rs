@@ -182,7 +182,11 @@ impl Session {
             }
             "hash" => {
                 let at = Revision(language::number(&words.next()?)?);
-                let hashed = self.state.hash_kv(HashKv { at, ..HashKv::default() }, usize::MAX);
+                let hashed = self.state.hash_kv(
+                    HashKv { at, ..HashKv::default() },
+                    usize::MAX,
+                    &mut Default::default(),
+                );
                 answer(hashed, |hash| {
                     let known = self.hashes.iter().position(|known| *known == hash.hash);
                     let place = known.unwrap_or_else(|| {

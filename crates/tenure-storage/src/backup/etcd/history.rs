@@ -14,6 +14,7 @@ use tenure_state::applied::LeaseRow;
 use tenure_state::ids::{COUNT_MAX, LeaseId, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
 use tenure_state::record::Record;
+use tenure_state::value::Value;
 
 use super::bolt::{Database, Row};
 use super::bucket;
@@ -65,7 +66,7 @@ impl History {
                 starts.insert(key.clone(), record.at);
             }
             corrected.extend(is_corrected.then(|| key.clone()));
-            latest.insert(key.clone(), Record { key, value: Bytes::new(), ..record });
+            latest.insert(key.clone(), Record { key, value: Value::EMPTY, ..record });
             Ok(())
         })?;
         let is_orphan = |record: &&Record| !record.lease.is_none() && !leases.contains_key(&record.lease);
@@ -155,13 +156,16 @@ fn decode_record(row: &Row) -> Option<(Record, bool)> {
     let stored = KeyValue::decode(row.value.clone()).ok()?;
     let KeyValue { key, create_revision, mod_revision, version, value, lease } = stored;
     if is_tombstone || row.value.is_empty() {
-        let (value, create, lease) = (Bytes::new(), Revision::ZERO, LeaseId::NONE);
+        let (value, create, lease) = (Value::EMPTY, Revision::ZERO, LeaseId::NONE);
         return Some((Record { key, value, create, at, version: 0, lease }, false));
     }
     let create = Revision(create_revision.min(at.main.0).max(1));
     let possible = if create == at.main { 1 } else { version.clamp(1, COUNT_MAX.cast_signed()) };
     let is_corrected = (create.0, at.main.0, possible) != (create_revision, mod_revision, version);
-    Some((Record { key, value, create, at, version: possible, lease: LeaseId(lease) }, is_corrected))
+    Some((
+        Record { key, value: value.into(), create, at, version: possible, lease: LeaseId(lease) },
+        is_corrected,
+    ))
 }
 
 /// Returns the position, and whether it is marked as a deletion.
@@ -183,7 +187,14 @@ pub(super) fn record_row(record: Record) -> (Vec<u8>, Vec<u8>) {
     let is_tombstone = record.is_tombstone();
     let Record { key, value, create, at, version, lease } = record;
     let mod_revision = if is_tombstone { 0 } else { at.main.0 };
-    let stored = KeyValue { key, create_revision: create.0, mod_revision, version, value, lease: lease.0 };
+    let stored = KeyValue {
+        key,
+        create_revision: create.0,
+        mod_revision,
+        version,
+        value: value.inline().clone(),
+        lease: lease.0,
+    };
     (encode_position(at, is_tombstone), stored.encode_to_vec())
 }
 

@@ -56,13 +56,15 @@ pub(in crate::backup) fn read(
     let mut counter = records.counter(&meta);
     let mut loader = State::load(meta);
     loader.set_index_seed(rand::random());
+    loader.set_memory_budget(0);
     history.for_each(&database, meter, |record| {
         if let Some(counter) = &mut counter {
             counter.record(&record);
         } else {
             // Copied, so that the state does not keep the pages in memory.
-            let [key, value] = [&record.key, &record.value].map(|bytes| Bytes::copy_from_slice(bytes));
-            loader.record(Record { key, value, ..record });
+            let [key, value] =
+                [&record.key, record.value.inline()].map(|bytes| Bytes::copy_from_slice(bytes));
+            loader.record(Record { key, value: value.into(), ..record });
         }
         keep(&Change::Record(Arc::new(record)))
     })?;

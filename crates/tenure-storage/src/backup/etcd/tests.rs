@@ -67,7 +67,10 @@ impl Sample {
 /// The value, the revisions of its creation and of its last change, the version and the lease.
 fn described(state: &State, key: &[u8], at: i64) -> Option<(Vec<u8>, [i64; 4])> {
     let record = state.get(key, Revision(at))?;
-    Some((record.value.to_vec(), [record.create.0, record.at.main.0, record.version, record.lease.0]))
+    Some((
+        record.value.inline().to_vec(),
+        [record.create.0, record.at.main.0, record.version, record.lease.0],
+    ))
 }
 
 #[test]

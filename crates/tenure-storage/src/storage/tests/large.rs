@@ -13,7 +13,7 @@ fn at(revision: i64) -> RevisionAt {
 fn large(revisions: Range<i64>) -> Vec<Change> {
     let record = |revision| Record {
         key: format!("key-{revision}").into(),
-        value: Bytes::from(vec![7; 256 << 10]),
+        value: vec![7; 256 << 10].into(),
         create: Revision(revision),
         at: at(revision),
         version: 1,

@@ -1,22 +1,29 @@
 //! Collects the records of a read. It keeps only records that the response may still need, and fails if the response becomes too large for
-//! any client.
+//! any client, or for the memory.
 
 use std::sync::Arc;
 
 use tenure_proto::mvccpb;
-use tenure_state::applied::{OpReply, RangeReply, Shown, TxnReply};
+use tenure_state::applied::{RangeReply, Shown};
 use tenure_state::command::Range;
 use tenure_state::ids::Revision;
-use tenure_state::range::{finish, has_bounds, is_cut_after_sort, is_within_bounds, shown, trim};
+use tenure_state::range::{
+    finish, has_bounds, is_cut_after_sort, is_within_bounds, shown, sorts_by_value, trim,
+};
 use tenure_state::record::Record;
 use tenure_state::txn::READ_RECORDS_MAX;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
+use crate::calls::response_memory::FREE_BYTES;
 use crate::edge::large::Weighed;
-use crate::edge::{REPLY_BYTES_MAX, errors};
+use crate::edge::{Context, REPLY_BYTES_MAX, errors};
 
 /// Memory for a record in a response, without its key and value.
 pub(super) const RECORD_BYTES: usize = size_of::<mvccpb::KeyValue>();
+/// Memory for a record in a list, which is copied once.
+pub(super) const LISTED_BYTES: usize = 2 * size_of::<Arc<Record>>();
+
 // A transaction whose reads were cut short must not get a response.
 const _: () = assert!(READ_RECORDS_MAX * RECORD_BYTES > REPLY_BYTES_MAX);
 
@@ -27,16 +34,22 @@ const TRIM_LIMIT_MAX: i64 = 4096;
 #[derive(Clone, Copy)]
 pub(super) struct Weight {
     bytes: usize,
+    evictable_bytes: usize,
     bytes_max: usize,
 }
 
 impl Weight {
     pub(super) fn new(bytes_max: usize) -> Weight {
-        Weight { bytes: 0, bytes_max }
+        Weight { bytes: 0, evictable_bytes: 0, bytes_max }
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// What the response keeps in memory if the store deletes its records.
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.bytes - self.evictable_bytes
     }
 
     /// Fails if the response becomes too large with `records`. A record counts with the memory that it needs while the response is built,
@@ -45,31 +58,41 @@ impl Weight {
         let value_bytes = |record: &Record| if shown == Shown::All { record.value.len() } else { 0 };
         let bytes = |record: &Arc<Record>| RECORD_BYTES + record.key.len() + value_bytes(record);
         self.bytes += records.iter().map(bytes).sum::<usize>();
+        if shown == Shown::All {
+            self.evictable_bytes += records.iter().map(|record| record.value.evictable_len()).sum::<usize>();
+        }
         if self.bytes > self.bytes_max {
             return Err(errors::reply_too_large(self.bytes, self.bytes_max));
         }
         Ok(())
     }
-
-    pub(super) fn add_txn(&mut self, reply: &TxnReply) -> Result<(), Status> {
-        reply.responses.iter().try_for_each(|response| match response {
-            OpReply::Range(range) => self.add(&range.records, range.shown),
-            OpReply::Put(put) => self.add(put.prev.as_slice(), Shown::All),
-            OpReply::DeleteRange(delete) => self.add(&delete.prevs, Shown::All),
-            OpReply::Txn(nested) => self.add_txn(nested),
-        })
-    }
 }
 
-/// The number of records that a transaction returns.
-pub(super) fn records_in(reply: &TxnReply) -> usize {
-    let records = reply.responses.iter().map(|response| match response {
-        OpReply::Range(range) => range.records.len(),
-        OpReply::Put(_) => 1,
-        OpReply::DeleteRange(delete) => delete.prevs.len(),
-        OpReply::Txn(nested) => records_in(nested),
-    });
-    records.sum()
+/// The memory that a call needs for its ranges before it has reserved any.
+pub(super) struct Gathering<'a> {
+    ctx: &'a Context,
+    pub(super) weight: Weight,
+    pub(super) bytes: usize,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl<'a> Gathering<'a> {
+    pub(super) fn new(ctx: &'a Context, reply_bytes_max: usize) -> Gathering<'a> {
+        Gathering { ctx, weight: Weight::new(reply_bytes_max), bytes: 0, permit: None }
+    }
+
+    async fn grow(&mut self, bytes: usize) -> Result<(), Status> {
+        self.bytes += bytes;
+        if self.bytes > self.ctx.limits.gathered_bytes_max {
+            return Err(errors::no_memory(
+                "for this read; read fewer keys at once, or do not sort them by value",
+            ));
+        }
+        if self.bytes > FREE_BYTES && self.permit.is_none() {
+            self.permit = Some(self.ctx.response_memory.gatherer().await?);
+        }
+        Ok(())
+    }
 }
 
 /// The records of one range.
@@ -77,26 +100,46 @@ pub(super) struct Gathered {
     range: Range,
     /// Kept in pages, because a single long list would be copied each time it grows.
     pages: Weighed<Vec<Vec<Arc<Record>>>>,
+    /// Its part of [`Gathering::bytes`].
+    bytes: usize,
 }
 
 impl Gathered {
     pub(super) fn new(range: Range) -> Gathered {
-        Gathered { range, pages: Weighed::new(Vec::new(), 0) }
+        Gathered { range, pages: Weighed::new(Vec::new(), 0), bytes: 0 }
     }
 
-    pub(super) fn add(&mut self, mut records: Vec<Arc<Record>>, weight: &mut Weight) -> Result<(), Status> {
+    pub(super) async fn add(
+        &mut self,
+        mut records: Vec<Arc<Record>>,
+        call: &mut Gathering<'_>,
+    ) -> Result<(), Status> {
         if has_bounds(&self.range) {
             records.retain(|record| is_within_bounds(record, &self.range));
         }
+        let needs_values = sorts_by_value(&self.range);
+        let fetched_len =
+            |record: &Record| if needs_values && record.value.is_evicted() { record.value.len() } else { 0 };
+        let bytes = records.iter().map(|record| LISTED_BYTES + fetched_len(record)).sum();
+        call.grow(bytes).await?;
+        self.bytes += bytes;
+        if needs_values {
+            records = call.ctx.values().inline(records).await?;
+        }
         let is_cut_after_sort = is_cut_after_sort(&self.range);
         if !is_cut_after_sort {
-            weight.add(&records, shown(&self.range))?;
+            call.weight.add(&records, shown(&self.range))?;
         }
         let pages = self.pages.grow(records.len() * RECORD_BYTES);
         match pages.first_mut() {
             Some(kept) if is_cut_after_sort && self.range.limit <= TRIM_LIMIT_MAX => {
                 kept.extend(records);
                 trim(kept, &self.range);
+                let left = kept
+                    .iter()
+                    .map(|record| LISTED_BYTES + if needs_values { record.value.len() } else { 0 });
+                let freed = self.bytes.saturating_sub(left.sum());
+                (self.bytes, call.bytes) = (self.bytes - freed, call.bytes - freed);
             }
             _ => pages.push(records),
         }
@@ -111,7 +154,7 @@ impl Gathered {
         count: i64,
         weight: &mut Weight,
     ) -> Result<Weighed<RangeReply>, Status> {
-        let Gathered { range, pages } = self;
+        let Gathered { range, pages, .. } = self;
         let mut weighed = *weight;
         let finished = pages.map(move |pages| {
             let mut pages = pages.into_iter();

@@ -10,22 +10,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
-use tenure_proto::etcdserverpb as pb;
-use tenure_replica::effect::{Failure, Header, RangePage};
+use futures_util::TryStreamExt as _;
+use tenure_replica::effect::{Header, RangePage};
 use tenure_replica::input::Consistency;
-use tenure_state::applied::Shown;
+use tenure_state::applied::{RangeReply, Shown};
 use tenure_state::command::{Range, SortTarget};
+use tenure_state::ids::Revision;
 use tenure_state::range::shown;
 use tenure_state::record::Record;
 use tokio_stream::Stream;
 use tonic::Status;
+use tonic::body::Body;
 
-use super::gathered::{Gathered, RECORD_BYTES, Weight};
-use crate::edge::etcd::to_proto;
+use super::gathered::{Gathered, Gathering, RECORD_BYTES};
+use crate::calls::response_memory::Held;
+use crate::edge::etcd::outline::Outline;
+use crate::edge::etcd::pieces::Pieces;
 use crate::edge::large::Weighed;
-use crate::edge::{Context, errors};
+use crate::edge::{Context, encoded_body, errors};
 use crate::handle::Pages;
-use crate::to_loop::Answered;
 
 /// Number of keys in the first chunk. The size of later chunks adapts, so that they approach the maximum size of a request.
 const FIRST_CHUNK_KEYS: usize = 10;
@@ -33,7 +36,9 @@ const FIRST_CHUNK_KEYS: usize = 10;
 /// Maximum size of a record's numbers and of the lengths of its fields.
 const RECORD_OVERHEAD_BYTES: usize = 60;
 
-type NextPage = Pin<Box<dyn Future<Output = (Box<Pages<RangePage>>, Answered<RangePage>)> + Send>>;
+/// A page, and the memory that is reserved for it.
+type Page = Result<(Header, RangePage, Option<Held>), Status>;
+type NextPage = Pin<Box<dyn Future<Output = (Box<Pages<RangePage>>, Page)> + Send>>;
 
 pub(super) struct RangeStream {
     ctx: Context,
@@ -51,6 +56,7 @@ pub(super) struct RangeStream {
     header: Option<Header>,
     /// Number of all keys in the range. Known from the last page on.
     count: Option<i64>,
+    held: Option<Held>,
 }
 
 enum Source {
@@ -73,9 +79,17 @@ impl RangeStream {
             chunk_keys: FIRST_CHUNK_KEYS,
             header: None,
             count: None,
+            held: None,
             ctx: ctx.clone(),
             range,
         }
+    }
+
+    pub(super) fn into_body(self) -> Body {
+        let values = self.ctx.values();
+        let pieces =
+            move |chunk| std::future::ready(Pieces::new(values.clone(), chunk).map(Pieces::into_stream));
+        encoded_body::of(self.and_then(pieces).try_flatten())
     }
 
     fn bytes_of(&self, record: &Record) -> usize {
@@ -108,7 +122,7 @@ impl RangeStream {
     }
 
     /// The next chunk. It has at least one key if there is any, and otherwise as many as its limits allow.
-    fn cut_chunk(&mut self) -> pb::RangeResponse {
+    fn cut_chunk(&mut self) -> RangeReply {
         let chunk_bytes_max = self.ctx.limits.max_request_bytes;
         let mut kvs = Vec::with_capacity(self.chunk_keys.min(self.waiting.len()));
         let mut chunk_bytes = 0;
@@ -118,25 +132,26 @@ impl RangeStream {
             if is_full && !kvs.is_empty() {
                 break;
             }
-            kvs.push(to_proto::key_value(record, self.shown));
+
             chunk_bytes += record_bytes;
-            self.waiting.pop_front();
+            kvs.extend(self.waiting.pop_front());
         }
         self.waiting_bytes = self.waiting_bytes.saturating_sub(chunk_bytes);
         let is_small = kvs.len() == self.chunk_keys && chunk_bytes <= chunk_bytes_max / 2;
         self.chunk_keys = if is_small { self.chunk_keys * 2 } else { kvs.len().max(1) };
-        pb::RangeResponse { kvs, ..Default::default() }
+        RangeReply { records: kvs, shown: self.shown, revision: Revision::ZERO, count: 0, more: false }
     }
 
-    fn next_chunk(&mut self) -> pb::RangeStreamResponse {
+    fn next_chunk(&mut self) -> Outline {
         let mut chunk = self.cut_chunk();
         if let (true, Some(count), Some(header)) = (self.waiting.is_empty(), self.count, self.header) {
             self.pages = Source::Over;
-            chunk.header = Some(self.ctx.header(header));
+
             chunk.count = count;
             chunk.more = !self.range.count_only && self.range.limit > 0 && count > self.range.limit;
+            return Outline::range_chunk(Some(self.ctx.header(header)), chunk);
         }
-        pb::RangeStreamResponse { range_response: Some(chunk) }
+        Outline::range_chunk(None, chunk)
     }
 
     fn fail(&mut self, status: Status) -> Poll<Option<<RangeStream as Stream>::Item>> {
@@ -146,21 +161,23 @@ impl RangeStream {
 }
 
 /// Reads all pages and merges them into a single sorted one.
-async fn sorted_page(pages: &mut Pages<RangePage>, range: Range) -> Answered<RangePage> {
-    // No limit, because only references to the records are kept.
-    let mut weight = Weight::new(usize::MAX);
+async fn sorted_page(ctx: &Context, pages: &mut Pages<RangePage>, range: Range) -> Page {
+    // The limit on the size of a message applies only to chunks.
+    let mut call = Gathering::new(ctx, usize::MAX);
     let mut gathered = Gathered::new(range);
     let mut first = None;
     loop {
-        let (header, page) = pages.next().await?;
+        let (header, page) = pages.next().await.map_err(errors::failure)?;
         let header = *first.get_or_insert(header);
-        gathered.add(page.records, &mut weight).expect("this weight has no limit");
+        gathered.add(page.records, &mut call).await?;
         if let Some(count) = page.count {
-            let finished = gathered.finish(page.at, count, &mut weight).await;
-            let page = |records| RangePage { records, at: page.at, count: Some(count) };
-            let finished = finished.map(|reply| (header, page(reply.take().0.records)));
-            // No other error is possible.
-            return finished.map_err(|_| Failure::Stopped);
+            let reply = gathered.finish(page.at, count, &mut call.weight).await?;
+            let held = ctx.response_memory.take(call.bytes).await?;
+            return Ok((
+                header,
+                RangePage { records: reply.take().0.records, at: page.at, count: Some(count) },
+                held,
+            ));
         }
     }
 }
@@ -173,7 +190,7 @@ impl Drop for RangeStream {
 }
 
 impl Stream for RangeStream {
-    type Item = Result<pb::RangeStreamResponse, Status>;
+    type Item = Result<Outline, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
         loop {
@@ -184,22 +201,28 @@ impl Stream for RangeStream {
                     return Poll::Ready(Some(Ok(self.next_chunk())));
                 }
                 Source::Idle(mut pages) => {
-                    let sorted = (self.range.sort.target != SortTarget::Key).then(|| self.range.clone());
+                    let sorted = (self.range.sort.target != SortTarget::Key)
+                        .then(|| (self.ctx.clone(), self.range.clone()));
                     let next = async move {
                         let page = match sorted {
-                            Some(range) => sorted_page(&mut pages, range).await,
-                            None => pages.next().await,
+                            Some((ctx, range)) => sorted_page(&ctx, &mut pages, range).await,
+                            None => pages
+                                .next()
+                                .await
+                                .map(|(header, page)| (header, page, None))
+                                .map_err(errors::failure),
                         };
                         (pages, page)
                     };
                     self.pages = Source::Reading(Box::pin(next));
                 }
                 Source::Reading(mut next) => match next.as_mut().poll(cx) {
-                    Poll::Ready((pages, Ok((header, page)))) => {
+                    Poll::Ready((pages, Ok((header, page, held)))) => {
+                        self.held = held;
                         self.pages = Source::Idle(pages);
                         self.take_in(header, page);
                     }
-                    Poll::Ready((_, Err(failure))) => return self.fail(errors::failure(failure)),
+                    Poll::Ready((_, Err(status))) => return self.fail(status),
                     Poll::Pending if self.stopped.as_mut().poll(cx).is_ready() => {
                         return self.fail(errors::stopped());
                     }

@@ -20,12 +20,16 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
+use crate::calls::response_memory::Held;
 use crate::edge::{Context, errors};
 use crate::identity::ETCD_CLUSTER_VERSION;
 
 const BLOB_BYTES: usize = 32 * 1024;
 /// Maximum number of blobs that wait for the client. They must last until the reading thread looks again, or they limit the throughput.
 const BLOBS_MAX: usize = 128;
+
+/// The memory for these blobs.
+pub(super) const MEMORY_BYTES: usize = BLOBS_MAX * BLOB_BYTES;
 /// How often the reading thread checks whether the client has taken a blob. Waking it for each blob would cost more CPU time.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// The checkpoint cannot reuse the space of what is being read. So a client must read about 1 MiB/s on average, and may fall behind by half
@@ -155,7 +159,7 @@ pub(super) struct Snapshot {
     /// Approximate, because the final size is only known at the end.
     remaining_bytes: u64,
     is_over: bool,
-    _permit: OwnedSemaphorePermit,
+    _permits: (OwnedSemaphorePermit, Option<Held>),
 }
 
 impl Snapshot {
@@ -163,7 +167,7 @@ impl Snapshot {
         ctx: &Context,
         storage: &Storage,
         is_possibly_stale: bool,
-        permit: OwnedSemaphorePermit,
+        permits: (OwnedSemaphorePermit, Option<Held>),
     ) -> Snapshot {
         let (sender, parts) = mpsc::channel(BLOBS_MAX);
         let rows = Arc::new(Mutex::new(Blobs::new(sender, PATIENCE, storage.wanted())));
@@ -186,7 +190,7 @@ impl Snapshot {
             stopped: ctx.stopped(),
             remaining_bytes: sizes.checkpoint_bytes + sizes.pending_bytes,
             is_over: false,
-            _permit: permit,
+            _permits: permits,
         }
     }
 

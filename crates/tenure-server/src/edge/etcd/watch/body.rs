@@ -2,15 +2,17 @@
 //! single byte. This one shares large events between all streams.
 
 use std::pin::Pin;
-use std::task::{Context as TaskContext, Poll};
+use std::task::{Context as TaskContext, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame};
 use tokio_stream::Stream;
 use tonic::Status;
-use tonic::codegen::http::HeaderMap;
+use tonic::codegen::BoxStream;
 
 use super::response::Response;
+use crate::edge::encoded_body::trailers;
+use crate::edge::values::Values;
 
 /// Short responses share a DATA frame until it has this size.
 const TOGETHER_BYTES: usize = 32 * 1024;
@@ -19,8 +21,9 @@ pub(super) struct WatchBody<S> {
     responses: S,
     /// Data that can be sent.
     ready: BytesMut,
-    /// The events of the last response in `ready`, if they are large.
-    events: Bytes,
+    /// The rest of a large response, which follows `ready`.
+    rest: Option<BoxStream<Bytes>>,
+    values: Values,
     end: End,
 }
 
@@ -32,19 +35,19 @@ enum End {
 }
 
 impl<S> WatchBody<S> {
-    pub(super) fn new(responses: S) -> WatchBody<S> {
-        WatchBody { responses, ready: BytesMut::new(), events: Bytes::new(), end: End::Open }
+    pub(super) fn new(responses: S, values: Values) -> WatchBody<S> {
+        WatchBody { responses, ready: BytesMut::new(), rest: None, values, end: End::Open }
     }
 }
 
 impl<S: Stream<Item = Result<Response, Status>> + Unpin> WatchBody<S> {
     /// Fills `ready` with the responses that are available, up to about the size of a frame.
     fn fill(&mut self, cx: &mut TaskContext<'_>) {
-        while matches!(self.end, End::Open) && self.events.is_empty() && self.ready.len() < TOGETHER_BYTES {
+        while matches!(self.end, End::Open) && self.rest.is_none() && self.ready.len() < TOGETHER_BYTES {
             match Pin::new(&mut self.responses).poll_next(cx) {
                 Poll::Ready(Some(response)) => {
-                    match response.and_then(|response| response.write(&mut self.ready)) {
-                        Ok(events) => self.events = events,
+                    match response.and_then(|response| response.write(&mut self.ready, &self.values)) {
+                        Ok(rest) => self.rest = rest,
                         Err(status) => self.end = End::Status(status),
                     }
                 }
@@ -64,23 +67,24 @@ impl<S: Stream<Item = Result<Response, Status>> + Unpin> Body for WatchBody<S> {
         cx: &mut TaskContext<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
-        this.fill(cx);
-        if !this.ready.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(this.ready.split().freeze()))));
-        }
-        if !this.events.is_empty() {
-            return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut this.events)))));
+        loop {
+            this.fill(cx);
+            if !this.ready.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(this.ready.split().freeze()))));
+            }
+            let Some(rest) = &mut this.rest else { break };
+            match ready!(rest.as_mut().poll_next(cx)) {
+                Some(Ok(data)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
+                Some(Err(status)) => (this.rest, this.end) = (None, End::Status(status)),
+                None => this.rest = None,
+            }
         }
         match std::mem::replace(&mut this.end, End::Told) {
             End::Open => {
                 this.end = End::Open;
                 Poll::Pending
             }
-            End::Status(status) => {
-                let mut trailers = HeaderMap::new();
-                status.add_header(&mut trailers)?;
-                Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-            }
+            End::Status(status) => Poll::Ready(Some(trailers(&status))),
             End::Told => Poll::Ready(None),
         }
     }

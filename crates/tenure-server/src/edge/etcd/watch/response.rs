@@ -1,111 +1,119 @@
-//! Watch responses with encoded events, and their fragments if they are too large.
+//! Watch responses with their events, and their fragments if they are too large.
 //!
-//! `events` is the last field of etcd's `WatchResponse`, so the encoded events can be appended to the other fields.
+//! `events` is the last field of etcd's `WatchResponse`, so encoded events can be appended to the other fields. Usually a batch is encoded
+//! once for all its watches. If there is no memory for that, or a value is evicted, each watch encodes it in pieces.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::stream;
 use prost::Message;
-use prost::encoding::decode_varint;
 use tenure_proto::etcdserverpb as pb;
 use tenure_replica::effect::WatchBatch;
-use tenure_state::record::Event;
 use tonic::Status;
+use tonic::codegen::BoxStream;
 
+use crate::calls::response_memory::Pool;
+use crate::edge::etcd::outline::{Outline, event_len};
+use crate::edge::etcd::pieces::Pieces;
 use crate::edge::etcd::to_proto;
 use crate::edge::large;
+use crate::edge::values::Values;
 
-/// Size of the field number before each event.
-const EVENTS_TAG_BYTES: usize = 1;
-
-/// Events of at least this size are shared instead of copied. This costs an additional frame.
+/// Events of at least this size are shared instead of copied, which costs an additional frame. They count against the budget.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
 
-/// Equals a `WatchResponse` on the wire. Responses to different watches can share their events.
+/// Equals a `WatchResponse` on the wire.
 #[derive(Debug)]
 pub(crate) struct Response {
     /// All fields except the events.
     pub(super) head: pb::WatchResponse,
-    pub(super) events: Bytes,
+    pub(super) events: Option<Events>,
+}
+
+/// Some or all events of a batch.
+#[derive(Debug)]
+pub(super) struct Events {
+    batch: Arc<WatchBatch>,
+    places: Range<usize>,
+    prev: bool,
+    /// Where they are in the encoded batch.
+    span: Range<usize>,
+}
+
+impl Events {
+    /// Encodes the batch if it can, unless another stream has done so. `bytes` is about its size.
+    pub(super) fn prepare(batch: Arc<WatchBatch>, prev: bool, bytes: usize, memory: &Pool) -> Events {
+        let len = match batch.already_packed().or_else(|| pack(&batch, prev, bytes, memory)) {
+            Some(packed) => packed.len(),
+            None => batch.events.iter().map(|event| event_len(event, prev)).sum(),
+        };
+        Events { places: 0..batch.events.len(), batch, prev, span: 0..len }
+    }
+
+    /// Keeps the first event, and those that stay below `len_max` with it. Returns the others.
+    fn split_off(&mut self, len_max: usize) -> Option<Events> {
+        let mut len = 0;
+        for place in self.places.clone() {
+            let next_len = event_len(&self.batch.events[place], self.prev);
+            if len > 0 && len + next_len >= len_max {
+                let (places, span) = (place..self.places.end, self.span.start + len..self.span.end);
+                (self.places.end, self.span.end) = (places.start, span.start);
+                return Some(Events { batch: Arc::clone(&self.batch), places, prev: self.prev, span });
+            }
+            len += next_len;
+        }
+        None
+    }
+}
+
+fn pack<'a>(batch: &'a WatchBatch, prev: bool, bytes: usize, memory: &Pool) -> Option<&'a Bytes> {
+    let held = match bytes {
+        ..SHARED_BYTES_MIN => None,
+        _ if bytes > memory.bytes_max() => return None,
+        _ => Some(memory.try_take(bytes)?),
+    };
+    let events = batch.events.iter().map(|event| to_proto::event(event, prev)).collect::<Option<_>>()?;
+    Some(batch.packed(|| {
+        let packed = large::shared(pb::WatchResponse { events, ..Default::default() }.encode_to_vec());
+        if let Some(held) = held { held.carry(packed) } else { packed }
+    }))
 }
 
 impl Response {
-    /// Sets the events to those of the batch. They are encoded unless another stream has done so.
-    pub(super) fn pack(&mut self, batch: &WatchBatch, prev: bool) {
-        self.events = packed(batch, prev).clone();
+    /// If this reaches the size limit, makes it a fragment, and returns the rest. As on etcd, a single event can exceed the limit.
+    pub(super) fn split_off(&mut self, bytes_max: usize) -> Option<Response> {
+        let events =
+            self.events.as_mut().filter(|events| self.head.encoded_len() + events.span.len() >= bytes_max)?;
+        let fragment = pb::WatchResponse { fragment: true, ..self.head.clone() };
+        let rest = events.split_off(bytes_max - fragment.encoded_len())?;
+        Some(Response { head: std::mem::replace(&mut self.head, fragment), events: Some(rest) })
     }
 
-    /// Whether it must be fragmented. A single event cannot be.
-    pub(super) fn is_over(&self, bytes_max: usize, batch: &WatchBatch) -> bool {
-        batch.events.len() > 1 && self.len() >= bytes_max
-    }
-
-    fn len(&self) -> usize {
-        self.head.encoded_len() + self.events.len()
-    }
-
-    /// Appends a gRPC message to `buf`: the flag for "not compressed", the length, and the message. Large events are not copied but
-    /// returned, and must be sent right after `buf`.
-    pub(super) fn write(self, buf: &mut BytesMut) -> Result<Bytes, Status> {
-        buf.put_slice(&large::prefix(self.len())?);
+    /// Appends a gRPC message to `buf`. If it is large, returns its rest, which must be sent right after `buf`.
+    pub(super) fn write(
+        self,
+        buf: &mut BytesMut,
+        values: &Values,
+    ) -> Result<Option<BoxStream<Bytes>>, Status> {
+        let mut packed = Bytes::new();
+        if let Some(Events { batch, places, prev, span }) = self.events {
+            let Some(all) = batch.already_packed() else {
+                let outline = Outline::of(&self.head).and(Outline::events(batch, places, prev, span.len()));
+                return Ok(Some(Pieces::new(values.clone(), outline)?.into_stream()));
+            };
+            packed = all.slice(span);
+            // This may be the last reference to the batch, and freeing a large one takes long.
+            let len = all.len();
+            drop(large::Weighed::new(batch, len));
+        }
+        buf.put_slice(&large::prefix(self.head.encoded_len() + packed.len())?);
         self.head.encode_raw(buf);
-        if self.events.len() >= SHARED_BYTES_MIN {
-            return Ok(self.events);
+        if packed.len() >= SHARED_BYTES_MIN {
+            return Ok(Some(Box::pin(stream::iter([Ok(packed)]))));
         }
-        buf.put_slice(&self.events);
-        Ok(Bytes::new())
+        buf.put_slice(&packed);
+        Ok(None)
     }
-}
-
-/// The encoded events of a batch. They are encoded once for all streams.
-pub(super) fn packed(batch: &WatchBatch, prev: bool) -> &Bytes {
-    let pack = |events: &[Event]| {
-        let events = events.iter().map(|event| to_proto::event(event, prev)).collect();
-        large::shared(pb::WatchResponse { events, ..Default::default() }.encode_to_vec())
-    };
-    batch.packed(pack)
-}
-
-/// Splits a response between events, as etcd does. All fragments but the last have `fragment` set. They stay below the size limit, unless a
-/// single event exceeds it.
-pub(super) struct Pieces {
-    head: pb::WatchResponse,
-    /// Encoded events that were not sent yet.
-    events: Bytes,
-    bytes_max: usize,
-}
-
-impl Pieces {
-    pub(super) fn new(response: Response, bytes_max: usize) -> Pieces {
-        let Response { head, events } = response;
-        Pieces { head: pb::WatchResponse { fragment: true, ..head }, events, bytes_max }
-    }
-}
-
-impl Iterator for Pieces {
-    type Item = Response;
-
-    fn next(&mut self) -> Option<Response> {
-        if self.events.is_empty() {
-            return None;
-        }
-        let head_bytes = self.head.encoded_len();
-        let mut taken = 0;
-        while taken < self.events.len() {
-            let end = taken + first_event_len(&self.events[taken..]);
-            if taken > 0 && head_bytes + end >= self.bytes_max {
-                break;
-            }
-            taken = end;
-        }
-        let events = self.events.split_to(taken);
-        let head = pb::WatchResponse { fragment: !self.events.is_empty(), ..self.head.clone() };
-        Some(Response { head, events })
-    }
-}
-
-/// Size of the first encoded event, with its tag and length.
-fn first_event_len(packed: &[u8]) -> usize {
-    let mut rest = packed;
-    rest.advance(EVENTS_TAG_BYTES);
-    let len = decode_varint(&mut rest).expect("the events were packed here");
-    packed.len() - rest.len() + len as usize
 }

@@ -108,8 +108,13 @@ impl Pair {
     async fn next(&mut self) -> pb::WatchResponse {
         let response = within(self.watching.next()).await.expect("the stream goes on").expect("no error");
         let mut bytes = BytesMut::new();
-        let events = response.write(&mut bytes).expect("it fits into a message");
-        bytes.extend_from_slice(&events);
+        if let Some(mut rest) =
+            response.write(&mut bytes, &self.watching.ctx.values()).expect("it fits into a message")
+        {
+            while let Some(piece) = rest.next().await {
+                bytes.extend_from_slice(&piece.expect("no error"));
+            }
+        }
         assert_eq!((bytes.get_u8(), bytes.get_u32() as usize), (0, bytes.len()));
         pb::WatchResponse::decode(bytes).expect("it is a WatchResponse")
     }
@@ -137,7 +142,7 @@ fn header(revision: i64) -> Option<pb::ResponseHeader> {
 fn put(revision: i64, value_bytes: usize, prev: bool) -> Event {
     let record = |revision| Record {
         key: Bytes::from_static(b"k"),
-        value: Bytes::from(vec![b'v'; value_bytes]),
+        value: vec![b'v'; value_bytes].into(),
         create: Revision(2),
         at: RevisionAt { main: Revision(revision), sub: 0 },
         version: revision - 1,
@@ -264,7 +269,7 @@ async fn events_are_packed_once_and_their_credit_given_back_when_they_are_out() 
         "{credits:?}"
     );
 
-    let never = batch.packed(|_| panic!("they were packed before"));
+    let never = batch.packed(|| panic!("they were packed before"));
     assert!(!never.is_empty());
 }
 
@@ -280,7 +285,8 @@ async fn all_streams_share_the_bytes_of_large_events() {
         let pair = pair();
         let batch = Arc::clone(&batch);
         pair.tell(WatchOutput::Events { id: 1, revision: Revision(3), batch, prev: false, bytes: 100 });
-        let mut body = WatchBody::new(pair.watching);
+        let values = pair.watching.ctx.values();
+        let mut body = WatchBody::new(pair.watching, values);
         let mut next = async || {
             let frame = body.frame().await.expect("the stream goes on").expect("no error");
             frame.into_data().expect("no trailers yet")
@@ -292,7 +298,7 @@ async fn all_streams_share_the_bytes_of_large_events() {
 }
 
 fn to_event(event: &Event, prev: bool) -> mvccpb::Event {
-    crate::edge::etcd::to_proto::event(event, prev)
+    crate::edge::etcd::to_proto::event(event, prev).expect("its values are inline")
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use tenure_replica::Input;
 use tenure_replica::effect::{Answer, RangePage, TxnPage};
 use tenure_replica::ids::Ticket;
 use tenure_replica::input::Read;
-use tenure_state::applied::{DeleteReply, Reply, TxnReply};
+use tenure_state::applied::{DeleteReply, OpReply, Reply, TxnReply};
 use tenure_state::command::Write;
 use tenure_state::ids::{LeaseId, RevisionAt};
 use tonic::Code;
@@ -21,7 +21,7 @@ const KEYS: usize = 10;
 fn record(number: usize) -> Arc<Record> {
     Arc::new(Record {
         key: Bytes::from(format!("k{number:06}")),
-        value: Bytes::from(vec![b'v'; 93]),
+        value: vec![b'v'; 93].into(),
         create: Revision(2),
         at: RevisionAt { main: Revision(2), sub: number as u32 },
         version: 1,

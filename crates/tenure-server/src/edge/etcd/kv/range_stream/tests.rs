@@ -1,4 +1,6 @@
 use bytes::Bytes;
+use prost::Message as _;
+use tenure_proto::etcdserverpb as pb;
 use tenure_replica::Input;
 use tenure_replica::effect::{Answer, Failure};
 use tenure_replica::input::Read;
@@ -8,7 +10,7 @@ use tokio_stream::StreamExt;
 
 use super::*;
 use crate::edge::Limits;
-use crate::edge::etcd::from_proto;
+use crate::edge::etcd::{from_proto, pieces};
 use crate::edge::fake::{Fake, header, within};
 
 const PAGE_KEYS: usize = 7;
@@ -16,7 +18,7 @@ const PAGE_KEYS: usize = 7;
 fn record(number: usize, value_bytes: usize) -> Arc<Record> {
     Arc::new(Record {
         key: Bytes::from(format!("k{number:06}")),
-        value: Bytes::from(vec![b'v'; value_bytes]),
+        value: vec![b'v'; value_bytes].into(),
         create: Revision(2),
         at: RevisionAt { main: Revision(2), sub: 0 },
         version: 1,
@@ -55,7 +57,13 @@ async fn chunks(fake: &Fake, request: pb::RangeRequest) -> Vec<pb::RangeResponse
     let mut stream = RangeStream::new(&fake.ctx, range, Consistency::Linearizable);
     let mut chunks = Vec::new();
     while let Some(chunk) = within(stream.next()).await {
-        chunks.push(chunk.expect("no error").range_response.expect("every chunk is filled"));
+        let chunk = pieces::tests::encode(&fake.ctx, chunk.expect("no error")).await;
+        chunks.push(
+            pb::RangeStreamResponse::decode(chunk)
+                .expect("a message")
+                .range_response
+                .expect("every chunk is filled"),
+        );
     }
     chunks
 }
@@ -136,7 +144,7 @@ async fn a_refusal_ends_the_stream() {
     let fake = Fake::failing(Failure::Refused(Refusal::Compacted));
     let range = from_proto::range_stream(pb::RangeRequest { key: "k".into(), ..Default::default() });
     let mut stream = RangeStream::new(&fake.ctx, range.expect("a valid request"), Consistency::Serializable);
-    let status = within(stream.next()).await.expect("an end").expect_err("an error");
+    let status = within(stream.next()).await.expect("an end").err().expect("an error");
     assert_eq!(status.message(), "etcdserver: mvcc: required revision has been compacted");
     assert!(within(stream.next()).await.is_none());
 }

@@ -1,0 +1,65 @@
+//! Evicts values, fetches them for entries and reads, and tells the other members how much data fits into this one.
+
+use std::sync::Arc;
+
+use tenure_state::Departed;
+use tenure_state::ids::{MemberId, Nanos};
+use tenure_state::record::Record;
+
+use crate::Replica;
+use crate::effect::{Effect, Failure, Halt};
+use crate::ids::Fetcher;
+use crate::membership::others;
+
+impl Replica {
+    /// Ends a turn.
+    pub(crate) fn move_values(&mut self, now: Nanos) {
+        let fetcher = Fetcher::Entry(self.state.applied() + 1);
+        if let Some(fetch) = self.state.fetch().filter(|_| self.values.fetching_since.is_none()) {
+            self.values.fetching_since = Some(now);
+            self.effects.push(Effect::FetchValues { fetcher, records: fetch.take_wanted() });
+        }
+        for (ticket, records) in self.reads.fetches.take_wanted() {
+            self.effects.push(Effect::FetchValues { fetcher: Fetcher::Read(ticket), records });
+        }
+        self.turn_again |= self.state.evict(self.values.durable);
+    }
+
+    pub(crate) fn values_fetched(&mut self, fetcher: Fetcher, records: Option<Vec<Arc<Record>>>) {
+        match (fetcher, records) {
+            // A snapshot has replaced the entry.
+            (Fetcher::Entry(index), _) if index <= self.state.applied() => {}
+            (Fetcher::Entry(_), Some(records)) => {
+                self.state.fetch().expect("the entry has asked for them").supply(records);
+                (self.values.fetching_since, self.values.is_stuck) = (None, false);
+            }
+            (Fetcher::Entry(index), None) => self.halt(Halt::Unreadable { index }),
+            (Fetcher::Read(ticket), Some(records)) => self.reads.supply(ticket, records),
+            (Fetcher::Read(ticket), None) => {
+                self.reads.forget(ticket);
+                self.answer(ticket, Err(Failure::Unreadable));
+            }
+        }
+    }
+
+    /// Must precede the effect that deletes the rows of these records.
+    pub(crate) fn keep_values(&mut self, departed: Vec<Departed>) {
+        if !departed.is_empty() {
+            self.effects.push(Effect::KeepValues(departed));
+        }
+    }
+
+    pub(crate) fn memory_measured(&mut self, used_bytes: u64) {
+        if self.room.measured(&self.state, used_bytes) {
+            for other in others(&self.state, self.config.member).collect::<Vec<_>>() {
+                self.announce_capacity(other);
+            }
+        }
+    }
+
+    pub(crate) fn announce_capacity(&mut self, to: MemberId) {
+        if let Some(message) = self.room.announcement(to) {
+            self.send(to, message);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Reads the evicted values that responses return. The main loop takes no part in that.
+
+use std::sync::Arc;
+
+use tenure_replica::effect::Failure;
+use tenure_state::record::Record;
+use tenure_storage::Storage;
+use tokio::sync::oneshot;
+use tonic::Status;
+
+use super::{Context, errors};
+use crate::calls::response_memory::{Held, ResponseMemory};
+
+#[derive(Clone)]
+pub(super) struct Values {
+    storage: Option<Arc<Storage>>,
+    memory: Arc<ResponseMemory>,
+}
+
+impl Context {
+    pub(super) fn values(&self) -> Values {
+        Values { storage: self.storage.clone(), memory: Arc::clone(&self.response_memory) }
+    }
+}
+
+impl Values {
+    /// Returns the records with inline values, and the memory that is reserved for them.
+    pub(super) async fn fetch(&self, records: Vec<Arc<Record>>) -> Result<(Vec<Arc<Record>>, Held), Status> {
+        let bytes = records.iter().map(|record| record.key.len() + record.value.len()).sum();
+        let held = self.memory.fetched_values.take(bytes).await;
+        let (done, read) = oneshot::channel();
+        let storage = self.storage.as_ref().expect("only a member with a data directory evicts values");
+        storage.read_values(records, move |records| drop(done.send(records.map(|records| (records, held)))));
+        read.await.map_err(|_| errors::stopped())?.ok_or_else(|| errors::failure(Failure::Unreadable))
+    }
+
+    /// The same for callers that limit their memory themselves.
+    pub(super) async fn inline(&self, records: Vec<Arc<Record>>) -> Result<Vec<Arc<Record>>, Status> {
+        let resident: Option<_> = records.iter().map(Record::inlined).collect();
+        match resident {
+            Some(records) => Ok(records),
+            None => Ok(self.fetch(records).await?.0),
+        }
+    }
+}

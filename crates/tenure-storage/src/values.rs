@@ -1,0 +1,144 @@
+//! Reads evicted values from the checkpoint. Reads never wait for a commit or a defragmentation.
+//!
+//! A compaction or a snapshot can delete a record that a response still needs. Such records are first copied to a [temporary file](kept).
+
+mod kept;
+mod readers;
+
+use std::fs::File;
+use std::io;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use tenure_replica::row::{self, Row, RowKey};
+use tenure_state::Departed;
+use tenure_state::record::Record;
+
+use self::kept::Kept;
+pub(crate) use self::readers::Readers;
+use crate::dir::Dir;
+use crate::files::abort;
+use crate::store::FILE;
+use crate::store::pages::find::Finder;
+
+/// More than a row has besides the key and the value of its record.
+const ROW_OVERHEAD_BYTES_MAX: usize = 64;
+
+/// A search fails for good after this many attempts without a commit between them. One attempt can meet a header that is half written.
+const ATTEMPTS: u32 = 3;
+
+pub(crate) struct Values {
+    dir: Dir,
+    file: Mutex<Arc<File>>,
+    kept: Kept,
+}
+
+impl Values {
+    /// `dir` is the directory of the checkpoint.
+    pub(crate) fn open(dir: &Dir) -> io::Result<Values> {
+        Ok(Values {
+            dir: dir.clone(),
+            file: Mutex::new(Arc::new(dir.open_to_read(FILE)?)),
+            kept: Kept::default(),
+        })
+    }
+
+    /// The file was replaced. Running reads finish with the old one.
+    pub(crate) fn reopen(&self) {
+        let file = self
+            .dir
+            .open_to_read(FILE)
+            .unwrap_or_else(|error| abort("cannot open it again", &self.dir.path().join(FILE), &error));
+        let old = std::mem::replace(&mut *self.file(), Arc::new(file));
+        // After the lock is released, because this deletes a large file.
+        drop(old);
+    }
+
+    /// The records with inline values. `None` if one is gone, because a full disk had no room to keep it. Damage ends the process.
+    pub(crate) fn read(&self, records: &[Arc<Record>]) -> Option<Vec<Arc<Record>>> {
+        self.try_read(records)
+            .unwrap_or_else(|error| abort("cannot read a value from", &self.dir.path().join(FILE), &error))
+    }
+
+    /// For tools, under which the file does not change.
+    pub(crate) fn read_one(&self, record: &Arc<Record>) -> Arc<Record> {
+        let read = self.read(std::slice::from_ref(record));
+        read.and_then(|mut records| records.pop()).expect("the record was loaded from this file")
+    }
+
+    fn try_read(&self, records: &[Arc<Record>]) -> io::Result<Option<Vec<Arc<Record>>>> {
+        let (file, mut finder) = (Arc::clone(&self.file()), None);
+        let mut inlined = Vec::with_capacity(records.len());
+        for record in records {
+            let mut found = record.inlined();
+            if found.is_none() {
+                // In this order, because a record is kept before it is deleted.
+                found = find(&file, &mut finder, record)
+                    .transpose()
+                    .or_else(|| self.kept.read(record))
+                    .transpose()?;
+            }
+            let Some(found) = found else {
+                tracing::error!(at = %record.at, "the checkpoint lacks a value that a request needs");
+                return Ok(None);
+            };
+            inlined.push(found);
+        }
+        Ok(Some(inlined))
+    }
+
+    /// Keeps the values of those records that are still in use, and forgets earlier ones that are not. Call it before rows are deleted.
+    pub(crate) fn keep(&self, departed: &[Departed]) {
+        let in_use = departed.iter().filter_map(|departed| departed.record.upgrade());
+        for record in self.kept.sweep().into_iter().chain(in_use) {
+            let Some(inlined) = self.read(std::slice::from_ref(&record)) else { continue };
+            if let Err(error) = self.kept.add(&self.dir, &record, Arc::clone(&inlined[0])) {
+                // A compaction must work on a full disk.
+                return tracing::warn!(%error, "cannot keep deleted values for slow clients; their calls will fail");
+            }
+        }
+    }
+
+    fn file(&self) -> MutexGuard<'_, Arc<File>> {
+        self.file.lock().expect("nothing panics while it holds this lock")
+    }
+}
+
+/// Searches until the row is found, or no commit can have disturbed the search.
+fn find<'a>(
+    file: &'a File,
+    finder: &mut Option<Finder<'a>>,
+    record: &Record,
+) -> io::Result<Option<Arc<Record>>> {
+    let len_max = record.key.len() + record.value.len() + ROW_OVERHEAD_BYTES_MAX;
+    let (mut last_commit, mut attempts) = (None, 0);
+    loop {
+        let found = finder.take().map_or_else(|| Finder::new(file), Ok).and_then(|new| {
+            let row = finder.insert(new).find(&RowKey::Record(record.at).encode(), len_max)?;
+            row.map(|row| decode(record, &row)).transpose()
+        });
+        if matches!(found, Ok(Some(_))) {
+            return found;
+        }
+        let commit = finder.take().map(|finder| finder.commit());
+        attempts = if std::mem::replace(&mut last_commit, commit) == commit { attempts + 1 } else { 1 };
+        if attempts == ATTEMPTS {
+            return found;
+        }
+    }
+}
+
+/// Checks that this is the intact row of the record.
+fn decode(record: &Record, row: &[u8]) -> io::Result<Arc<Record>> {
+    let key = RowKey::Record(record.at);
+    match row::decode(&key.encode(), row) {
+        Ok(Row::Record(found)) if found.key == record.key && found.value.len() == record.value.len() => {
+            Ok(Arc::new(found))
+        }
+        Ok(_) => Err(io::Error::other(format!("the row has another record ({key})"))),
+        Err(error) => Err(io::Error::other(format!("{error} ({key})"))),
+    }
+}
+
+#[cfg(test)]
+mod tests;

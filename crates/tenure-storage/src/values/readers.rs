@@ -1,0 +1,40 @@
+//! Threads that read evicted values.
+
+use std::sync::Arc;
+
+use crossbeam_channel::Sender;
+use tenure_state::record::Record;
+
+use super::Values;
+
+/// Stacks count against `ulimit -d`.
+const STACK_BYTES: usize = 256 << 10;
+
+type Job = (Vec<Arc<Record>>, Box<dyn FnOnce(Option<Vec<Arc<Record>>>) + Send>);
+
+/// The threads end when this is dropped.
+pub(crate) struct Readers(Sender<Job>);
+
+impl Readers {
+    pub(crate) fn start(values: &Arc<Values>, name: &str, thread_count: usize) -> Readers {
+        // Each call has at most one job here, and a job has no values yet.
+        let (sender, jobs) = crossbeam_channel::unbounded::<Job>();
+        for _ in 0..thread_count {
+            let (values, jobs) = (Arc::clone(values), jobs.clone());
+            std::thread::Builder::new()
+                .name(name.to_owned())
+                .stack_size(STACK_BYTES)
+                .spawn(move || jobs.into_iter().for_each(|(records, done)| done(values.read(&records))))
+                .expect("the process may start threads while it starts");
+        }
+        Readers(sender)
+    }
+
+    pub(crate) fn read(
+        &self,
+        records: Vec<Arc<Record>>,
+        done: impl FnOnce(Option<Vec<Arc<Record>>>) + Send + 'static,
+    ) {
+        assert!(self.0.send((records, Box::new(done))).is_ok(), "the threads end after their sender");
+    }
+}
