@@ -278,7 +278,7 @@ pub struct Defrag {
 /// List and disarm alarms
 ///
 /// NOSPACE means that the quota or the memory is used up, or that the disk of a member is full. Puts and lease grants are refused, unless
-/// only the disks of a minority are full. The alarm ends when there is room again, unless a client or an older version raised it.
+/// only a minority lacks space or memory. The alarm ends when there is room again, unless a client or an older version raised it.
 ///
 /// CORRUPT means that the data of members differs. If the majority agrees, the alarm names the member that differs: it stops, and the
 /// others go on. If there is no majority, the alarm names member 0, and all writes are refused.
