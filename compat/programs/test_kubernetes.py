@@ -3,6 +3,7 @@
 import base64
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from apiserver import ApiServer
 from cluster import Cluster, members
 from kubeadm import Kubeadm
@@ -21,7 +22,11 @@ SAMPLES = {
 }
 
 
-def test_kubernetes_moves_to_tenure_and_back_and_loses_nothing(processes, tenure_as_etcd):
+@pytest.mark.parametrize("evicts", [False, True])
+def test_kubernetes_moves_to_tenure_and_back_and_loses_nothing(processes, tenure_as_etcd, monkeypatch, evicts):
+    if evicts:
+        monkeypatch.setenv("TENURE_STORE_MEMORY_BYTES", "1")
+        monkeypatch.setenv("TENURE_CHECKPOINT_INTERVAL", "100ms")
     kubeadm = Kubeadm(processes.directory)
     etcd, tenure, etcd_again = (
         Cluster(processes, program, members(3, "https"), kubeadm.etcd_flags(), kubeadm.etcdctl_flags())

@@ -74,8 +74,9 @@ pub(crate) struct Room {
     proven: u64,
     is_short: bool,
     others: BTreeMap<MemberId, Other>,
-    /// The keys of the large deletions that were admitted since the last checkpoint.
+    /// The keys of the large deletions that the checkpoint lacks, and where the log ended when the last one was admitted.
     deleting_count: u64,
+    deleting_after: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,6 +100,7 @@ impl Room {
             is_short: false,
             others: BTreeMap::new(),
             deleting_count: 0,
+            deleting_after: 0,
         }
     }
 
@@ -174,7 +176,12 @@ impl Room {
     }
 
     /// Fails with the number of keys that fit if a write deletes more. It would end each member that applies it, also after a restart.
-    pub(crate) fn admit_deletions(&mut self, state: &State, write: &Write) -> Result<(), u64> {
+    pub(crate) fn admit_deletions(
+        &mut self,
+        state: &State,
+        write: &Write,
+        last_index: u64,
+    ) -> Result<(), u64> {
         let count = match write {
             Write::DeleteRange(delete) => count_keys(state, &delete.range),
             Write::Txn(txn) => count_deleted(state, txn, &mut { COUNTED_RANGES_MAX }),
@@ -190,11 +197,14 @@ impl Room {
             return Err(fitting.saturating_sub(self.deleting_count).max(DELETED_KEYS_MIN));
         }
         self.deleting_count += count;
+        self.deleting_after = last_index;
         Ok(())
     }
 
-    pub(crate) fn checkpointed(&mut self) {
-        self.deleting_count = 0;
+    pub(crate) fn checkpointed(&mut self, applied: u64) {
+        if applied > self.deleting_after {
+            self.deleting_count = 0;
+        }
     }
 
     /// The voter whose memory limits the data. `None` without a limit or without data.

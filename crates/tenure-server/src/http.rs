@@ -189,7 +189,7 @@ impl Body for FrontBody {
         match self.get_mut() {
             FrontBody::Grpc(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
             FrontBody::Plain(body) => Pin::new(body).poll_frame(cx).map_err(|never| match never {}),
-            FrontBody::Chunks(body) => Pin::new(body).poll_frame(cx).map_err(|never| match never {}),
+            FrontBody::Chunks(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
         }
     }
 

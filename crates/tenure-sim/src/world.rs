@@ -330,7 +330,8 @@ impl World {
                     }
                     if left.as_ref().is_none_or(|(applied, ..)| *applied < state.applied()) {
                         let page = state.range_page(&everything(), None, state.revision(), usize::MAX);
-                        let records = page.expect("the present can be read").records;
+                        let mut records = page.expect("the present can be read").records;
+                        member.inline(&mut records);
                         left = Some((state.applied(), state.revision().0, records));
                     }
                 }

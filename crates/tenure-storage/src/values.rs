@@ -79,7 +79,8 @@ impl Values {
                     .transpose()?;
             }
             let Some(found) = found else {
-                tracing::error!(at = %record.at, "the checkpoint lacks a value that a request needs");
+                let (dir, at) = (self.dir.path().display(), record.at);
+                tracing::error!(%dir, %at, "the checkpoint lacks a value; unless the disk was full, run `tenure check`");
                 return Ok(None);
             };
             inlined.push(found);

@@ -133,7 +133,9 @@ impl Replica {
         if self.cache_waits.is_full() && !self.state.prefixes_named(&submitted.write).is_empty() {
             return self.fail([ticket], Failure::TooManyRequests);
         }
-        if let Err(key_count_max) = self.room.admit_deletions(&self.state, &submitted.write) {
+        if let Err(key_count_max) =
+            self.room.admit_deletions(&self.state, &submitted.write, self.consensus.last().1)
+        {
             return self.fail([ticket], Failure::DeletesTooMuch { key_count_max });
         }
         if matches!(submitted.write, Write::Renew(_)) {
@@ -180,7 +182,7 @@ impl Replica {
         if applied >= self.checkpointed {
             self.checkpointed = applied;
             self.values.checkpointed(applied);
-            self.room.checkpointed();
+            self.room.checkpointed(applied);
             self.consensus.cut(applied, self.config.memory_bytes);
             self.effects.push(Effect::CutLog { through: applied });
         }

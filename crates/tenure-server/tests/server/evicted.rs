@@ -20,11 +20,15 @@ fn all() -> pb::RangeRequest {
 
 /// The start evicts all values.
 async fn filled(count: usize, flags: &[&str]) -> Served {
-    let served = Served::start_with(flags).await;
+    let served = Served::start().await;
     for number in 0..count {
         served.kv().put(put_of(format!("k{number:02}"), value(number))).await.expect("it fits");
     }
-    served.restart().await
+    let served = served.restart_with(flags).await;
+    let evicted_bytes: usize =
+        (0..count).filter(|_| !flags.is_empty()).map(|number| value(number).len()).sum();
+    super::gateway::until(&served, &format!("tenure_store_evicted_bytes {evicted_bytes}")).await;
+    served
 }
 
 fn assert_values(kvs: impl IntoIterator<Item = KeyValue>, numbers: impl Iterator<Item = usize>) {

@@ -27,7 +27,13 @@ async fn response(mut stream: TcpStream) -> (u16, String) {
     let mut text = String::new();
     within(stream.read_to_string(&mut text)).await.expect("a response");
     let (head, body) = text.split_once("\r\n\r\n").expect("a head");
-    (head[9..12].parse().expect("a status"), body.to_owned())
+    // JSON has no CRLF, so the sizes of chunks alternate with their data.
+    let body = if head.contains("chunked") {
+        body.split("\r\n").skip(1).step_by(2).collect()
+    } else {
+        body.to_owned()
+    };
+    (head[9..12].parse().expect("a status"), body)
 }
 
 pub(super) async fn post(served: &Served, path: &str, body: &str) -> (u16, String) {
@@ -91,13 +97,13 @@ async fn incomplete_bodies_share_the_limit_on_memory_and_have_no_effect() {
 }
 
 #[tokio::test]
-async fn a_large_response_holds_its_memory_until_it_is_read() {
+async fn a_large_response_holds_memory_for_two_pieces_until_it_is_read() {
     let served = Served::start_with(&["--election-timeout=50000"]).await;
     served.fill_large(16).await;
     let unread = send(&served, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#).await;
     within(unread.readable()).await.expect("the response begins");
     let metrics = response(begin(&served, "GET /metrics", "Accept: */*").await).await.1;
-    assert!(metrics.contains("\ntenure_responses_held_bytes 1677"), "16 MiB are held");
+    assert!(metrics.contains("\ntenure_responses_held_bytes 132"), "about 128 KiB are held");
     let (status, body) = response(unread).await;
     let json: serde_json::Value = serde_json::from_str(&body).expect("JSON");
     assert_eq!((status, json["kvs"].as_array().map(Vec::len)), (200, Some(16)));

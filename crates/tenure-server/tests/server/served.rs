@@ -75,9 +75,13 @@ impl Served {
     }
 
     /// Stops the server and starts it again with the same directory.
-    pub(super) async fn restart(mut self) -> Served {
+    pub(super) async fn restart(self) -> Served {
+        self.restart_with(&[]).await
+    }
+
+    pub(super) async fn restart_with(mut self, flags: &[&str]) -> Served {
         self.stop().await;
-        Served::start_in(self.dir.take().expect("it is there"), &[]).await
+        Served::start_in(self.dir.take().expect("it is there"), flags).await
     }
 
     pub(super) async fn stop(&mut self) {

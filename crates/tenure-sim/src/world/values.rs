@@ -75,7 +75,7 @@ impl Member {
         }
     }
 
-    fn inline(&self, records: &mut [Arc<Record>]) {
+    pub(super) fn inline(&self, records: &mut [Arc<Record>]) {
         for record in records {
             let kept = || self.process.as_ref()?.kept_values.get(&record.at).cloned();
             let stored = || {

@@ -7,13 +7,11 @@ use tenure_client::{Client, Get, Put, Reason};
 use crate::harness::{Cluster, Endpoints, ServerProcess, block_on, wait_for};
 
 /// Repeats the put while the checkpoint is behind.
-fn put(client: &Client, key: &str, value: &[u8]) {
-    wait_for("the put is accepted", || {
-        match block_on(async { client.put(Put::new(key.to_owned(), value.to_vec())).await }) {
-            Err(error) if error.reason() == Some(Reason::TooManyRequests) => false,
-            done => done.map(|_| true).expect("there is room"),
-        }
-    });
+async fn put(client: &Client, key: String, value: Vec<u8>) {
+    let put = Put::new(key, value);
+    while let Err(error) = client.put(put.clone()).await {
+        assert_eq!(error.reason(), Some(Reason::TooManyRequests), "{error}");
+    }
 }
 
 #[test]
@@ -25,7 +23,11 @@ fn a_store_beyond_a_hard_limit_restarts_and_arrives_in_one_response() {
     let start = || ServerProcess::spawn_under(&limited, dir.path(), &["--unsafe-no-fsync", "--runtimes=2"]);
     let mut server = start();
     let client = server.must_serve();
-    (0..MIB_COUNT).for_each(|number| put(&client, &format!("k{number:03}"), &vec![number; 1 << 20]));
+    block_on(async {
+        for number in 0..MIB_COUNT {
+            put(&client, format!("k{number:03}"), vec![number; 1 << 20]).await;
+        }
+    });
     server.kill();
     let mut server = start();
     let client = server.must_serve();
@@ -38,7 +40,7 @@ fn a_value_that_is_damaged_after_the_start_ends_the_server_instead_of_reaching_a
     let dir = tempfile::tempdir().expect("a directory");
     let start = || ServerProcess::spawn(dir.path(), &["--store-memory-bytes=1"]);
     let mut server = start();
-    put(&server.must_serve(), "k", &[b'v'; 10_000]);
+    block_on(put(&server.must_serve(), "k".into(), vec![b'v'; 10_000]));
     server.stop();
     let mut server = start();
     let client = server.must_serve();
@@ -56,10 +58,14 @@ fn a_member_without_memory_for_two_states_installs_a_snapshot() {
     let mut cluster = Cluster::start(3, &[]);
     let (client, behind) = (cluster.client(), cluster.follower());
     // Keys cannot leave memory.
-    (0..12).for_each(|number| put(&client, &format!("{number}{}", "k".repeat(1 << 20)), b""));
+    block_on(async {
+        for number in 0..12 {
+            put(&client, format!("{number}{}", "k".repeat(1 << 20)), Vec::new()).await;
+        }
+    });
     cluster.members[behind].done(&["get", "k", "--prefix"]);
     cluster.stop(behind);
-    put(&client, "large", &[b'v'; 10_000]);
+    cluster.members[(behind + 1) % 3].done(&["put", "large", &"v".repeat(10_000)]);
     // After a restart, the others have no log before their checkpoints.
     for other in (0..3).filter(|other| *other != behind) {
         cluster.stop(other);

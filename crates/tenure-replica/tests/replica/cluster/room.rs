@@ -143,16 +143,18 @@ fn a_small_member_limits_the_data_if_the_quorum_needs_it() {
 
 #[test]
 fn measured_memory_decides_and_freed_memory_counts_even_if_the_allocator_keeps_it() {
-    let mut cluster = Cluster::with(1, |config| config.memory_bytes = SMALL);
+    let mut cluster = Cluster::with(3, |config| config.memory_bytes = SMALL);
     fill(&mut cluster, 2000);
-    let member = cluster.leader();
-    cluster.turn(member, vec![Input::MemoryUsed { bytes: SMALL / 2 }]);
+    let measure = |cluster: &mut Cluster, bytes| {
+        cluster.ids().into_iter().for_each(|id| cluster.turn(id, vec![Input::MemoryUsed { bytes }]))
+    };
+    measure(&mut cluster, SMALL / 2);
     assert!(!is_alarmed_later(&mut cluster), "half of the memory is free");
-    cluster.turn(member, vec![Input::MemoryUsed { bytes: SMALL }]);
+    measure(&mut cluster, SMALL);
     fill(&mut cluster, 2000);
     assert!(is_alarmed_later(&mut cluster));
     free(&mut cluster, 4);
-    cluster.turn(member, vec![Input::MemoryUsed { bytes: SMALL }]);
+    measure(&mut cluster, SMALL);
     assert!(!is_alarmed_later(&mut cluster));
 }
 

@@ -1,6 +1,5 @@
 //! Converts the response of a gRPC call to JSON: one object, or a stream with one line for each message.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
 
@@ -31,7 +30,7 @@ const LINE_CLOSE: &str = "}\n";
 
 /// A body whose frames become HTTP chunks. In a stream, each is exactly one message, because some clients parse each chunk alone. Only a
 /// message that exceeds the whole budget takes several.
-pub(in crate::http) type Chunks = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
+pub(in crate::http) type Chunks = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Status>>>;
 
 /// The messages of a response. Its frames may split them anywhere.
 pub(super) struct Messages {
@@ -64,17 +63,16 @@ impl Messages {
             return Ok(plain(StatusCode::OK, JSON, self.body.carry(json.into())));
         }
         self.convert(&mut json, PIECE_BYTES).await?;
-        // After an error, the client gets incomplete JSON.
-        let rest = stream::unfold(self, async |mut messages| {
+        // An error aborts the response.
+        let rest = stream::try_unfold(self, async |mut messages| {
             if messages.begun.is_none() {
-                messages.finish().await.ok()?;
-                return None;
+                return messages.finish().await.map(|()| None);
             }
             let mut json = Vec::new();
-            messages.convert(&mut json, PIECE_BYTES).await.ok()?;
-            Some((messages.body.carry(json.into()), messages))
+            messages.convert(&mut json, PIECE_BYTES).await?;
+            Ok(Some((messages.body.carry(json.into()), messages)))
         });
-        Ok(chunked(StatusCode::OK, stream::iter([json.into()]).chain(rest)))
+        Ok(chunked(StatusCode::OK, stream::iter([Ok(json.into())]).chain(rest)))
     }
 
     /// A call ends with its trailers.
@@ -96,7 +94,7 @@ impl Messages {
                 Err(status) => Some((errors::line(&status).into(), None)),
             }
         });
-        Ok(chunked(StatusCode::OK, stream::iter(first).chain(rest)))
+        Ok(chunked(StatusCode::OK, stream::iter(first).chain(rest).map(Ok)))
     }
 
     /// The next line of a stream. If the client does not read it, its connection is closed.
@@ -187,11 +185,14 @@ fn incomplete() -> Status {
 
 /// The response if a stream fails before its first message. It is chunked too, because some clients can read nothing else here.
 pub(super) fn failed_stream(status: &Status) -> Response<FrontBody> {
-    chunked(errors::http_status(status.code()), stream::iter([errors::line(status).into()]))
+    chunked(errors::http_status(status.code()), stream::iter([Ok(errors::line(status).into())]))
 }
 
-fn chunked(status: StatusCode, lines: impl Stream<Item = Bytes> + Send + 'static) -> Response<FrontBody> {
-    let chunks = lines.map(|line| Ok(Frame::data(line)));
+fn chunked(
+    status: StatusCode,
+    lines: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+) -> Response<FrontBody> {
+    let chunks = lines.map(|line| line.map(Frame::data));
     with_type(status, JSON, FrontBody::Chunks(StreamBody::new(chunks.boxed())))
 }
 

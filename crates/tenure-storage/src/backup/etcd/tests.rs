@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use flate2::read::GzDecoder;
 use serde_json::Value;
 use tenure_state::State;
+use tenure_state::applied::{Change, Meta};
 use tenure_state::command::Access;
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
@@ -59,6 +60,26 @@ impl Sample {
         backup::Source::open(&self.path).expect("a file")
     }
 
+    /// With the values of the rows, which the reader's own state lacks.
+    fn state_with_values(&self) -> State {
+        let (mut loader, on_progress) =
+            (State::load(Meta { auth: Default::default(), ..self.state().meta() }), &mut |_| {
+                ControlFlow::Continue(())
+            });
+        let keep = |change: &Change| {
+            match change {
+                Change::Record(record) => loader.record(record.as_ref().clone()),
+                Change::Lease(row) => loader.lease(row.clone()),
+                other => panic!("only records and leases, not {other:?}"),
+            }
+            Ok(())
+        };
+        let (input, records) = (Input::open(&self.path).expect("a file"), backup::records::Records::Load);
+        super::read(&input, HashCheck::IfPresent, records, &mut Meter::new(on_progress), keep)
+            .expect("it is sound");
+        loader.finish().expect("it is sound")
+    }
+
     fn state(&self) -> State {
         self.read(HashCheck::IfPresent).expect("it is sound").state
     }
@@ -76,7 +97,7 @@ fn described(state: &State, key: &[u8], at: i64) -> Option<(Vec<u8>, [i64; 4])> 
 #[test]
 fn snapshots_of_all_versions_keep_keys_and_history() {
     for name in ["3.4", "3.5", "3.6", "3.7", "stopped"] {
-        let state = Sample::real(name).state();
+        let state = Sample::real(name).state_with_values();
         assert_eq!((state.revision().0, state.compacted().0, state.stats().keys), (14, 5, 104), "{name}");
         let key = |key: &[u8], at| described(&state, key, at);
         assert_eq!(key(b"counter", 5), Some((b"2".into(), [2, 3, 2, 0])), "version 1 is compacted");

@@ -1,12 +1,13 @@
 //! Collects the records of a read. It keeps only records that the response may still need, and fails if the response becomes too large for
 //! any client, or for the memory.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tenure_proto::mvccpb;
 use tenure_state::applied::{RangeReply, Shown};
 use tenure_state::command::Range;
-use tenure_state::ids::Revision;
+use tenure_state::ids::{Revision, RevisionAt};
 use tenure_state::range::{
     finish, has_bounds, is_cut_after_sort, is_within_bounds, shown, sorts_by_value, trim,
 };
@@ -73,22 +74,25 @@ pub(super) struct Gathering<'a> {
     ctx: &'a Context,
     pub(super) weight: Weight,
     pub(super) bytes: usize,
+    shared_bytes: usize,
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl<'a> Gathering<'a> {
     pub(super) fn new(ctx: &'a Context, reply_bytes_max: usize) -> Gathering<'a> {
-        Gathering { ctx, weight: Weight::new(reply_bytes_max), bytes: 0, permit: None }
+        Gathering { ctx, weight: Weight::new(reply_bytes_max), bytes: 0, shared_bytes: 0, permit: None }
     }
 
-    async fn grow(&mut self, bytes: usize) -> Result<(), Status> {
+    /// `shared_bytes` are values that the store has in memory now. They need memory only if it evicts them meanwhile.
+    async fn grow(&mut self, bytes: usize, shared_bytes: usize) -> Result<(), Status> {
         self.bytes += bytes;
         if self.bytes > self.ctx.limits.gathered_bytes_max {
             return Err(errors::no_memory(
                 "for this read; read fewer keys at once, or do not sort them by value",
             ));
         }
-        if self.bytes > FREE_BYTES && self.permit.is_none() {
+        self.shared_bytes += shared_bytes;
+        if self.bytes + self.shared_bytes > FREE_BYTES && self.permit.is_none() {
             self.permit = Some(self.ctx.response_memory.gatherer().await?);
         }
         Ok(())
@@ -100,13 +104,15 @@ pub(super) struct Gathered {
     range: Range,
     /// Kept in pages, because a single long list would be copied each time it grows.
     pages: Weighed<Vec<Vec<Arc<Record>>>>,
+    /// A sort by value works on copies with inline values. The response gets these again, so that it holds no values.
+    evictable: BTreeMap<RevisionAt, Arc<Record>>,
     /// Its part of [`Gathering::bytes`].
     bytes: usize,
 }
 
 impl Gathered {
     pub(super) fn new(range: Range) -> Gathered {
-        Gathered { range, pages: Weighed::new(Vec::new(), 0), bytes: 0 }
+        Gathered { range, pages: Weighed::new(Vec::new(), 0), evictable: BTreeMap::new(), bytes: 0 }
     }
 
     pub(super) async fn add(
@@ -117,18 +123,23 @@ impl Gathered {
         if has_bounds(&self.range) {
             records.retain(|record| is_within_bounds(record, &self.range));
         }
-        let needs_values = sorts_by_value(&self.range);
-        let fetched_len =
-            |record: &Record| if needs_values && record.value.is_evicted() { record.value.len() } else { 0 };
-        let bytes = records.iter().map(|record| LISTED_BYTES + fetched_len(record)).sum();
-        call.grow(bytes).await?;
+        let (is_cut_after_sort, needs_values) = (is_cut_after_sort(&self.range), sorts_by_value(&self.range));
+        if !is_cut_after_sort {
+            call.weight.add(&records, shown(&self.range))?;
+        }
+        let (mut bytes, mut shared_bytes) = (records.len() * LISTED_BYTES, 0);
+        for record in records.iter().filter(|record| needs_values && record.value.evictable_len() > 0) {
+            if record.value.is_evicted() {
+                bytes += record.value.len()
+            } else {
+                shared_bytes += record.value.len()
+            }
+            self.evictable.insert(record.at, Arc::clone(record));
+        }
+        call.grow(bytes, shared_bytes).await?;
         self.bytes += bytes;
         if needs_values {
             records = call.ctx.values().inline(records).await?;
-        }
-        let is_cut_after_sort = is_cut_after_sort(&self.range);
-        if !is_cut_after_sort {
-            call.weight.add(&records, shown(&self.range))?;
         }
         let pages = self.pages.grow(records.len() * RECORD_BYTES);
         match pages.first_mut() {
@@ -154,13 +165,19 @@ impl Gathered {
         count: i64,
         weight: &mut Weight,
     ) -> Result<Weighed<RangeReply>, Status> {
-        let Gathered { range, pages, .. } = self;
+        let Gathered { range, pages, mut evictable, bytes: _ } = self;
         let mut weighed = *weight;
         let finished = pages.map(move |pages| {
             let mut pages = pages.into_iter();
             let mut records = pages.next().unwrap_or_default();
             records.extend(pages.flatten());
-            let (records, more) = finish(records, &range);
+            let (mut records, more) = finish(records, &range);
+            if !evictable.is_empty() {
+                records = records
+                    .into_iter()
+                    .map(|record| evictable.remove(&record.at).unwrap_or(record))
+                    .collect();
+            }
             let shown = shown(&range);
             if is_cut_after_sort(&range) {
                 weighed.add(&records, shown)?;
