@@ -25,7 +25,7 @@ start() {
 		--listen-peer-urls "$url:23800" --initial-advertise-peer-urls "$url:23800" &>"$1.log" &
 	pids[$1]=$!
 	while anonymous_mib "$1"; do sleep 0.2; done >"$1.samples" 2>/dev/null &
-	await "$1" get ready --consistency s
+	await "$1" get ready --prefix --serializable
 }
 
 stop() {
@@ -50,7 +50,7 @@ report() {
 	SECONDS=0
 }
 
-key_count() { ask "$1" get '' --prefix --count-only --consistency s; }
+key_count() { ask "$1" get '' --prefix --count-only --serializable; }
 
 updates() {
 	local name

@@ -27,13 +27,7 @@ async fn response(mut stream: TcpStream) -> (u16, String) {
     let mut text = String::new();
     within(stream.read_to_string(&mut text)).await.expect("a response");
     let (head, body) = text.split_once("\r\n\r\n").expect("a head");
-    // JSON has no CRLF, so the sizes of chunks alternate with their data.
-    let body = if head.contains("chunked") {
-        body.split("\r\n").skip(1).step_by(2).collect()
-    } else {
-        body.to_owned()
-    };
-    (head[9..12].parse().expect("a status"), body)
+    (head[9..12].parse().expect("a status"), body.to_owned())
 }
 
 pub(super) async fn post(served: &Served, path: &str, body: &str) -> (u16, String) {
@@ -103,8 +97,10 @@ async fn a_large_response_holds_memory_for_two_pieces_until_it_is_read() {
     let unread = send(&served, "/v3/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#).await;
     within(unread.readable()).await.expect("the response begins");
     let metrics = response(begin(&served, "GET /metrics", "Accept: */*").await).await.1;
-    assert!(metrics.contains("\ntenure_responses_held_bytes 132"), "about 128 KiB are held");
-    let (status, body) = response(unread).await;
+    assert!(metrics.contains("\ntenure_responses_held_bytes 132"), "about 128 KiB are held: {metrics}");
+    let (status, chunks) = response(unread).await;
+    // JSON has no CRLF, so the sizes of chunks alternate with their data.
+    let body: String = chunks.split("\r\n").skip(1).step_by(2).collect();
     let json: serde_json::Value = serde_json::from_str(&body).expect("JSON");
     assert_eq!((status, json["kvs"].as_array().map(Vec::len)), (200, Some(16)));
     assert_eq!(json["kvs"][15]["value"].as_str().map(str::len), Some((1_usize << 20).div_ceil(3) * 4));

@@ -56,7 +56,8 @@ impl Resident {
             self.superseded.insert(before.at, value);
         }
         let len = record.value.len();
-        if len > SMALL_BYTES_MAX && self.budget.is_some() && !is_claim(&record.key, record.lease) {
+        let is_claim = || !record.lease.is_none() && is_claim(&record.key, record.lease);
+        if len > SMALL_BYTES_MAX && self.budget.is_some() && !is_claim() {
             let (fingerprint, value) =
                 (fingerprint::of_record(&record), Arc::new(record.value.inline().clone()));
             record.value = Value::Evictable { len, fingerprint, resident: Arc::downgrade(&value) };

@@ -144,6 +144,7 @@ fn a_small_member_limits_the_data_if_the_quorum_needs_it() {
 #[test]
 fn measured_memory_decides_and_freed_memory_counts_even_if_the_allocator_keeps_it() {
     let mut cluster = Cluster::with(3, |config| config.memory_bytes = SMALL);
+    cluster.ids().into_iter().for_each(|id| cluster.turn(id, vec![Input::DiskSpace { full: false }]));
     fill(&mut cluster, 2000);
     let measure = |cluster: &mut Cluster, bytes| {
         cluster.ids().into_iter().for_each(|id| cluster.turn(id, vec![Input::MemoryUsed { bytes }]))
