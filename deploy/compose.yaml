@@ -18,6 +18,7 @@ x-member: &member
   <<: *container
   environment:
     TENURE_AUTO_COMPACTION_RETENTION: 1h
+    TENURE_COMPACT_WHEN_FULL: "true"
     TENURE_INITIAL_CLUSTER: n1=http://n1:2380,n2=http://n2:2380,n3=http://n3:2380
     TENURE_INITIAL_CLUSTER_TOKEN: ${COMPOSE_PROJECT_NAME}
     TENURE_LISTEN_PEER_URLS: http://0.0.0.0:2380

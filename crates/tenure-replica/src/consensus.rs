@@ -517,11 +517,11 @@ impl Consensus {
 
     /// Removes entries up to `index` from memory, which the checkpoint contains. Keeps some for other members, so that a member that was
     /// away for a moment needs no snapshot.
-    pub(crate) fn cut(&mut self, index: u64, memory_bytes: u64) {
+    pub(crate) fn cut(&mut self, index: u64, at_least: u64, memory_bytes: u64) {
         let mut needed = index;
         let mut bytes_max = KEPT_BYTES_MAX.min(share(memory_bytes, 32));
         if !self.is_sole_voter() {
-            needed = index.saturating_sub(KEPT_ENTRIES_MAX);
+            needed = index.saturating_sub(KEPT_ENTRIES_MAX).max(at_least);
         }
         if self.is_leader() {
             for (_, progress) in self.node.raft.prs().iter() {

@@ -286,6 +286,9 @@ pub enum Failure {
     /// The members lack the memory to delete more keys than this at once. Nothing was done.
     #[error("not enough memory to delete more than {key_count_max} keys at once")]
     DeletesTooMuch { key_count_max: u64 },
+    /// The members lack the memory for a transaction whose puts keep larger values than this. Nothing was done.
+    #[error("not enough memory to keep more than {bytes_max} bytes of values at once")]
+    KeepsTooMuch { bytes_max: u64 },
     /// Too many requests are waiting. Nothing was done.
     #[error("too many requests")]
     TooManyRequests,

@@ -442,7 +442,7 @@ impl Replica {
             self.send(to, Message::Raft(message));
         }
         for to in round.snapshots {
-            self.effects.push(Effect::SendSnapshot { to });
+            self.send_snapshot(to);
         }
         if let Some(append) = round.append {
             self.persist_early(&append);
@@ -488,7 +488,7 @@ impl Replica {
     fn propose_own(&mut self, now: Nanos, write: Option<Write>) {
         if let Some(write) = write {
             self.proposals
-                .add(None, Submitted { write, user: None, id: None }, now, input::ClientTimeout::Unknown)
+                .add(None, Submitted { write, user: None, id: None }, 0, now, input::ClientTimeout::Unknown)
                 .expect("the replica's own writes are always taken");
         }
     }

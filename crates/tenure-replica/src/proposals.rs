@@ -138,11 +138,12 @@ impl Proposals {
         self.checkpoint_behind = behind;
     }
 
-    /// Accepts a write, or refuses it because too many are waiting.
+    /// Accepts a write, or refuses it because too many are waiting. `kept_bytes` are stored values that it writes again.
     pub(crate) fn add(
         &mut self,
         ticket: Option<Ticket>,
         submitted: Submitted,
+        kept_bytes: usize,
         now: Nanos,
         timeout: ClientTimeout,
     ) -> Result<(), Failure> {
@@ -161,6 +162,7 @@ impl Proposals {
         }
         let number = self.next_number;
         self.next_number += 1;
+        let bytes = bytes + kept_bytes;
         let physical = matches!(write, Write::Compact { physical: true, .. });
         let is_renewal = matches!(write, Write::Renew(_));
         let is_login = matches!(write, Write::Auth(AuthChange::Login { .. }));

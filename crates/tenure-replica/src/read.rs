@@ -501,8 +501,8 @@ impl Reads {
         let mut looks = TURN_LOOKS_MAX;
         while looks > 0 {
             let Some(ticket) = self.ready.pop_front() else { return };
-            let Some(long) = self.long.get_mut(&ticket) else { continue };
             let mut fetch = self.fetches.take(ticket);
+            let Some(long) = self.long.get_mut(&ticket) else { continue };
             let answer = match long.advance(state, &mut self.census, &mut looks, &mut fetch) {
                 Ok(None) => {
                     self.postpone(ticket, fetch);

@@ -4,11 +4,12 @@
 //! Only data that cannot be evicted counts against memory. Each member announces its *capacity* for such data: what it holds, plus the
 //! memory that it has measured as free. A minority whose capacity is too small is treated like one with a full disk.
 
+mod write_size;
+
 use std::collections::BTreeMap;
 
-use tenure_state::command::{HISTORY_FORMAT, Op, Txn, Write};
+use tenure_state::command::{HISTORY_FORMAT, Write};
 use tenure_state::ids::MemberId;
-use tenure_state::key::KeyRange;
 use tenure_state::{State, Stats};
 
 use crate::Config;
@@ -20,6 +21,9 @@ const DELETION_BYTES: u64 = 400;
 
 /// A write may always delete this many keys, so that a full store can be emptied.
 const DELETED_KEYS_MIN: u64 = 1000;
+
+/// A write may always keep values of this size.
+const KEPT_BYTES_MIN: u64 = 4 << 20;
 
 /// What a logical byte is assumed to need until its write is applied. The error is small, because the writes that can wait are limited.
 const BYTES_PER_NEW_BYTE: u64 = 2;
@@ -50,9 +54,12 @@ pub fn needs_measuring(stats: &Stats, memory_bytes: u64) -> bool {
     stats.fixed_memory_bytes() > store_budget(memory_bytes)
 }
 
-/// The capacity that this data needs. A lease deletes all its keys at once, and its expiry cannot be refused.
+/// The capacity that this data needs. A lease deletes all its keys at once, and its expiry cannot be refused. When long keys are
+/// deleted, LMDB holds a copy of each until its commit.
 pub fn needed_bytes(stats: &Stats) -> u64 {
-    stats.fixed_memory_bytes() + DELETION_BYTES * stats.leased_keys.saturating_sub(stats.leases)
+    stats.fixed_memory_bytes()
+        + stats.long_key_bytes
+        + DELETION_BYTES * stats.leased_keys.saturating_sub(stats.leases)
 }
 
 /// What fits into the memory of a member.
@@ -117,10 +124,10 @@ impl Room {
         self.others.entry(member).or_insert(Other { evicts: true, ..Other::default() }).announced = bytes;
     }
 
-    /// `None` for an older member, which would take the capacity for a memory limit.
+    /// Older members expect the memory limit instead of the capacity.
     pub(crate) fn announcement(&self, to: MemberId) -> Option<Message> {
-        let bytes = if self.memory_bytes == 0 { 0 } else { self.capacity };
-        self.others.get(&to)?.evicts.then_some(Message::Memory { bytes })
+        let expects_capacity = self.others.get(&to)?.evicts && self.memory_bytes > 0;
+        Some(Message::Memory { bytes: if expects_capacity { self.capacity } else { self.memory_bytes } })
     }
 
     /// Returns whether the capacity has changed.
@@ -153,14 +160,29 @@ impl Room {
 
     /// Whether more entries would exhaust this member's memory, and the others are a quorum without it.
     pub(crate) fn stays_behind(&self, state: &State) -> bool {
-        self.is_short && {
-            let stats = state.stats();
-            let needed = needed_bytes(&stats);
-            let able = state
-                .voters()
-                .filter(|voter| !self.is_lost(voter.id) && self.capacity_of(voter.id, &stats) > needed);
-            needed > self.capacity + self.memory_bytes / 16 && able.count() >= quorum(state.voters().count())
-        }
+        self.is_short
+            && needed_bytes(&state.stats()) > self.capacity + self.memory_bytes / 16
+            && self.has_larger_quorum(state, self.member)
+    }
+
+    /// Whether the data would exhaust the memory of another member, and there is a quorum without it. A new member with the same limit as this
+    /// one is never left out, although it has not measured its capacity yet.
+    pub(crate) fn leaves_out(&self, state: &State, member: MemberId) -> bool {
+        let stats = state.stats();
+        self.others.get(&member).is_some_and(|other| other.evicts)
+            && self.capacity_of(member, &stats)
+                < stats.fixed_memory_bytes().min(assumed_capacity(self.memory_bytes))
+            && self.has_larger_quorum(state, member)
+    }
+
+    /// Whether a quorum of connected voters has clearly more capacity than this member, even if they are full too.
+    fn has_larger_quorum(&self, state: &State, member: MemberId) -> bool {
+        let stats = state.stats();
+        let enough = needed_bytes(&stats).min(part(self.capacity_of(member, &stats), 125));
+        let able = state
+            .voters()
+            .filter(|voter| !self.is_lost(voter.id) && self.capacity_of(voter.id, &stats) > enough);
+        able.count() >= quorum(state.voters().count())
     }
 
     /// The quota for an entry that is proposed now. 0 is no quota.
@@ -182,11 +204,7 @@ impl Room {
         write: &Write,
         last_index: u64,
     ) -> Result<(), u64> {
-        let count = match write {
-            Write::DeleteRange(delete) => count_keys(state, &delete.range),
-            Write::Txn(txn) => count_deleted(state, txn, &mut { COUNTED_RANGES_MAX }),
-            _ => 0,
-        };
+        let count = write_size::deleted_keys(state, write);
         if count <= DELETED_KEYS_MIN {
             return Ok(());
         }
@@ -199,6 +217,18 @@ impl Room {
         self.deleting_count += count;
         self.deleting_after = last_index;
         Ok(())
+    }
+
+    /// Returns the size of the stored values that a write keeps, or fails with the size that fits. Each is in memory twice during the next
+    /// commit of the checkpoint.
+    pub(crate) fn admit_kept_values(&self, state: &State, write: &Write) -> Result<usize, u64> {
+        let bytes = write_size::kept_bytes(state, write);
+        if bytes as u64 <= KEPT_BYTES_MIN {
+            return Ok(bytes);
+        }
+        let capacity = self.of_quorum(state).map_or(u64::MAX, |(capacity, _)| capacity);
+        let fitting = capacity.saturating_sub(needed_bytes(&state.stats())) / 4;
+        if bytes as u64 > fitting { Err(fitting.max(KEPT_BYTES_MIN)) } else { Ok(bytes) }
     }
 
     pub(crate) fn checkpointed(&mut self, applied: u64) {
@@ -274,31 +304,4 @@ impl Room {
 
 fn part(bytes: u64, percent: u64) -> u64 {
     (u128::from(bytes) * u128::from(percent)).div_ceil(100) as u64
-}
-
-/// Counting must not make a turn long. Beyond these limits, a write counts as deleting all keys.
-const COUNTED_RANGES_MAX: usize = 256;
-const COUNT_LOOKS_MAX: usize = 500;
-
-/// An upper bound for the keys that a transaction deletes.
-fn count_deleted(state: &State, txn: &Txn, ranges_left: &mut usize) -> u64 {
-    let mut of_op = |op: &Op| match op {
-        Op::DeleteRange(delete) if matches!(delete.range, KeyRange::One(_)) => 1,
-        Op::DeleteRange(_) if *ranges_left == 0 => state.stats().keys,
-        Op::DeleteRange(delete) => {
-            *ranges_left -= 1;
-            count_keys(state, &delete.range)
-        }
-        Op::Txn(nested) => count_deleted(state, nested, ranges_left),
-        Op::Put(_) | Op::Range(_) => 0,
-    };
-    u64::max(txn.success.iter().map(&mut of_op).sum(), txn.failure.iter().map(&mut of_op).sum())
-}
-
-fn count_keys(state: &State, range: &KeyRange) -> u64 {
-    if matches!(range, KeyRange::One(_)) {
-        return 1;
-    }
-    let page = state.count_page(range, None, state.revision(), COUNT_LOOKS_MAX).ok();
-    page.filter(|page| page.next.is_none()).map_or(state.stats().keys, |page| page.count)
 }

@@ -7,14 +7,24 @@ use crate::os;
 
 const MIB: u64 = 1 << 20;
 
+/// A member without a limit of its own shares the machine. It leaves further values to the page cache, which yields to other programs.
+const SHARED_MACHINE_STORE_BYTES: u64 = 160 * MIB;
+
 /// The settings with the memory limit that applies, and with buffers that fit into it. Limits from 4 GiB on leave the defaults as they
 /// are.
 pub(crate) fn fit(config: Config) -> Config {
-    let memory_bytes = config.memory_bytes.or_else(system_limit).unwrap_or(0);
+    fit_to(config, os::machine_memory(), process_limit())
+}
+
+fn fit_to(config: Config, machine_bytes: Option<u64>, process_bytes: Option<u64>) -> Config {
+    let own_bytes =
+        config.memory_bytes.or(process_bytes.filter(|bytes| *bytes < machine_bytes.unwrap_or(u64::MAX)));
+    let memory_bytes = own_bytes.or(machine_bytes).unwrap_or(0);
+    let default_store_bytes = if own_bytes.is_some() { u64::MAX } else { SHARED_MACHINE_STORE_BYTES };
     Config {
         memory_bytes: Some(memory_bytes),
         store_memory_bytes: Some(
-            config.store_memory_bytes.unwrap_or(u64::MAX).min(store_budget(memory_bytes)),
+            config.store_memory_bytes.unwrap_or(default_store_bytes).min(store_budget(memory_bytes)),
         ),
         request_memory_bytes: config.request_memory_bytes.min(share(memory_bytes, 8)),
         response_memory_bytes: config.response_memory_bytes.min(share(memory_bytes, 8)),
@@ -24,12 +34,12 @@ pub(crate) fn fit(config: Config) -> Config {
     }
 }
 
-/// The lowest limit that the system sets. `ulimit -d` also counts what stacks and the allocator have only reserved. The map of
+/// The lowest limit of this process. `ulimit -d` also counts what stacks and the allocator have only reserved. The map of
 /// the checkpoint takes half of `ulimit -v`.
-fn system_limit() -> Option<u64> {
+fn process_limit() -> Option<u64> {
     let data = os::data_limit().map(|bytes| bytes - (bytes / 2).min(64 * MIB + bytes / 8));
     let addresses = os::address_space_limit().map(|bytes| bytes / 2 - (bytes / 4).min(192 * MIB));
-    os::memory_limit().into_iter().chain(data).chain(addresses).min()
+    os::cgroup_memory_limit().into_iter().chain(data).chain(addresses).min()
 }
 
 /// A warning if writes of small values will be refused before the quota is used up.
@@ -83,6 +93,19 @@ mod tests {
         let warning = disk_warning(&config(&[]), 2303 * MIB).expect("a warning");
         assert!(warning.contains("grow to 2303 MiB, but needs at least 2304 MiB"), "{warning}");
         assert_eq!(disk_warning(&config(&["--quota-backend-bytes=-1"]), 0), None);
+    }
+
+    #[test]
+    fn the_store_gets_a_third_of_the_limit_of_the_process_but_little_of_a_shared_machine() {
+        let store_mib = |args, process_mib: Option<u64>| {
+            fit_to(config(args), Some(6000 * MIB), process_mib.map(|mib| mib * MIB))
+                .store_memory_bytes
+                .unwrap()
+                / MIB
+        };
+        assert_eq!([None, Some(9000), Some(3000)].map(|limit| store_mib(&[], limit)), [160, 160, 1000]);
+        assert_eq!(store_mib(&["--memory-limit-bytes=3145728000"], None), 1000);
+        assert_eq!(store_mib(&["--store-memory-bytes=3145728000"], None), 2000);
     }
 
     #[test]

@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn each_system_tells_its_memory() {
-        assert!(memory_limit() > Some(1 << 24) && memory_limit() <= portable::memory_limit());
+        assert!(machine_memory() > Some(1 << 24) && machine_memory() <= portable::machine_memory());
     }
 
     #[test]

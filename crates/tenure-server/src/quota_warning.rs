@@ -85,7 +85,7 @@ impl Forecast {
         };
         let history_percent = percent(history_bytes, status.stats.bytes_in_use());
         let limit = match status.memory_limit.as_ref().filter(|_| self.is_memory_lower(status)) {
-            Some(fit) => format!("what fits into the memory of {}", fit.name),
+            Some(fit) => format!("what fits into memory on {}", fit.name),
             None => "its quota".to_owned(),
         };
         Some(QuotaWarning {
@@ -269,7 +269,7 @@ mod tests {
         let status = Status { memory_limit: fit(1000), ..status(800, 800) };
         for quota_bytes in [0, 1_000_000] {
             let warning = Forecast::new(quota_bytes, None).warning(&status).expect("a warning");
-            assert!(warning.message.contains("80 % of what fits into the memory of n2"), "{warning:?}");
+            assert!(warning.message.contains("80 % of what fits into memory on n2"), "{warning:?}");
             assert!(warning.remedy.contains("raise the memory limit"), "{warning:?}");
         }
     }

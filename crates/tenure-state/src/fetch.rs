@@ -27,6 +27,10 @@ impl Fetch {
         self.is_waiting
     }
 
+    pub fn has_values(&self) -> bool {
+        !self.supplied.is_empty()
+    }
+
     /// The records whose values must be read. Returns them only once.
     pub fn take_wanted(&mut self) -> Vec<Arc<Record>> {
         mem::take(&mut self.wanted)

@@ -539,6 +539,8 @@ pub struct Stats {
     pub keys: u64,
     /// Those of them that have a lease.
     pub leased_keys: u64,
+    /// The size of the current keys that are longer than a page of the checkpoint, which has 4 KiB.
+    pub long_key_bytes: u64,
     /// Records in the history, including old versions and tombstones.
     pub records: u64,
     pub leases: u64,

@@ -53,6 +53,7 @@ pub(crate) struct Mvcc {
     living_bytes: u64,
     /// How many current keys have a lease.
     leased_count: u64,
+    long_key_bytes: u64,
     /// The fingerprint of all records.
     fingerprint: Sum,
 }
@@ -72,6 +73,7 @@ impl Mvcc {
             tombstone_bytes: 0,
             living_bytes: 0,
             leased_count: 0,
+            long_key_bytes: 0,
             fingerprint: Sum::default(),
         }
     }
@@ -101,6 +103,7 @@ impl Mvcc {
             evictable_bytes: self.resident.evictable_bytes,
             keys: self.index.living(),
             leased_keys: self.leased_count,
+            long_key_bytes: self.long_key_bytes,
             records: self.history.len() as u64,
             leases: 0,
         }
@@ -165,6 +168,8 @@ impl Mvcc {
         let (record, before) = self.index.push(key, |before| self.resident.add(make(before), before))?;
         self.leased_count += u64::from(!record.lease.is_none());
         self.leased_count -= u64::from(before.as_ref().is_some_and(|before| !before.lease.is_none()));
+        self.long_key_bytes += quota::long_key_bytes(&record);
+        self.long_key_bytes -= before.as_deref().map_or(0, quota::long_key_bytes);
         self.bytes += quota::record_bytes(&record);
         self.tombstone_bytes += quota::tombstone_bytes(&record);
         self.fingerprint.add(fingerprint::of_record(&record));

@@ -51,6 +51,11 @@ pub(crate) fn living_bytes(record: &Record) -> u64 {
     record_bytes(record) - tombstone_bytes(record)
 }
 
+/// See [`crate::Stats::long_key_bytes`].
+pub(crate) fn long_key_bytes(record: &Record) -> u64 {
+    if record.key.len() > 4096 && !record.is_tombstone() { record.key.len() as u64 } else { 0 }
+}
+
 fn put_bytes(key_len: usize, value_len: usize) -> u64 {
     RECORD_OVERHEAD_BYTES + key_len as u64 + value_len as u64
 }

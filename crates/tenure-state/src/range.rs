@@ -9,6 +9,7 @@ use core::cmp::Ordering;
 
 use crate::applied::Shown;
 use crate::command::{Range, Sort, SortOrder, SortTarget};
+use crate::key::KeyRange;
 use crate::record::Record;
 
 /// How many current records in key order [`finish`] needs at most. All of them if it filters or sorts.
@@ -53,7 +54,7 @@ pub fn shown(range: &Range) -> Shown {
 /// Removes records that [`finish`] would remove anyway, if there are enough of them. This may change the order, which does not matter to
 /// [`finish`].
 pub fn trim(records: &mut Vec<Arc<Record>>, range: &Range) {
-    if records.len() < TRIM_MIN || !is_cut_after_sort(range) {
+    if (records.len() < TRIM_MIN && !sorts_by_value(range)) || !is_cut_after_sort(range) {
         return;
     }
     if records.len() < kept_max(range) {
@@ -74,7 +75,7 @@ pub fn trim(records: &mut Vec<Arc<Record>>, range: &Range) {
 
 /// Whether [`finish`] and [`trim`] need records with inline values.
 pub fn sorts_by_value(range: &Range) -> bool {
-    range.sort.target == SortTarget::Value
+    range.sort.target == SortTarget::Value && !matches!(range.range, KeyRange::One(_))
 }
 
 /// Whether [`finish`] must reorder the records.
@@ -94,7 +95,7 @@ pub(crate) fn sort_effort(range: &Range, key_bytes: usize, value_bytes: usize) -
     if is_sorted(range) { key_bytes / 256 + value_bytes / 64 } else { 0 }
 }
 
-/// Fewer records than this are not trimmed.
+/// Fewer records than this are not trimmed, unless they hold their values.
 const TRIM_MIN: usize = 1024;
 
 /// Whether the limit of `range` applies only after all records were read.

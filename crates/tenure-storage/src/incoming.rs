@@ -133,7 +133,7 @@ impl Incoming {
             Met::Damage { what, .. } => Err(what.into()),
         });
         read.and_then(|()| Ok(reader.finish(file)?.state))
-            .unwrap_or_else(|error| abort("cannot load", &path, &error))
+            .unwrap_or_else(|error| abort("cannot load the snapshot", &path, &error))
     }
 
     fn rows(&self, origin: Origin) -> Rows {

@@ -56,8 +56,9 @@ impl Values {
 
     /// The records with inline values. `None` if one is gone, because a full disk had no room to keep it. Damage ends the process.
     pub(crate) fn read(&self, records: &[Arc<Record>]) -> Option<Vec<Arc<Record>>> {
-        self.try_read(records)
-            .unwrap_or_else(|error| abort("cannot read a value from", &self.dir.path().join(FILE), &error))
+        self.try_read(records).unwrap_or_else(|error| {
+            abort("cannot read a value from the checkpoint", &self.dir.path().join(FILE), &error)
+        })
     }
 
     /// For tools, under which the file does not change.

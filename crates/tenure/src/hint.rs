@@ -57,7 +57,7 @@ fn of_reason(reason: Reason) -> Option<&'static str> {
         Reason::NoLeader => {
             "start the members that are down (`tenure status`). Without a leader, only `tenure get --serializable` and \
              `tenure member list --serializable` work. To back up the data of one member, stop it, then use `tenure export` \
-             or copy its directory"
+             or copy its directory. While it runs, `etcdctl snapshot save` gets a backup that may be stale"
         }
         Reason::LeftBehind => {
             "this member has a slow disk, or is catching up. Add the other members to --endpoints"

@@ -1,6 +1,6 @@
 //! The evicted values that long reads compare or hash. Values that a read only returns are left to the caller.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tenure_state::fetch::Fetch;
@@ -9,11 +9,16 @@ use tenure_state::record::Record;
 use super::Reads;
 use crate::ids::Ticket;
 
+/// The number of reads that may have fetched values at once. Each has about 1 MiB.
+const READS_MAX: usize = 4;
+
 /// A read has an item here only until its next answer.
 #[derive(Default)]
 pub(crate) struct Fetches {
     by_ticket: BTreeMap<Ticket, Fetch>,
-    wanted: Vec<(Ticket, Vec<Arc<Record>>)>,
+    /// Reads that have not asked the disk yet.
+    queue: VecDeque<Ticket>,
+    in_flight_count: usize,
 }
 
 impl Fetches {
@@ -22,15 +27,33 @@ impl Fetches {
     }
 
     pub(crate) fn take_wanted(&mut self) -> Vec<(Ticket, Vec<Arc<Record>>)> {
-        std::mem::take(&mut self.wanted)
+        let mut wanted = Vec::new();
+        if self.queue.is_empty() {
+            return wanted;
+        }
+        let supplied_count = self.by_ticket.values().filter(|fetch| fetch.has_values()).count();
+        while self.in_flight_count + supplied_count < READS_MAX
+            && let Some(ticket) = self.queue.pop_front()
+        {
+            if let Some(fetch) = self.by_ticket.get_mut(&ticket) {
+                self.in_flight_count += 1;
+                wanted.push((ticket, fetch.take_wanted()));
+            }
+        }
+        wanted
+    }
+
+    /// The disk has answered for one read, with values or with a failure.
+    pub(crate) fn answered(&mut self) {
+        self.in_flight_count -= 1;
     }
 }
 
 impl Reads {
     /// Continues a read in a later turn, or once it has its values.
-    pub(super) fn postpone(&mut self, ticket: Ticket, mut fetch: Fetch) {
+    pub(super) fn postpone(&mut self, ticket: Ticket, fetch: Fetch) {
         if fetch.is_waiting() {
-            self.fetches.wanted.push((ticket, fetch.take_wanted()));
+            self.fetches.queue.push_back(ticket);
         } else {
             self.ready.push_back(ticket);
         }

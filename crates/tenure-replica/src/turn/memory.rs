@@ -26,6 +26,9 @@ impl Replica {
     }
 
     pub(crate) fn values_fetched(&mut self, fetcher: Fetcher, records: Option<Vec<Arc<Record>>>) {
+        if matches!(fetcher, Fetcher::Read(_)) {
+            self.reads.fetches.answered();
+        }
         match (fetcher, records) {
             // A snapshot has replaced the entry.
             (Fetcher::Entry(index), _) if index <= self.state.applied() => {}
@@ -47,6 +50,28 @@ impl Replica {
         if !departed.is_empty() {
             self.effects.push(Effect::KeepValues(departed));
         }
+    }
+
+    pub(crate) fn send_snapshot(&mut self, to: MemberId) {
+        if self.room.leaves_out(&self.state, to) {
+            // Raft asks again after the next heartbeat.
+            self.consensus.snapshot_sent(to, false);
+        } else {
+            self.effects.push(Effect::SendSnapshot { to });
+        }
+    }
+
+    /// Drops entries that the checkpoint has. A member with too little memory gets no more of them: it could not apply those up to the
+    /// compaction that makes the data fit again. It gets a snapshot then.
+    pub(crate) fn cut_log(&mut self, applied: u64) {
+        let left_out = self
+            .consensus
+            .progress()
+            .into_iter()
+            .filter(|peer| self.room.leaves_out(&self.state, peer.member));
+        let at_least = left_out.map(|peer| peer.matched + 1).filter(|next| *next <= applied).max();
+        self.consensus.cut(applied, at_least.unwrap_or(0), self.config.memory_bytes);
+        self.effects.push(Effect::CutLog { through: applied });
     }
 
     pub(crate) fn memory_measured(&mut self, used_bytes: u64) {

@@ -138,11 +138,15 @@ impl Replica {
         {
             return self.fail([ticket], Failure::DeletesTooMuch { key_count_max });
         }
+        let kept_bytes = match self.room.admit_kept_values(&self.state, &submitted.write) {
+            Ok(bytes) => bytes,
+            Err(bytes_max) => return self.fail([ticket], Failure::KeepsTooMuch { bytes_max }),
+        };
         if matches!(submitted.write, Write::Renew(_)) {
             // Its response may have to follow those of earlier renewals on its stream.
             self.renewals.limit(Delay::NONE);
         }
-        if let Err(failure) = self.proposals.add(Some(ticket), submitted, now, timeout) {
+        if let Err(failure) = self.proposals.add(Some(ticket), submitted, kept_bytes, now, timeout) {
             self.fail([ticket], failure);
         }
     }
@@ -183,8 +187,7 @@ impl Replica {
             self.checkpointed = applied;
             self.values.checkpointed(applied);
             self.room.checkpointed(applied);
-            self.consensus.cut(applied, self.config.memory_bytes);
-            self.effects.push(Effect::CutLog { through: applied });
+            self.cut_log(applied);
         }
         for (ticket, reply) in self.old_versions.checkpointed(self.checkpointed) {
             self.answer(ticket, reply.map(Answer::Applied).map_err(Failure::from));

@@ -7,10 +7,11 @@
 //!
 //! | share | for | if it is used up |
 //! |---|---|---|
-//! | 1/2 | responses, backups, and messages in JSON streams | they wait |
-//! | 1/4 | events in the queues of watches | watches get small batches |
-//! | 1/8 | encoded events that watches share | each watch encodes its events in pieces |
-//! | 1/8 | values that were read from the checkpoint | readers wait |
+//! | 1/2 | large responses and backups | they wait |
+//! | 1/4 | messages in JSON streams | they wait |
+//! | 1/8 | events in the queues of watches | watches get small batches |
+//! | 1/16 | medium responses, and events that watches share | they are treated like large ones |
+//! | 1/16 | values that were read from the checkpoint | readers wait |
 
 use std::future::Future;
 use std::pin::Pin;
@@ -21,13 +22,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prometheus::{IntCounter, IntGauge};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 
 use crate::metrics::Metrics;
 
-/// Smaller responses do not count. Thousands of connections can have one each.
+/// Responses with keys and values count from this size on.
+pub(crate) const MEDIUM_BYTES: usize = 10 << 10;
+/// Larger responses are *large*. Smaller ones are encoded in one piece.
 pub(crate) const FREE_BYTES: usize = 64 << 10;
 /// The unit of the semaphore. It is needed because permits are counted with 32 bits.
 const UNIT_BYTES: u64 = 1 << 12;
@@ -37,10 +40,15 @@ const WAIT: Duration = Duration::from_secs(60);
 /// How many calls may have a long list of records before they have reserved memory for it.
 const GATHERERS_MAX: usize = 2;
 
+/// Reads that wait for memory hold lists of records. These may take as much as the budget, but at least this.
+const WAITING_LISTS_BYTES_MIN: u64 = 16 << 20;
+
 /// The budget, shared by all calls.
 pub(crate) struct ResponseMemory {
     pub(crate) responses: Pool,
-    pub(crate) shared_events: Pool,
+    pub(crate) json_lines: Pool,
+    pub(crate) encoded: Pool,
+    waiting_lists: Semaphore,
     pub(crate) fetched_values: Pool,
     pub(crate) gatherers: Arc<Semaphore>,
     wait: Duration,
@@ -56,16 +64,18 @@ pub(crate) struct Pool {
 
 /// The share of the budget that the replica manages.
 pub(crate) fn for_queued_events(bytes_max: u64) -> u64 {
-    bytes_max / 4
+    bytes_max / 8
 }
 
 impl ResponseMemory {
     pub(crate) fn new(bytes_max: u64, metrics: &Metrics) -> ResponseMemory {
-        let [responses, shared_events, fetched_values] =
-            [2, 8, 8].map(|parts| Pool::new(bytes_max / parts, metrics));
+        let [responses, json_lines, encoded, fetched_values] =
+            [2, 4, 16, 16].map(|parts| Pool::new(bytes_max / parts, metrics));
         ResponseMemory {
             responses,
-            shared_events,
+            json_lines,
+            encoded,
+            waiting_lists: Semaphore::new((bytes_max.max(WAITING_LISTS_BYTES_MIN) / UNIT_BYTES) as usize),
             fetched_values,
             gatherers: Arc::new(Semaphore::new(GATHERERS_MAX)),
             wait: WAIT,
@@ -86,16 +96,33 @@ impl ResponseMemory {
         self.in_time(self.responses.take(bytes)).await.map(Some)
     }
 
+    /// The same for a medium response. It waits behind large ones only if clients do not read many of its size.
+    pub(crate) async fn take_medium(&self, bytes: usize) -> Result<Held, Status> {
+        match self.encoded.try_take(bytes) {
+            Some(held) => Ok(held),
+            None => self.in_time(self.responses.take(bytes)).await,
+        }
+    }
+
+    /// Lets a read wait with a list of this size. Fails if too many wait. The length of a list beyond [`FREE_BYTES`] needs a gatherer.
+    pub(crate) fn admit_waiting(&self, list_bytes: usize) -> Result<SemaphorePermit<'_>, Status> {
+        let units = list_bytes.min(FREE_BYTES) as u64 / UNIT_BYTES;
+        self.waiting_lists.try_acquire_many(units as u32).map_err(|_| self.refuse())
+    }
+
     /// Waits until a call may collect a long list of records. Fails after a timeout.
     pub(crate) async fn gatherer(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let _waiting = self.admit_waiting(FREE_BYTES)?;
         Ok(self.in_time(Arc::clone(&self.gatherers).acquire_owned()).await?.expect("nothing closes it"))
     }
 
     async fn in_time<T>(&self, waiting: impl Future<Output = T>) -> Result<T, Status> {
-        timeout(self.wait, waiting).await.map_err(|_| {
-            self.refused.inc();
-            super::over_limit()
-        })
+        timeout(self.wait, waiting).await.map_err(|_| self.refuse())
+    }
+
+    fn refuse(&self) -> Status {
+        self.refused.inc();
+        super::over_limit()
     }
 }
 
@@ -116,6 +143,11 @@ impl Pool {
     pub(crate) async fn take(&self, bytes: usize) -> Held {
         let permit = Arc::clone(&self.units).acquire_many_owned(self.units_of(bytes)).await;
         self.hold(permit.expect("nothing closes it"), bytes)
+    }
+
+    /// Also true while a call waits, because it collects the free units.
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.units.available_permits() == 0
     }
 
     pub(crate) fn try_take(&self, bytes: usize) -> Option<Held> {
@@ -276,6 +308,17 @@ mod tests {
         assert!(third.is_some());
         drop((first, third));
         assert_eq!(patient.responses.held.get(), 0);
+    }
+
+    #[tokio::test]
+    async fn medium_responses_and_waiting_reads_have_limits_too() {
+        let room = room(8 * FREE_BYTES);
+        let _large = room.take(8 * FREE_BYTES).await.expect("there is room");
+        let _medium = room.take_medium(FREE_BYTES).await.expect("it does not wait for large ones");
+        assert!(room.take_medium(FREE_BYTES).await.is_err());
+        let waiting: Vec<_> = (0..1000).map_while(|_| room.admit_waiting(LARGE).ok()).collect();
+        assert_eq!(waiting.len(), 256);
+        assert!(room.admit_waiting(100).is_ok());
     }
 
     #[tokio::test]

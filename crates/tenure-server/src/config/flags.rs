@@ -139,7 +139,7 @@ pub(super) const FLAGS: &[Flag] = &[
 
     flag("quota-backend-bytes", Int(i64::MIN, i64::MAX), "0", Limits, Works, "Maximum size of the data, not counting free space in the file. 0: 2 GiB; negative: no limit."),
     flag("memory-limit-bytes", Int(i64::MIN, i64::MAX), "0", Limits, Works, "Memory that the server may use. Writes are refused before it runs out. 0: the limit of the cgroup or machine; negative: no limit."),
-    flag("store-memory-bytes", Int(0, i64::MAX), "0", Limits, Works, "Memory for keys, leases and values. Beyond it, values over 256 bytes are read from disk. 0: a third of the memory limit, which is also the maximum."),
+    flag("store-memory-bytes", Int(0, i64::MAX), "0", Limits, Works, "Memory for keys, leases and values. Beyond it, values over 256 bytes are read from disk. 0: a third of the memory limit, which is also the maximum; but only 160 MiB if the limit is the machine's whole memory."),
     flag("max-request-bytes", Int(1024, 32 << 20), "1572864", Limits, Works, "Maximum size of a request."),
     flag("request-memory-bytes", Int(1 << 20, i64::MAX), "268435456", Limits, Works, "Maximum memory for partly received requests, over all connections. One request is always allowed."),
     flag("response-memory-bytes", Int(1 << 20, i64::MAX), "536870912", Limits, Works, "Maximum memory for undelivered responses, watch events and backups, over all connections. Further ones wait. One is always allowed."),

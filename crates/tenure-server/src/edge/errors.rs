@@ -189,6 +189,9 @@ pub(crate) fn failure(failure: Failure) -> Status {
         Failure::Unreadable => {
             Status::unavailable("tenure: this member cannot read a value from its checkpoint")
         }
+        Failure::KeepsTooMuch { bytes_max } => no_memory(&format!(
+            "for so many puts with ignore_value; keep at most {bytes_max} bytes of values in one transaction"
+        )),
         Failure::DeletesTooMuch { key_count_max } => no_memory(&format!(
             "to delete so many keys at once; delete at most {key_count_max} keys, compact, and repeat"
         )),

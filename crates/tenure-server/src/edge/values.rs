@@ -1,6 +1,7 @@
 //! Reads the evicted values that responses return. The main loop takes no part in that.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tenure_replica::effect::Failure;
 use tenure_state::record::Record;
@@ -10,6 +11,8 @@ use tonic::Status;
 
 use super::{Context, errors};
 use crate::calls::response_memory::{Held, ResponseMemory};
+
+const CONTENTION_CHECK_EVERY: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]
 pub(super) struct Values {
@@ -34,7 +37,17 @@ impl Values {
         read.await.map_err(|_| errors::stopped())?.ok_or_else(|| errors::failure(Failure::Unreadable))
     }
 
-    /// The same for callers that limit their memory themselves.
+    /// Waits until another call needs the memory of fetched values.
+    pub(super) async fn contended(&self) {
+        loop {
+            tokio::time::sleep(CONTENTION_CHECK_EVERY).await;
+            if self.memory.fetched_values.is_used_up() {
+                return;
+            }
+        }
+    }
+
+    /// Like [`Values::fetch`], for callers that limit their memory themselves.
     pub(super) async fn inline(&self, records: Vec<Arc<Record>>) -> Result<Vec<Arc<Record>>, Status> {
         let resident: Option<_> = records.iter().map(Record::inlined).collect();
         match resident {

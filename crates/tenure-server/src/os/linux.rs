@@ -19,11 +19,13 @@ pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) -> io::Result<()> {
     socket.set_tcp_notsent_lowat(bytes)
 }
 
-/// The memory of the machine, or the limit of a control group if that is lower.
-pub(crate) fn memory_limit() -> Option<u64> {
+pub(crate) fn machine_memory() -> Option<u64> {
     let machine = kibibytes(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:");
-    let group = cgroup::memory_limit(|path| fs::read_to_string(path).ok());
-    machine.map(|bytes| bytes as u64).into_iter().chain(group).min()
+    machine.map(|bytes| bytes as u64)
+}
+
+pub(crate) fn cgroup_memory_limit() -> Option<u64> {
+    cgroup::memory_limit(|path| fs::read_to_string(path).ok())
 }
 
 /// The memory of this process that the kernel cannot drop, unlike cached files.

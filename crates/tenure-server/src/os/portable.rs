@@ -20,11 +20,14 @@ pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) -> io::Result<()> {
     socket.set_send_buffer_size(bytes as usize)
 }
 
-/// The memory of the machine.
-pub(crate) fn memory_limit() -> Option<u64> {
+pub(crate) fn machine_memory() -> Option<u64> {
     let mut system = System::new();
     system.refresh_memory();
     Some(system.total_memory()).filter(|bytes| *bytes > 0)
+}
+
+pub(crate) fn cgroup_memory_limit() -> Option<u64> {
+    None
 }
 
 /// Unknown, because the resident size includes the mapped checkpoint.

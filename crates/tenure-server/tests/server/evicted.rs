@@ -128,3 +128,13 @@ async fn a_sort_that_does_not_fit_is_refused_but_the_same_values_arrive_unsorted
     );
     assert_values(served.kv().range(all()).await.unwrap().into_inner().kvs, 0..24);
 }
+
+#[tokio::test]
+async fn a_comparison_counts_the_whole_value_that_it_must_read() {
+    let served = filled(90, &[]).await;
+    let target_union = Some(pb::compare::TargetUnion::Value(Bytes::new()));
+    let greater = pb::Compare { key: "k".into(), range_end: "l".into(), result: 1, target: 3, target_union };
+    let txn = |count| pb::TxnRequest { compare: vec![greater.clone(); count], ..then(vec![op_put("a", "")]) };
+    assert!(served.kv().txn(txn(80)).await.unwrap().into_inner().succeeded);
+    assert!(served.kv().txn(txn(90)).await.is_err());
+}

@@ -15,6 +15,7 @@ use crate::ids::Revision;
 use crate::range;
 use crate::record::Record;
 use crate::refusal::Refusal;
+use crate::value::SMALL_BYTES_MAX;
 
 /// A range that is being read.
 pub(crate) struct Reading {
@@ -47,7 +48,7 @@ impl Reading {
         if self.records.len() < range::needed(&self.range) {
             self.collect(mvcc, effort, fetch);
             if self.next.is_none() {
-                return Some(self.finish(effort));
+                return Some(self.finish(mvcc, effort));
             }
         }
         if effort.is_spent() || fetch.is_waiting() {
@@ -57,7 +58,7 @@ impl Reading {
         effort.spend(page.looks);
         self.count += page.count;
         self.next = page.next;
-        self.next.is_none().then(|| self.finish(effort))
+        self.next.is_none().then(|| self.finish(mvcc, effort))
     }
 
     /// Stops when it has all records that it needs. The other keys are only counted.
@@ -88,9 +89,15 @@ impl Reading {
         }
     }
 
-    fn finish(&mut self, effort: &mut Effort) -> RangeReply {
+    fn finish(&mut self, mvcc: &Mvcc, effort: &mut Effort) -> RangeReply {
         effort.spend(self.records.len());
-        let (records, more) = range::finish(mem::take(&mut self.records), &self.range);
+        let (mut records, more) = range::finish(mem::take(&mut self.records), &self.range);
+        if range::sorts_by_value(&self.range) {
+            // The sort has worked on copies with inline values, which the reply would keep in memory.
+            for record in records.iter_mut().filter(|record| record.value.len() > SMALL_BYTES_MAX) {
+                *record = Arc::clone(mvcc.get(&record.key, self.at).expect("it was just read"));
+            }
+        }
         let (count, shown) = (self.count as i64, range::shown(&self.range));
         RangeReply { revision: self.current, records, count, more, shown }
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::lease::Verdict;
 use crate::State;
 use crate::claim::{queue_of, resource_of};
-use crate::command::{Compare, CompareResult, CompareTarget};
+use crate::command::{Compare, CompareResult, CompareTarget, HISTORY_FORMAT};
 use crate::effort::{self, Effort};
 use crate::fetch::Fetch;
 use crate::ids::{LeaseId, Revision};
@@ -60,7 +60,9 @@ impl Comparing {
                     self.next = Some(key.clone());
                     return Ok(None);
                 };
-                effort.spend(effort::of_key(record.map_or(0, |record| compared_bytes(record, compare))));
+                effort.spend(effort::of_key(
+                    record.map_or(0, |record| compared_bytes(record, compare, state.format)),
+                ));
                 if !holds {
                     return Ok(Some(false));
                 }
@@ -112,8 +114,15 @@ impl State {
     }
 }
 
-fn compared_bytes(record: &Record, compare: &Compare) -> usize {
-    if let CompareTarget::Value(value) = &compare.target { value.len().min(record.value.len()) } else { 0 }
+/// An evicted value is read as a whole. It counts like that on all members, whether they have evicted it or not.
+fn compared_bytes(record: &Record, compare: &Compare, format: u32) -> usize {
+    let CompareTarget::Value(wanted) = &compare.target else { return 0 };
+    let needs_order = matches!(compare.result, CompareResult::Greater | CompareResult::Less);
+    if needs_order && format >= HISTORY_FORMAT {
+        record.value.len()
+    } else {
+        wanted.len().min(record.value.len())
+    }
 }
 
 /// `None` if the value must be fetched first.

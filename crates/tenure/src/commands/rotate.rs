@@ -128,7 +128,8 @@ impl Rotation {
         if !(continues_series && self.make_room(bytes - written_bytes)?) {
             bail!(
                 "{dir} has no room for a backup of {}: {error}. The last good backup and those of other clusters are never \
-                 deleted, and deleting the rest would not be enough. Enlarge the volume, or delete files that you no longer need",
+                 deleted, and deleting the rest would not be enough. Backups from before an upgrade can be in \
+                 doubt, and are kept too. Enlarge the volume, or delete files that you no longer need",
                 size(bytes.cast_signed())
             );
         }

@@ -123,6 +123,15 @@ fn a_minority_with_too_little_memory_stays_behind_and_is_named() {
     assert_eq!(status.short_of_memory.map(|fit| fit.member), Some(MemberId(3)));
     assert!(small.state().memory_bytes() < SMALL);
     assert_eq!(small.lag(), Lag::Stuck);
+
+    let leader = cluster.leader();
+    let applied = cluster.status(leader).applied;
+    cluster.turn(leader, vec![Input::Checkpointed { applied }]);
+    cluster.run(LONG);
+    assert_eq!(cluster.nodes[&leader].snapshots, [], "it would not fit");
+    free(&mut cluster, 100);
+    cluster.run(LONG);
+    assert_eq!(cluster.nodes[&leader].snapshots, [MemberId(3)]);
 }
 
 #[test]
@@ -174,4 +183,44 @@ fn a_deletion_that_would_exhaust_the_memory_is_refused_but_its_parts_are_not() {
     free(&mut cluster, 1000);
     free(&mut cluster, 2000);
     assert_eq!(cluster.status(member).stats.keys, 0);
+}
+
+#[test]
+fn values_that_puts_keep_count_against_the_memory() {
+    let mut cluster = Cluster::with(1, |config| config.memory_bytes = 40 << 20);
+    let member = cluster.leader();
+    for number in 0..5 {
+        cluster.write(member, put(number, 1 << 20)).expect("it fits");
+    }
+    let keep = |number| {
+        Op::Put(Put { key: format!("{number:04}").into(), value: None, lease: PutLease::Keep, prev: false })
+    };
+    let keep_first = |count| Write::txn(Txn { success: (0..count).map(keep).collect(), ..Txn::default() });
+    assert_eq!(
+        cluster.write(member, keep_first(5)).err(),
+        Some(Failure::KeepsTooMuch { bytes_max: 4 << 20 })
+    );
+    cluster.write(member, keep_first(4)).expect("it fits");
+}
+
+#[test]
+fn long_keys_reserve_the_memory_for_their_deletion() {
+    let mut cluster = Cluster::with(1, |_| {});
+    let member = cluster.leader();
+    let reserved = |cluster: &mut Cluster| {
+        let stats = cluster.status(member).stats;
+        needed_bytes(&stats) - stats.fixed_memory_bytes()
+    };
+    let long = Put {
+        key: "0".repeat(5000).into(),
+        value: Some("".into()),
+        lease: PutLease::Set(LeaseId::NONE),
+        prev: false,
+    };
+    for _ in 0..2 {
+        cluster.write(member, Write::put(long.clone())).expect("it fits");
+    }
+    assert_eq!(reserved(&mut cluster), 5000);
+    free(&mut cluster, 1);
+    assert_eq!(reserved(&mut cluster), 0);
 }

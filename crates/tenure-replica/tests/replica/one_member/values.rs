@@ -6,8 +6,9 @@ use tenure_replica::effect::{Answer, Effect, Failure, Halt};
 use tenure_replica::ids::Fetcher;
 use tenure_replica::input::{Consistency, Input, Read};
 use tenure_replica::{Lag, Replica, Start};
-use tenure_state::command::{Put, PutLease, Write};
+use tenure_state::command::{Op, Put, PutLease, Range, Sort, SortOrder, SortTarget, Txn, Write};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
+use tenure_state::key::KeyRange;
 use tenure_state::record::Record;
 
 use super::member::{Member, config, members};
@@ -73,4 +74,28 @@ fn a_member_that_cannot_read_the_value_for_an_entry_halts() {
     let failed = Input::ValuesFetched { fetcher: member.fetches[0].0, records: None };
     let effects = member.replica.step(member.now, [failed]);
     assert!(matches!(effects[0], Effect::Halt(Halt::Unreadable { .. })));
+}
+
+#[test]
+fn only_four_reads_fetch_values_at_once() {
+    let mut member = with_evicted_value();
+    for _ in 0..10 {
+        let ticket = member.ticket();
+        member.turn(vec![Input::Read {
+            ticket,
+            read: Read::HashKv { revision: Revision::ZERO },
+            consistency: Consistency::Serializable,
+        }]);
+    }
+    assert_eq!(member.fetches.len(), 4);
+    member.turn(vec![Input::ValuesFetched { fetcher: member.fetches[0].0, records: None }]);
+    assert_eq!(member.fetches.len(), 5);
+}
+
+#[test]
+fn a_single_key_is_sorted_without_its_value() {
+    let mut member = with_evicted_value();
+    let sort = Sort { target: SortTarget::Value, order: SortOrder::Ascend };
+    let read = Op::Range(Range { sort, ..Range::plain(KeyRange::One("large".into())) });
+    member.write(Write::txn(Txn { success: vec![read], ..Txn::default() })).expect("it waits for nothing");
 }

@@ -4,11 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::stream::{self, TryStreamExt as _};
 use tenure_proto::v3electionpb::{self as pb, election_server};
 use tenure_replica::effect::{Failure, Header, WatchOutput};
 use tenure_replica::input::{Consistency, WatchCreate, WatchInput};
-use tenure_state::applied::Shown;
 use tenure_state::claim::queue_of;
 use tenure_state::command::Range;
 use tenure_state::ids::{LeaseId, Revision};
@@ -18,12 +17,13 @@ use tokio::sync::mpsc;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use super::outline::Outline;
+use super::pieces::{IN_FLIGHT_BYTES, Pieces};
 use super::queue::{self, Claim};
-use super::to_proto;
 use crate::audit::Access;
 use crate::calls::caller::Caller;
 use crate::edge::admission::Release;
-use crate::edge::{Context, errors};
+use crate::edge::{Context, encoded_body, errors};
 use crate::handle::WatchStream;
 
 pub(crate) struct Election {
@@ -75,7 +75,12 @@ impl election_server::Election for Election {
     ) -> Result<Response<pb::LeaderResponse>, Status> {
         let found = leader_of(&self.ctx, &request.into_inner().name).await.map_err(queue::failed)?;
         let (header, Some(leader)) = found else { return Err(Status::unknown("election: no leader")) };
-        Ok(Response::new(response(&self.ctx, header, leader).await?))
+        let held = self.ctx.response_memory.take(leader.value.len().min(IN_FLIGHT_BYTES)).await?;
+        let mut response = pieces(&self.ctx, header, leader)?.into_response().await?;
+        if let Some(held) = held {
+            response.extensions_mut().insert(held);
+        }
+        Ok(response)
     }
 
     async fn observe(
@@ -89,7 +94,8 @@ impl election_server::Election for Election {
             watch: None,
             ready: VecDeque::new(),
         };
-        Ok(Response::new(self.ctx.until_stopped(stream::try_unfold(observer, Observer::next))))
+        let messages = self.ctx.until_stopped(stream::try_unfold(observer, Observer::next));
+        Ok(encoded_body::respond(encoded_body::of(messages.map_ok(Pieces::into_stream).try_flatten())))
     }
 
     async fn resign(
@@ -106,12 +112,8 @@ impl election_server::Election for Election {
     }
 }
 
-async fn response(ctx: &Context, header: Header, leader: Arc<Record>) -> Result<pb::LeaderResponse, Status> {
-    let inlined = ctx.values().inline(vec![leader]).await?;
-    Ok(pb::LeaderResponse {
-        header: Some(ctx.header(header)),
-        kv: Some(to_proto::key_value(&inlined[0], Shown::All)),
-    })
+fn pieces(ctx: &Context, header: Header, leader: Arc<Record>) -> Result<Pieces, Status> {
+    Pieces::new(ctx.values(), Outline::leader(ctx.header(header), leader))
 }
 
 /// The oldest key in the queue.
@@ -139,10 +141,10 @@ struct Observer {
 }
 
 impl Observer {
-    async fn next(mut self) -> Result<Option<(pb::LeaderResponse, Observer)>, Status> {
+    async fn next(mut self) -> Result<Option<(Pieces, Observer)>, Status> {
         loop {
             if let Some((header, leader)) = self.ready.pop_front() {
-                return Ok(Some((response(&self.ctx, header, leader).await?, self)));
+                return Ok(Some((pieces(&self.ctx, header, leader)?, self)));
             }
             let Some((stream, outputs)) = &mut self.watch else {
                 self.look_up().await?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
-use tenure_proto::{etcdserverpb as pb, mvccpb};
+use tenure_proto::{etcdserverpb as pb, mvccpb, v3electionpb};
 use tenure_replica::effect::WatchBatch;
 use tenure_state::applied::{DeleteReply, OpReply, PutReply, RangeReply, Shown, TxnReply};
 use tenure_state::record::{Event, Record};
@@ -22,6 +22,7 @@ mod tag {
     pub(super) const RANGE_KVS: u32 = 2;
     pub(super) const STREAM_CHUNK: u32 = 1;
     pub(super) const PUT_PREV: u32 = 2;
+    pub(super) const LEADER_KV: u32 = 2;
     pub(super) const DELETE_PREVS: u32 = 3;
     pub(super) const TXN_RESPONSES: u32 = 3;
     pub(super) const OP_RANGE: u32 = 1;
@@ -93,6 +94,11 @@ impl Outline {
             pb::TxnResponse { header: Some(header), succeeded: reply.succeeded, responses: Vec::new() };
         let ops = reply.responses.into_iter().map(|op| Outline::op(op).within(tag::TXN_RESPONSES));
         ops.fold(Outline::of(&head), Outline::and)
+    }
+
+    pub(super) fn leader(header: pb::ResponseHeader, leader: Arc<Record>) -> Outline {
+        let head = v3electionpb::LeaderResponse { header: Some(header), kv: None };
+        Outline::of(&head).records(tag::LEADER_KV, vec![leader], Shown::All)
     }
 
     fn op(reply: OpReply) -> Outline {

@@ -29,7 +29,7 @@ pub(super) const IN_FLIGHT_BYTES: usize = 2 * PIECE_BYTES;
 const FETCH_BYTES: usize = 256 << 10;
 const FETCH_PARTS_MAX: usize = 512;
 
-/// If the client takes longer for fetched values, they are dropped, and fetched again.
+/// If the client takes longer for fetched values, or if other calls need their memory, they are dropped and fetched again.
 const FETCHED_KEPT_FOR: Duration = Duration::from_millis(500);
 
 pub(super) struct Pieces {
@@ -184,8 +184,12 @@ impl Pieces {
         } else if let (Some(fetched), None) = (fetched, &self.lent) {
             let (end, ended) = oneshot::channel();
             self.lent = Some((Arc::downgrade(&fetched), end));
+            let values = self.values.clone();
             tokio::spawn(async move {
-                let _ = tokio::time::timeout(FETCHED_KEPT_FOR, ended).await;
+                tokio::select! {
+                    _ = tokio::time::timeout(FETCHED_KEPT_FOR, ended) => {}
+                    () = values.contended() => {}
+                }
                 drop(fetched);
             });
         }

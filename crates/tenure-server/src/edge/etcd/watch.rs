@@ -243,8 +243,7 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             WatchOutput::Progress { id, revision } => self.message(id, revision, |_| ()),
             WatchOutput::Events { id, revision, batch, prev, bytes } => {
                 self.sending = Some((id, bytes));
-                let events =
-                    Some(Events::prepare(batch, prev, bytes, &self.ctx.response_memory.shared_events));
+                let events = Some(Events::prepare(batch, prev, bytes, &self.ctx.response_memory.encoded));
                 self.first_fragment(Response { events, ..self.message(id, revision, |_| ()) })
             }
         }
@@ -255,7 +254,7 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
         self.sending = Some((response.head.watch_id, bytes));
         let memory = Arc::clone(&self.ctx.response_memory);
         let pack = move |batch| Response {
-            events: Some(Events::prepare(batch, prev, bytes, &memory.shared_events)),
+            events: Some(Events::prepare(batch, prev, bytes, &memory.encoded)),
             ..response
         };
         self.packing = Some(Box::pin(Weighed::new(batch, bytes).map(pack)));

@@ -10,6 +10,7 @@ use rustix::process::{Resource, getrlimit};
 // From `mi_option_t` in mimalloc.h.
 const ARENA_EAGER_COMMIT: c_int = 4;
 const ARENA_RESERVE_KIB: c_int = 23;
+const PAGE_COMMIT_ON_DEMAND: c_int = 40;
 
 unsafe extern "C" {
     /// A variable `MIMALLOC_…` has precedence. Not thread-safe.
@@ -28,6 +29,8 @@ extern "C" fn fit_to_limits() {
         if is_limited(Resource::Data) {
             // Memory counts only once it is writable.
             mi_option_set_default(ARENA_EAGER_COMMIT, 0);
+            // Otherwise, each thread takes up to 4 MiB for each size of its buffers.
+            mi_option_set_default(PAGE_COMMIT_ON_DEMAND, 1);
         }
         if is_limited(Resource::As) {
             mi_option_set_default(ARENA_RESERVE_KIB, 32 << 10);

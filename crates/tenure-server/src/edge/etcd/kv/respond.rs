@@ -7,7 +7,7 @@ use tenure_state::applied::{DeleteReply, PutReply, RangeReply, Shown, TxnReply, 
 use tonic::{Response, Status};
 
 use super::gathered::{LISTED_BYTES, RECORD_BYTES, Weight};
-use crate::calls::response_memory::{FREE_BYTES, Held};
+use crate::calls::response_memory::{FREE_BYTES, Held, MEDIUM_BYTES};
 use crate::edge::etcd::outline::Outline;
 use crate::edge::etcd::pieces::{IN_FLIGHT_BYTES, Pieces};
 use crate::edge::etcd::to_proto;
@@ -44,12 +44,15 @@ pub(super) async fn to_read<R: Encode>(
     mut reply: R,
     weight: Weight,
 ) -> Responded<R> {
-    if weight.bytes() <= FREE_BYTES && inline(&mut reply) {
+    if weight.bytes() <= MEDIUM_BYTES && inline(&mut reply) {
         return Ok(Response::new(R::WHOLE(header, reply)));
     }
     let reply = Weighed::new(reply, weight.kept_bytes());
     Box::pin(async move {
-        in_pieces(ctx, header, reply, ctx.response_memory.take(reserved_bytes(weight)).await?).await
+        let waiting = ctx.response_memory.admit_waiting(weight.kept_bytes() / RECORD_BYTES * LISTED_BYTES)?;
+        let held = reserve(ctx, weight).await?;
+        drop(waiting);
+        encode(ctx, header, reply, weight, held).await
     })
     .await
 }
@@ -79,12 +82,9 @@ async fn with_records<R: Encode>(
         reply.visit(&mut |records, shown| added = weight.add(records, shown));
         added.map(|()| (reply, weight))
     });
-    let (mut reply, weight) = weighed.await??;
-    if weight.bytes() <= FREE_BYTES && inline(&mut reply) {
-        return Ok(Response::new(R::WHOLE(header, reply)));
-    }
+    let (reply, weight) = weighed.await??;
     let reply = Weighed::new(reply, weight.kept_bytes());
-    in_pieces(ctx, header, reply, reserve_after_write(ctx, weight, record_count).await?).await
+    encode(ctx, header, reply, weight, reserve_after_write(ctx, weight, record_count).await?).await
 }
 
 /// The write is applied, so it fails only if its list of records would take too much memory even while it waits.
@@ -93,10 +93,11 @@ async fn reserve_after_write(
     weight: Weight,
     record_count: usize,
 ) -> Result<Option<Held>, Status> {
-    let (memory, bytes) = (&ctx.response_memory, reserved_bytes(weight));
     if record_count * LISTED_BYTES <= FREE_BYTES {
-        return Ok(memory.take(bytes).await.ok().flatten());
+        return Ok(reserve(ctx, weight).await.ok().flatten());
     }
+    let memory = &ctx.response_memory;
+    let bytes = weight.kept_bytes() + IN_FLIGHT_BYTES;
     if let Some(held) = memory.responses.try_take(bytes) {
         return Ok(Some(held));
     }
@@ -106,18 +107,27 @@ async fn reserve_after_write(
     memory.take(bytes).await.map_err(|_| errors::response_dropped())
 }
 
-fn reserved_bytes(weight: Weight) -> usize {
-    if weight.bytes() <= FREE_BYTES { 0 } else { weight.kept_bytes() + IN_FLIGHT_BYTES }
+async fn reserve(ctx: &Context, weight: Weight) -> Result<Option<Held>, Status> {
+    match weight.bytes() {
+        ..=MEDIUM_BYTES => Ok(None),
+        bytes if bytes <= FREE_BYTES => ctx.response_memory.take_medium(bytes).await.map(Some),
+        _ => ctx.response_memory.take(weight.kept_bytes() + IN_FLIGHT_BYTES).await,
+    }
 }
 
-async fn in_pieces<R: Encode>(
+async fn encode<R: Encode>(
     ctx: &Context,
     header: pb::ResponseHeader,
-    reply: Weighed<R>,
+    mut reply: Weighed<R>,
+    weight: Weight,
     held: Option<Held>,
 ) -> Responded<R> {
-    let outline = reply.map(move |reply| R::OUTLINE(header, reply)).await?;
-    let mut response = Pieces::new(ctx.values(), outline)?.into_response().await?;
+    let mut response = if weight.bytes() <= FREE_BYTES && inline(reply.grow(0)) {
+        Response::new(R::WHOLE(header, reply.take().0))
+    } else {
+        let outline = reply.map(move |reply| R::OUTLINE(header, reply)).await?;
+        Pieces::new(ctx.values(), outline)?.into_response().await?
+    };
     if let Some(held) = held {
         response.extensions_mut().insert(held);
     }
