@@ -45,11 +45,13 @@ fn process_limit() -> Option<u64> {
 /// A warning if writes of small values will be refused before the quota is used up.
 pub(crate) fn memory_warning(quota_bytes: u64, memory_bytes: u64) -> Option<String> {
     (quota_bytes > assumed_capacity(memory_bytes)).then(|| {
-format!(
+        format!(
             "the quota of {} MiB does not fit the memory limit of {} MiB unless most of the data is in values over 256 bytes, \
              because only those can leave memory",
-quota_bytes / MIB, memory_bytes / MIB)
-})
+            quota_bytes / MIB,
+            memory_bytes / MIB
+        )
+    })
 }
 
 /// A warning if the disk will be full before the quota is used up. `disk_bytes` is what the files of this member can take.

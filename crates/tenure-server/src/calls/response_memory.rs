@@ -45,6 +45,7 @@ const WAITING_LISTS_BYTES_MIN: u64 = 16 << 20;
 
 /// The budget, shared by all calls.
 pub(crate) struct ResponseMemory {
+    pub(crate) bytes_max: usize,
     pub(crate) responses: Pool,
     pub(crate) json_lines: Pool,
     pub(crate) encoded: Pool,
@@ -72,6 +73,7 @@ impl ResponseMemory {
         let [responses, json_lines, encoded, fetched_values] =
             [2, 4, 16, 16].map(|parts| Pool::new(bytes_max / parts, metrics));
         ResponseMemory {
+            bytes_max: bytes_max as usize,
             responses,
             json_lines,
             encoded,

@@ -111,7 +111,7 @@ impl Messages {
         let Some(mut json) = begun else { return Ok(None) };
         let mut held = None;
         if let Some(len) = self.begun.as_ref().map(|converter| converter.missing) {
-            let len_max = (len * JSON_FACTOR_MAX).min(self.memory.json_lines.bytes_max());
+            let len_max = (len * JSON_FACTOR_MAX).min(self.memory.bytes_max);
             let mut reserved = self.memory.json_lines.take(len_max).await;
             json.reserve_exact((len + len / 2).min(len_max + PIECE_BYTES * JSON_FACTOR_MAX));
             self.convert(&mut json, len_max).await?;
