@@ -39,6 +39,8 @@ const WAIT: Duration = Duration::from_secs(60);
 
 /// How many calls may have a long list of records before they have reserved memory for it.
 const GATHERERS_MAX: usize = 2;
+/// The same for lists of more than one page.
+const PAGING_READS_MAX: usize = 64;
 
 /// Reads that wait for memory hold lists of records. These may take as much as the budget, but at least this.
 const WAITING_LISTS_BYTES_MIN: u64 = 16 << 20;
@@ -50,6 +52,7 @@ pub(crate) struct ResponseMemory {
     pub(crate) json_lines: Pool,
     pub(crate) encoded: Pool,
     waiting_lists: Semaphore,
+    paging_reads: Semaphore,
     pub(crate) fetched_values: Pool,
     pub(crate) gatherers: Arc<Semaphore>,
     wait: Duration,
@@ -80,6 +83,7 @@ impl ResponseMemory {
             waiting_lists: Semaphore::new((bytes_max.max(WAITING_LISTS_BYTES_MIN) / UNIT_BYTES) as usize),
             fetched_values,
             gatherers: Arc::new(Semaphore::new(GATHERERS_MAX)),
+            paging_reads: Semaphore::new(PAGING_READS_MAX),
             wait: WAIT,
             refused: metrics.responses_refused.clone(),
         }
@@ -112,9 +116,14 @@ impl ResponseMemory {
         self.waiting_lists.try_acquire_many(units as u32).map_err(|_| self.refuse())
     }
 
+    /// Waits until a read may collect more than its first page. Fails after a timeout, or if too many wait.
+    pub(crate) async fn paging_read(&self) -> Result<SemaphorePermit<'_>, Status> {
+        let _waiting = self.admit_waiting(MEDIUM_BYTES)?;
+        Ok(self.in_time(self.paging_reads.acquire()).await?.expect("nothing closes it"))
+    }
+
     /// Waits until a call may collect a long list of records. Fails after a timeout.
     pub(crate) async fn gatherer(&self) -> Result<OwnedSemaphorePermit, Status> {
-        let _waiting = self.admit_waiting(FREE_BYTES)?;
         Ok(self.in_time(Arc::clone(&self.gatherers).acquire_owned()).await?.expect("nothing closes it"))
     }
 

@@ -142,7 +142,7 @@ async fn a_comparison_counts_the_whole_value_that_it_must_read() {
 #[tokio::test]
 async fn a_sorted_stream_in_json_does_not_wait_for_its_own_memory() {
     let served = filled(6, &EVICTING).await;
-    let request = r#"{"key":"aw==","range_end":"bA==","sort_order":"ASCEND","sort_target":"VALUE"}"#;
+    let request = r#"{"key":"aw==","range_end":"bA==","sort_target":"VALUE"}"#;
     let (status, body) = super::gateway::post(&served, "/v3/kv/rangestream", request).await;
-    assert!(status == 200 && body.contains(r#""count":"6""#));
+    assert!(status == 200 && body.contains(r#""count":"6""#), "{body:.300}");
 }

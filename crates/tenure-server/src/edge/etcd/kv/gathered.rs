@@ -13,10 +13,10 @@ use tenure_state::range::{
 };
 use tenure_state::record::Record;
 use tenure_state::txn::READ_RECORDS_MAX;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
 use tonic::Status;
 
-use crate::calls::response_memory::FREE_BYTES;
+use crate::calls::response_memory::{FREE_BYTES, MEDIUM_BYTES};
 use crate::edge::large::Weighed;
 use crate::edge::{Context, REPLY_BYTES_MAX, errors};
 
@@ -75,12 +75,20 @@ pub(super) struct Gathering<'a> {
     pub(super) weight: Weight,
     pub(super) bytes: usize,
     shared_bytes: usize,
+    paging: Option<SemaphorePermit<'a>>,
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl<'a> Gathering<'a> {
     pub(super) fn new(ctx: &'a Context, reply_bytes_max: usize) -> Gathering<'a> {
-        Gathering { ctx, weight: Weight::new(reply_bytes_max), bytes: 0, shared_bytes: 0, permit: None }
+        Gathering {
+            ctx,
+            weight: Weight::new(reply_bytes_max),
+            bytes: 0,
+            shared_bytes: 0,
+            paging: None,
+            permit: None,
+        }
     }
 
     /// `shared_bytes` are values that the store has in memory now. They need memory only if it evicts them meanwhile.
@@ -92,6 +100,9 @@ impl<'a> Gathering<'a> {
             ));
         }
         self.shared_bytes += shared_bytes;
+        if self.bytes + self.shared_bytes > MEDIUM_BYTES && self.paging.is_none() {
+            self.paging = Some(self.ctx.response_memory.paging_read().await?);
+        }
         if self.bytes + self.shared_bytes > FREE_BYTES && self.permit.is_none() {
             self.permit = Some(self.ctx.response_memory.gatherer().await?);
         }
