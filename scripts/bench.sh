@@ -45,6 +45,7 @@
 # More benchmarks:
 # - `tenure bench leases`: tenure.v1 with 1,000,000 leases, with children, and with a TTL of 100 ms
 # - `tenure bench put --total 1000000 --keys 1000000 --keep`: fills a server, so that you can time a large range or a backup
+# - scripts/memory.sh: memory with large values, and a store that is larger than the memory
 # - scripts/gateway.sh: puts and gets as JSON
 # - scripts/agent.sh: the agent against Consul, and checks of web sessions
 # - scripts/delays.sh: how long the most expensive requests delay the renewals of another client

@@ -30,7 +30,7 @@ use crate::metrics::Metrics;
 
 /// Responses with keys and values count from this size on.
 pub(crate) const MEDIUM_BYTES: usize = 10 << 10;
-/// Larger responses are *large*. Smaller ones are encoded in one piece.
+/// Larger responses are *large*. They wait for the first share of the budget.
 pub(crate) const FREE_BYTES: usize = 64 << 10;
 /// The unit of the semaphore. It is needed because permits are counted with 32 bits.
 const UNIT_BYTES: u64 = 1 << 12;

@@ -217,7 +217,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Leases", text: "", table: Table::Figures(LEASES) },
     Section {
         title: "Memory and restart",
-        text: "Tenure keeps history in memory until it is compacted.",
+        text: "Tenure keeps keys and small values in memory until they are compacted.",
         table: Table::Figures(MEMORY),
     },
 ];

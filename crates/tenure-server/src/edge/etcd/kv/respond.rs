@@ -122,9 +122,7 @@ async fn encode<R: Encode>(
     weight: Weight,
     held: Option<Held>,
 ) -> Responded<R> {
-    // `inline` copies each record with an evictable value. For more than a few, pieces are faster.
-    let whole_bytes_max = if weight.kept_bytes() == weight.bytes() { FREE_BYTES } else { MEDIUM_BYTES };
-    let mut response = if weight.bytes() <= whole_bytes_max && inline(reply.grow(0)) {
+    let mut response = if weight.bytes() <= MEDIUM_BYTES && inline(reply.grow(0)) {
         Response::new(R::WHOLE(header, reply.take().0))
     } else {
         let outline = reply.map(move |reply| R::OUTLINE(header, reply)).await?;
