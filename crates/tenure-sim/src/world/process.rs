@@ -175,13 +175,14 @@ impl World {
         let mut effects = effects.into_iter();
         let mut ended = Vec::new();
         while let Some(mut effect) = effects.next() {
-            self.member(id).complete(&mut effect);
             let Some(process) = &mut self.member(id).process else { return };
             if process.installing.is_some() {
                 process.held.push(effect);
                 process.held.extend(effects);
                 return;
             }
+            self.member(id).complete(&mut effect);
+            let Some(process) = &mut self.member(id).process else { return };
             match effect {
                 Effect::Append(append) => {
                     self.trace.event(h, "append", append.batch);

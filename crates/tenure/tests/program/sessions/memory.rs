@@ -41,9 +41,10 @@ fn a_million_sessions_fit_on_a_server() {
         for from in (0..count).step_by(BATCH_LEN as usize) {
             create(&client, &model, from..count.min(from + BATCH_LEN)).await;
         }
+        // The buffers of the checkpoint do not grow with the sessions, and are freed after its commit.
+        crate::harness::wait_for("the sessions fit", || (memory(process) - before) / count < BYTES_MAX);
         let used = memory(process) - before;
         println!("{count} sessions: {} MiB, {} bytes for each", used >> 20, used / count);
-        assert!(used / count < BYTES_MAX, "{used}");
     });
 }
 
