@@ -39,7 +39,8 @@ impl Client {
         .await
     }
 
-    /// The same for all versions of etcd. Version 3.4 lacks [`Client::auth_status`], so this tries to log in there without a name.
+    /// Whether authentication is enabled. Unlike [`Client::auth_status`], this also works with etcd 3.4, where it tries to log in without a
+    /// name.
     pub async fn is_auth_enabled(&self) -> Result<bool, ClientError> {
         match self.auth_status().await {
             Err(ClientError::Unsupported { .. }) => {}
@@ -91,6 +92,7 @@ impl Client {
         .await
     }
 
+    /// Deletes a user. Fails with [`Reason::UserNotFound`] if the user does not exist.
     pub async fn user_delete(&self, name: &str) -> Result<pb::AuthUserDeleteResponse, ClientError> {
         self.unary(Repeat::Never, |channel| {
             let request = pb::AuthUserDeleteRequest { name: name.to_owned() };
@@ -113,6 +115,8 @@ impl Client {
         .await
     }
 
+    /// Gives a user the permissions of a role. Fails with [`Reason::UserNotFound`] or [`Reason::RoleNotFound`] if one of them does not
+    /// exist.
     pub async fn user_grant_role(
         &self,
         user: &str,
@@ -125,6 +129,7 @@ impl Client {
         .await
     }
 
+    /// Takes a role from a user. Fails with [`Reason::RoleNotGranted`] if the user does not have it.
     pub async fn user_revoke_role(
         &self,
         user: &str,

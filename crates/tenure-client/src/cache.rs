@@ -1,8 +1,8 @@
-//! A copy of the keys with a prefix, which a watch keeps up to date. Reads from the copy do not contact the server.
+//! A client-side cache: a copy of all keys with a prefix, which a watch keeps up to date. Reads from the copy do not contact the server.
 //!
-//! The cache answers from the copy only for a limited time after it *sent* the last linearizable read whose revision its watch has reached. So an
-//! answer is never older than that, even if the connection is lost. After this time, the cache asks the server again. A strict cache answers from
-//! the copy only while it holds a lease (`strict`).
+//! A watch can fall behind unnoticed. So an ordinary cache regularly reads the cluster's current revision, and waits until its watch has
+//! reached it. The copy may then answer for `max_stale`, counted from when that read was *sent*. After this time, readers wait for a new
+//! check. A *strict* cache is never stale: it answers from the copy only while it holds a lease (see `strict.rs`).
 
 mod fill;
 mod follow;
@@ -29,14 +29,14 @@ use tokio::{
 
 use self::{
     follow::Journal,
-    strict::{Right, Strict},
+    strict::{LeaseState, Strict},
 };
 use crate::{
     channel::Client,
     clock::{Deadline, Moment},
     error::{ClientError, Reason},
     kv::{Get, KeyRange},
-    lock::local::LocalQueues,
+    lock::local_queue::LocalQueues,
     watch::{Notice, Watch, Watcher},
 };
 
@@ -93,9 +93,10 @@ pub struct CacheOptions {
     strict: Option<Strict>,
 }
 
-/// An answer of a cache.
+/// The result of a read from a cache, and how fresh it is.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer<T> {
+    /// The data that was read.
     pub value: T,
     /// The value is as of this revision, or a later one that did not change the keys of the cache. It never decreases, except when a
     /// strict cache gets its lease back.
@@ -131,7 +132,8 @@ impl CacheOptions {
         self
     }
 
-    /// Reads all keys and starts the watch.
+    /// Reads all keys and starts the watch. Fails if the cluster is unavailable, or the user may not read the prefix. A strict cache can
+    /// also fail with [`Reason::CachesNotAllowed`] or [`Reason::TooManyCaches`].
     pub async fn open(self) -> Result<Cache, ClientError> {
         self.start(false).await
     }
@@ -139,7 +141,7 @@ impl CacheOptions {
     async fn start(self, is_partial: bool) -> Result<Cache, ClientError> {
         let CacheOptions { client, prefix, max_stale, strict } = self;
         let copy = watch::Sender::new(Copy::empty(is_partial));
-        let (is_asked, is_outdated, has_news, is_closed, granting) = Default::default();
+        let (needs_progress, is_outdated, needs_confirmation, is_closed, granting) = Default::default();
         let is_strict = strict.is_some();
         let mirror = Arc::new(Mirror {
             client,
@@ -147,9 +149,9 @@ impl CacheOptions {
             max_stale,
             is_strict,
             copy,
-            is_asked,
+            needs_progress,
             is_outdated,
-            has_news,
+            needs_confirmation,
             is_closed,
             granting,
         });
@@ -172,7 +174,7 @@ impl CacheOptions {
 }
 
 impl Cache {
-    /// The key with its value, or `None` if it does not exist.
+    /// The key with its value, or `None` if it does not exist. Fails if the copy may be too old and the cluster cannot be read.
     ///
     /// # Panics
     ///
@@ -235,7 +237,7 @@ struct Copy {
     loaded_at: Moment,
     /// When the watch last showed that it works.
     heard_at: Moment,
-    right: Right,
+    lease_state: LeaseState,
     journal: Journal,
     /// Whether this copy belongs to a [`PartialCache`].
     is_partial: bool,
@@ -253,7 +255,7 @@ impl Copy {
             asked_at: Moment::FIRST,
             loaded_at: Moment::FIRST,
             heard_at: Moment::FIRST,
-            right: Right::default(),
+            lease_state: LeaseState::default(),
             journal: Journal::default(),
             is_partial,
             partial_bytes: 0,
@@ -304,12 +306,12 @@ struct Mirror {
     max_stale: Duration,
     is_strict: bool,
     copy: watch::Sender<Copy>,
-    /// Someone waits until the copy has reached a revision. Without changes, only the progress of the watch shows that.
-    is_asked: Notify,
+    /// Asks the watch to report its progress, because a task waits for the copy to reach a revision.
+    needs_progress: Notify,
     /// All keys must be read again.
     is_outdated: Notify,
-    /// A strict cache has something to confirm.
-    has_news: Notify,
+    /// Wakes the task that tells the cluster which revision a strict cache has reached.
+    needs_confirmation: Notify,
     /// A strict cache must no longer hold a lease.
     is_closed: Notify,
     /// Locked while a grant is in flight.
@@ -351,7 +353,7 @@ impl Mirror {
     /// Until when the copy may answer, and its age.
     fn freshness(&self, copy: &Copy) -> (Deadline, Duration) {
         if self.is_strict {
-            return (copy.right.until(), Duration::ZERO);
+            return (copy.lease_state.until(), Duration::ZERO);
         }
         (Deadline::new(copy.asked_at, self.max_stale), copy.asked_at.until(Moment::now()))
     }
@@ -366,7 +368,7 @@ impl Mirror {
         let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
         let watcher = client.watch(Watch::prefix(prefix.clone()).start_revision(revision + 1)).await?;
         self.copy.send_modify(|copy| {
-            let (journal, right) = (copy.journal.after_gap(), copy.right.for_new_copy());
+            let (journal, lease_state) = (copy.journal.after_gap(), copy.lease_state.for_new_copy());
             let (changed, loaded_at) = (revision, asked_at);
             *copy = Copy {
                 keys,
@@ -376,14 +378,14 @@ impl Mirror {
                 asked_at,
                 loaded_at,
                 heard_at: asked_at,
-                right,
+                lease_state,
                 journal,
                 is_partial,
                 partial_bytes: 0,
             };
             copy.settle();
         });
-        self.has_news.notify_one();
+        self.needs_confirmation.notify_one();
         Ok(watcher)
     }
 
@@ -404,11 +406,11 @@ impl Mirror {
             let mut copy = self.copy.subscribe();
             while !is_proven(&copy.borrow()) {
                 // There is no answer while the watch lags behind, so this is repeated.
-                self.is_asked.notify_one();
+                self.needs_progress.notify_one();
                 let _ = time::timeout(PROGRESS_PAUSE, copy.wait_for(is_proven)).await;
             }
         };
-        time::timeout(after, reached).await.map_err(|_| self.client.nobody_within(after))?;
+        time::timeout(after, reached).await.map_err(|_| self.client.connect_timeout_error(after))?;
         self.copy.send_if_modified(|copy| {
             copy.asked_at = copy.asked_at.max(sent_at);
             false
@@ -443,7 +445,7 @@ impl Mirror {
                     Ok(_) => Vec::new(),
                     Err(error) => return error,
                 },
-                () = self.is_asked.notified() => {
+                () = self.needs_progress.notified() => {
                     watcher.demand_answer();
                     continue;
                 }
@@ -462,13 +464,14 @@ impl Mirror {
                 copy.settle();
             });
             if has_events {
-                self.has_news.notify_one();
+                self.needs_confirmation.notify_one();
             }
         }
     }
 
-    /// A server that starts again without its data has the same cluster ID, and may soon have a higher revision. A strict cache loses its
-    /// lease then, and a partial one has nothing to compare, so it starts again.
+    /// Fails if the cluster's data was replaced while the watch was disconnected. A server that restarts without its data keeps its cluster
+    /// ID, and may soon have a higher revision, so this compares keys. A strict cache needs no check, because it loses its lease. A partial
+    /// cache has too few keys to compare, so it always starts again.
     async fn check_history(&self, has_resumed: bool) -> Result<(), ClientError> {
         let is_partial = self.copy.borrow().is_partial;
         if self.is_strict || (is_partial && !has_resumed) {

@@ -1,30 +1,32 @@
-//! Connections to the cluster. A client has one connection at a time: any member can serve every request, and with two connections, the order of
-//! one client's requests would be harder to predict. When a member fails, the client connects to the next endpoint.
+//! The [`Client`] and its connections to the cluster.
 //!
-//! A member can hang: when its process or machine is stopped, the kernel still accepts connections for it. Therefore, if there are several
-//! endpoints, a connection counts only after the member has answered a request. If a member is silent during a request, the client checks
-//! whether it still answers at all. A slow member that answers is waited for. Renewals and watches cannot wait that long, and ask other
-//! members meanwhile (`failover`). Many streams need further connections to the same endpoint (`lanes`).
+//! A client sends its requests to one member at a time, because any member can serve every request, and their order is then easier to
+//! predict. When this member fails, the client connects to the next endpoint. A client with many streams opens further connections to the
+//! same endpoint.
 //!
-//! An endpoint can be a proxy that sends each call to another member. So calls (`hedge`) and streams (`liveness`) are also judged one by one.
+//! A member can hang: when its process is stopped, the kernel still accepts connections for it. So a client with several endpoints uses a
+//! connection only after the member has answered on it. If a response is late, the client checks whether the member still answers at all,
+//! and keeps waiting if it does. Renewals and watches cannot wait that long, and try other members meanwhile.
+//!
+//! An endpoint can also be a proxy that sends each call to another member. So the client also detects single calls and streams that stall.
 
 mod activity;
 mod call_channel;
 mod client_channel;
 pub(crate) mod cluster_check;
+mod connection_pool;
 mod endpoint;
 mod environment;
 mod failover;
+mod hang_detection;
 mod hedge;
-mod lanes;
 mod link;
 mod liveness;
 mod login;
-mod patience;
 mod recent;
 pub(crate) mod renewal_stream;
+pub(crate) mod resumable_stream;
 mod retries;
-pub(crate) mod subscription;
 mod unary;
 mod write_id;
 
@@ -44,8 +46,8 @@ use tonic::{Request, metadata::MetadataValue, transport::Channel};
 
 use self::endpoint::Endpoint;
 use crate::{
-    doubtful_children::DoubtfulChildren,
     error::ClientError,
+    pending_children::PendingChildren,
     tls::{Certificates, Tls},
 };
 
@@ -59,23 +61,24 @@ pub(crate) use link::Link;
 pub(crate) use retries::{Repeat, Rules};
 
 use client_channel::Token;
-use lanes::Lane;
+use connection_pool::PooledChannel;
 use link::Connection;
 use login::Account;
 use recent::Recent;
 use write_id::KnownSupport;
 
 /// If an endpoint has not answered after this time, the next one is tried in parallel. The first that answers is used.
-const HEAD_START: Duration = Duration::from_millis(250);
+const HEDGE_DELAY: Duration = Duration::from_millis(250);
 
 /// Maximum size of a message. tonic's default of 4 MiB is too small for large ranges. This is the maximum of gRPC.
 pub(crate) const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
+/// The timeouts of a [`Client`].
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Time limit for connecting to one endpoint.
+    /// Time limit for connecting to one endpoint. The default is 2 s.
     pub dial_timeout: Duration,
-    /// Time limit for a request, including retries. It does not apply to watches and background renewals.
+    /// Time limit for a request, including retries. The default is 5 s. It does not limit running watches and background renewals.
     pub request_timeout: Duration,
 }
 
@@ -97,7 +100,7 @@ pub struct Client {
     /// See [`Client::for_releases`].
     is_for_releases: bool,
     /// Shared by the clients with the same endpoints and login.
-    pub(crate) doubtful_children: Arc<DoubtfulChildren>,
+    pub(crate) pending_children: Arc<PendingChildren>,
 }
 
 struct Shared {
@@ -111,7 +114,7 @@ struct Shared {
     spares: Vec<AsyncMutex<Weak<Connection>>>,
     recent: Vec<Recent>,
     write_id_support: Vec<KnownSupport>,
-    /// A permit for each call that has copies.
+    /// Limits the number of hedged calls; see `hedge.rs`.
     hedged: Semaphore,
 }
 
@@ -128,8 +131,10 @@ pub(crate) fn require_leader<T>(request: &mut Request<T>) {
 }
 
 impl Client {
-    /// Endpoints are `host`, `host:port`, `http://host:port` or `unix:/path`, or `https://host:port` or `unixs:/path` with TLS. This does
-    /// not connect yet.
+    /// Creates a client, which connects at its first request. Endpoints are `host`, `host:port`, `http://host:port` or `unix:/path`. For
+    /// TLS, use `https://host:port` or `unixs:/path`. The default port is 2379.
+    ///
+    /// Fails with [`ClientError::Endpoint`] if an endpoint is malformed, and with [`ClientError::NoEndpoint`] if there is none.
     pub fn new<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -137,13 +142,15 @@ impl Client {
         Client::of(endpoints, options, None)
     }
 
-    /// The same with settings for TLS. Endpoints without a scheme use TLS. Those with `http:` or `unix:` do not.
+    /// Like [`Client::new`], with settings for TLS. Endpoints without a scheme use TLS. Those with `http:` or `unix:` do not.
+    ///
+    /// Fails with [`ClientError::Tls`] if a certificate or the key is unreadable or invalid.
     pub fn with_tls<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
         tls: Tls,
     ) -> Result<Client, ClientError> {
-        let tls = tls.remembering().map_err(|why| ClientError::Tls { why })?;
+        let tls = tls.with_cached_files().map_err(|why| ClientError::Tls { why })?;
         Client::of(endpoints, options, Some(tls))
     }
 
@@ -154,7 +161,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
     ) -> Result<Client, ClientError> {
         let Shared { endpoints: ours, options, tls, .. } = &*self.shared;
-        let client = self.beside(Client::of(endpoints, *options, tls.clone())?);
+        let client = self.with_connections_of(Client::of(endpoints, *options, tls.clone())?);
         let all = &client.shared.endpoints;
         if !ours.iter().all(Endpoint::uses_tls) || !all.iter().any(Endpoint::is_open) {
             return Ok(client);
@@ -164,14 +171,14 @@ impl Client {
             let why = "it does not use TLS, but the endpoints of this client do".to_owned();
             return Err(ClientError::Endpoint { endpoint: all[0].name.clone(), why });
         }
-        Ok(self.beside(Client::to(safe, *options, tls.clone())?))
+        Ok(self.with_connections_of(Client::to(safe, *options, tls.clone())?))
     }
 
     /// A client for the same endpoints with another time limit for requests. It has its own connection.
     pub fn with_request_timeout(&self, request_timeout: Duration) -> Client {
         let Shared { endpoints, options, tls, .. } = &*self.shared;
         let client = Client::to(endpoints.clone(), Options { request_timeout, ..*options }, tls.clone());
-        self.beside(client.expect("a client has endpoints"))
+        self.with_connections_of(client.expect("a client has endpoints"))
     }
 
     /// The same client with a login. It logs in before its next request, and again when the login is no longer valid. If the cluster does not
@@ -196,7 +203,7 @@ impl Client {
 
     /// The same client without its login.
     pub fn without_login(&self) -> Client {
-        Client { account: None, doubtful_children: Arc::default(), ..self.clone() }
+        Client { account: None, pending_children: Arc::default(), ..self.clone() }
     }
 
     /// The same client, whose puts, deletes, transactions, grants and revokes survive the failure of a member. Each gets an ID, by which
@@ -232,8 +239,8 @@ impl Client {
     }
 
     /// The other client with the login and the lease secret of this one.
-    fn beside(&self, other: Client) -> Client {
-        Client { shared: other.shared, doubtful_children: other.doubtful_children, ..self.clone() }
+    fn with_connections_of(&self, other: Client) -> Client {
+        Client { shared: other.shared, pending_children: other.pending_children, ..self.clone() }
     }
 
     fn of<E: AsRef<str>>(
@@ -273,10 +280,11 @@ impl Client {
             lease_secret: None,
             has_write_ids: false,
             is_for_releases: false,
-            doubtful_children: Arc::default(),
+            pending_children: Arc::default(),
         })
     }
 
+    /// The timeouts of this client.
     pub fn options(&self) -> Options {
         self.shared.options
     }
@@ -290,7 +298,7 @@ impl Client {
     pub(crate) fn only(&self, index: usize) -> Client {
         let Shared { endpoints, options, tls, .. } = &*self.shared;
         let only = Client::to(vec![endpoints[index].clone()], *options, tls.clone());
-        self.beside(only.expect("it has an endpoint"))
+        self.with_connections_of(only.expect("it has an endpoint"))
     }
 
     /// A connection of its own to the first endpoint, for programs that send requests with the generated services. Each request on it ends
@@ -301,7 +309,7 @@ impl Client {
         opened.map_err(|why| ClientError::Connect { tried: vec![(endpoint.name.clone(), why)] })
     }
 
-    /// The same with the login. The connection does not renew it.
+    /// Like [`Client::open_channel`], but each request carries the token of this client's login. The token is not replaced when it expires.
     pub async fn open_channel_with_login(&self) -> Result<ClientChannel, ClientError> {
         let mut channel = ClientChannel::new(self.open_channel().await?);
         channel.token = self.token().await?;
@@ -370,7 +378,7 @@ impl Client {
             let ended = if to_try.is_empty() {
                 first.await
             } else {
-                match time::timeout(HEAD_START, first).await {
+                match time::timeout(HEDGE_DELAY, first).await {
                     Ok(ended) => ended,
                     Err(_) => continue,
                 }
@@ -407,16 +415,16 @@ impl Client {
     }
 
     /// A connection with room for a stream, with the endpoint and the login of the link.
-    async fn lane(&self, link: &Link) -> Result<(CallChannel, Lane), ClientError> {
-        let Connection { lanes, index, .. } = &*link.connection;
-        let dial = async { Ok(self.dial(*index).await?.connection.lanes.first().clone()) };
-        let lane = lanes
+    async fn stream_channel(&self, link: &Link) -> Result<(CallChannel, PooledChannel), ClientError> {
+        let Connection { pool, index, .. } = &*link.connection;
+        let dial = async { Ok(self.dial(*index).await?.connection.pool.first().clone()) };
+        let pooled = pool
             .take(dial)
             .await
             .map_err(|why| ClientError::Connect { tried: vec![(link.endpoint.clone(), why)] })?;
-        let mut channel = CallChannel::clone(&lane);
+        let mut channel = CallChannel::clone(&pooled);
         channel.token.clone_from(&link.channel.token);
-        Ok((channel, lane))
+        Ok((channel, pooled))
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
@@ -448,9 +456,9 @@ impl Client {
     }
 
     /// The error for a timeout before any endpoint has answered, or during a login. Nothing was sent.
-    pub(crate) fn nobody_within(&self, after: Duration) -> ClientError {
-        if let Some(trouble) = self.account.as_ref().and_then(Account::trouble) {
-            return trouble;
+    pub(crate) fn connect_timeout_error(&self, after: Duration) -> ClientError {
+        if let Some(login_error) = self.account.as_ref().and_then(Account::login_error) {
+            return login_error;
         }
         let why = format!("no answer within {after:?}");
         ClientError::Connect { tried: self.endpoints().map(|name| (name.to_owned(), why.clone())).collect() }

@@ -1,4 +1,4 @@
-//! The key with which a lease holds a resource, or waits for it.
+//! The key format of a *claim*: the key `NAME/LEASE_ID` with which a lease holds the lock `NAME`, or waits for it.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::{
     lease::LeaseId,
 };
 
-/// The key of a lease in the queue for a lock.
+/// The key with which a lease holds a lock or waits for it: the name of the lock, a slash, and the lease ID in hex.
 pub fn claim_key(lock: &[u8], id: LeaseId) -> Bytes {
     // etcd's clients and the server write negative IDs with a sign.
     let sign = if id.0 < 0 { "-" } else { "" };

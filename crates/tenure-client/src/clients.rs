@@ -1,4 +1,4 @@
-//! The clients of a member.
+//! Requests that show which clients use a member, and how much load each causes.
 
 use tenure_proto::leases::{self as pb, clients_client::ClientsClient};
 

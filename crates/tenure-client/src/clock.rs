@@ -50,6 +50,7 @@ impl Deadline {
         Moment::now().until(self.0)
     }
 
+    /// Whether no time remains. The holder must then assume that the lease has ended, unless a renewal gave it a later deadline.
     pub fn has_passed(&self) -> bool {
         self.remaining().is_zero()
     }

@@ -1,4 +1,4 @@
-//! Requests about members: list them, change them, and get their status.
+//! Requests for operators: membership changes, the status of members, upgrades, alarms and backups.
 
 use tenure_proto::etcdserverpb::{
     self as pb, cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
@@ -232,7 +232,7 @@ impl Client {
             let mut maintenance =
                 MaintenanceClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
             let asked = maintenance.snapshot(pb::SnapshotRequest {});
-            let error = match self.patiently(&link, asked).await {
+            let error = match self.unless_hung(&link, asked).await {
                 Some(Ok(response)) => {
                     link.answered();
                     return Ok(Snapshot { parts: response.into_inner(), client: self.clone(), link });

@@ -14,20 +14,35 @@ use crate::lease_id::LeaseId;
 pub use self::denial::last_missing_permission;
 pub use self::reason::{Reason, StatusAlarm};
 
+/// Why a call of the client failed.
+///
+/// [`ClientError::is_transient`] tells whether a retry can succeed, and [`ClientError::is_unknown`] whether a failed write may have been
+/// applied. To recognize a particular error of the server, use [`ClientError::reason`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// An endpoint that is not well formed.
     #[error("invalid endpoint {endpoint:?}: {why}")]
-    Endpoint { endpoint: String, why: String },
+    Endpoint {
+        /// The endpoint as it was given.
+        endpoint: String,
+        /// What is wrong with it.
+        why: String,
+    },
 
     /// The certificates or the key for TLS cannot be used.
     #[error("cannot use TLS: {why}")]
-    Tls { why: String },
+    Tls {
+        /// What is wrong with the files or the handshake.
+        why: String,
+    },
 
     /// The user or the token cannot be used to log in.
     #[error("invalid login: {why}")]
-    Login { why: String },
+    Login {
+        /// What is wrong with the user name or the token.
+        why: String,
+    },
 
     /// A client needs at least one endpoint.
     #[error("no endpoint given")]
@@ -35,67 +50,131 @@ pub enum ClientError {
 
     /// No endpoint accepted a connection, so nothing was sent.
     #[error("cannot connect to the cluster: {}", list(tried))]
-    Connect { tried: Vec<(String, String)> },
+    Connect {
+        /// Each endpoint that was tried, and why it failed.
+        tried: Vec<(String, String)>,
+    },
 
     /// The endpoint answered, but does not speak gRPC. Most likely the port is wrong.
     #[error("{endpoint} is not a gRPC endpoint; is it the port for metrics, or of another program? ({why})")]
-    NotGrpc { endpoint: String, why: String },
+    NotGrpc {
+        /// The endpoint that answered.
+        endpoint: String,
+        /// A description of its response.
+        why: String,
+    },
 
     /// The connection broke during a request.
     #[error("lost the connection to {endpoint}: {why}{of}")]
-    Broken { endpoint: String, why: String, of: Outcome },
+    Broken {
+        /// The endpoint of the connection.
+        endpoint: String,
+        /// The underlying error.
+        why: String,
+        /// Whether the request may have changed data.
+        of: Outcome,
+    },
 
     /// The server did not answer in time.
     #[error("no answer from {endpoint} within {after:?}{of}")]
-    Timeout { endpoint: String, after: Duration, of: Outcome },
+    Timeout {
+        /// The endpoint that did not answer.
+        endpoint: String,
+        /// How long the client waited.
+        after: Duration,
+        /// Whether the request may have changed data.
+        of: Outcome,
+    },
 
     /// The server's answer to a write whose outcome the server itself does not know.
     #[error("{message} (from {endpoint}){}", Outcome::Unknown)]
-    Unsure { endpoint: String, code: Code, message: String },
+    Unsure {
+        /// The endpoint that received the write.
+        endpoint: String,
+        /// The gRPC status code.
+        code: Code,
+        /// The server's message, unchanged.
+        message: String,
+    },
 
     /// The server refused the request. Text and gRPC code are etcd's.
     #[error("{message}")]
-    Server { code: Code, message: String },
+    Server {
+        /// The gRPC status code.
+        code: Code,
+        /// The server's message, unchanged.
+        message: String,
+    },
 
     /// The server does not know the request.
     #[error(
         "{endpoint} does not support this request: it runs etcd, or a version of Tenure that must be upgraded"
     )]
-    Unsupported { endpoint: String },
+    Unsupported {
+        /// The endpoint of this server.
+        endpoint: String,
+    },
 
     /// The revisions that a watch needs have been compacted.
     #[error("the watch needs revisions that have been compacted; the oldest available is {compact_revision}")]
-    Compacted { compact_revision: i64 },
+    Compacted {
+        /// The oldest revision at which a new watch can start.
+        compact_revision: i64,
+    },
 
     /// The server ended a watch for a reason other than compaction.
     #[error("the server ended the watch: {reason}")]
-    WatchEnded { reason: String },
+    WatchEnded {
+        /// The server's message.
+        reason: String,
+    },
 
     /// A watch or a lease cannot continue, because the endpoint now belongs to another cluster, which has other revisions and IDs.
     #[error("{endpoint} belongs to another cluster now: {found:016x}, not {known:016x}")]
-    OtherCluster { endpoint: String, known: u64, found: u64 },
+    OtherCluster {
+        /// The endpoint that answered.
+        endpoint: String,
+        /// The ID of the cluster in which the watch or the lease started.
+        known: u64,
+        /// The cluster ID in the response.
+        found: u64,
+    },
 
     /// The lease does not exist. This is separate from `Server`, because a renewal gets this result as a response, not as an error.
     #[error("lease {id} not found: it expired, was revoked, or never existed")]
-    LeaseNotFound { id: LeaseId },
+    LeaseNotFound {
+        /// The requested lease.
+        id: LeaseId,
+    },
 
     /// A transaction was not sent, because its lock may end too soon; see [`Txn::with_at_least`](crate::Txn::with_at_least).
     #[error("not sent: the lock lasts for {remaining:.1?}, and the transaction needs at least {at_least:?}")]
-    TooLate { remaining: Duration, at_least: Duration },
+    TooLate {
+        /// How long the lock is still certain to be held.
+        remaining: Duration,
+        /// The time that the transaction requires.
+        at_least: Duration,
+    },
 
     /// The server's response violates the protocol.
     #[error("protocol error: {what}")]
-    Protocol { what: &'static str },
+    Protocol {
+        /// A description of the violation.
+        what: &'static str,
+    },
 
     /// A lock of this session had been lost before its [release](crate::Lock::release). Someone else may have held it meanwhile.
     #[error("the lock was lost before its release: it was broken, or lease {id} ended")]
-    LockLost { id: LeaseId },
+    LockLost {
+        /// The lease of the session.
+        id: LeaseId,
+    },
 }
 
 /// What is known about a request without an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was a read.
+    /// The request changed nothing: it was a read, or it was not sent.
     NothingChanged,
     /// It was a write, which may have been applied.
     Unknown,

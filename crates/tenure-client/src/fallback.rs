@@ -25,6 +25,7 @@ pub struct AnyGrant {
 }
 
 impl AnyGrant {
+    /// The ID of the lease.
     pub fn id(&self) -> LeaseId {
         self.grant.id
     }
@@ -39,11 +40,12 @@ impl AnyGrant {
         self.grant.deadline
     }
 
+    /// The header of the server's response, with the cluster ID and the revision.
     pub fn header(&self) -> ResponseHeader {
         self.grant.header
     }
 
-    /// `None` if etcd's API was used.
+    /// The lease as `tenure.v1` describes it. `None` if etcd's API was used.
     pub fn details(&self) -> Option<&Granted> {
         self.details.as_deref()
     }

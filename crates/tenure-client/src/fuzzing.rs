@@ -4,7 +4,7 @@ use tenure_proto::etcdserverpb as pb;
 use tonic::Status;
 
 use crate::{
-    channel::subscription::Position as _,
+    channel::resumable_stream::Position as _,
     clock::{Deadline, Moment},
     error::{ClientError, Outcome},
     lease::answered,
@@ -12,12 +12,12 @@ use crate::{
     watch::{Position, Watch},
 };
 
-/// One answer after the other on a watch; whatever a server sends, the watch never goes back in history.
+/// Feeds responses to a watch, and asserts that its revision never decreases.
 pub fn watch_answers(start_revision: i64, answers: impl IntoIterator<Item = pb::WatchResponse>) {
     let mut position = Position::new(Watch::key("k").start_revision(start_revision));
     for answer in answers {
         let before = position.next_revision;
-        if position.take_in(answer).is_err() {
+        if position.handle_response(answer).is_err() {
             return;
         }
         assert!(position.next_revision >= before, "a watch told what it had told already");
@@ -25,7 +25,7 @@ pub fn watch_answers(start_revision: i64, answers: impl IntoIterator<Item = pb::
     }
 }
 
-/// The answer to a renewal, and when the next one would be sent.
+/// Asserts that neither the deadline nor the next renewal is later than the TTL in a response.
 pub fn renewal_answer(answer: pb::LeaseKeepAliveResponse) {
     let Some(ttl) = answered(answer.ttl) else { return };
     let deadline = Deadline::new(Moment::now(), ttl);
@@ -33,7 +33,7 @@ pub fn renewal_answer(answer: pb::LeaseKeepAliveResponse) {
     assert!(renew_after(ttl) <= ttl, "a lease was renewed after its end");
 }
 
-/// An error of a server.
+/// Asserts that any error of a server can be classified and printed.
 pub fn refusal(code: i32, message: &str) {
     let status = Status::new(code.into(), message);
     let error = ClientError::from_status("http://a:1", &status, Outcome::Unknown);

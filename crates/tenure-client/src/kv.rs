@@ -23,13 +23,16 @@ use crate::{
 /// A range of keys, in etcd's encoding: an empty end means a single key, and an end of one zero byte means "all following keys".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
+    /// The first key of the range.
     pub key: Bytes,
+    /// The first key after the range, or one of the two special values above.
     pub range_end: Bytes,
 }
 
 const NO_END: Bytes = Bytes::from_static(b"\0");
 
 impl KeyRange {
+    /// Exactly this key.
     pub fn one(key: impl Into<Bytes>) -> KeyRange {
         KeyRange { key: key.into(), range_end: Bytes::new() }
     }
@@ -39,12 +42,13 @@ impl KeyRange {
         KeyRange { key: key.into(), range_end: range_end.into() }
     }
 
+    /// All keys that start with `prefix`. An empty prefix selects all keys.
     pub fn prefix(prefix: impl Into<Bytes>) -> KeyRange {
         let prefix = prefix.into();
         if prefix.is_empty() {
             return KeyRange::all();
         }
-        // The first key that does not start with the prefix: the last byte that can grow, grown. 0xff bytes cannot.
+        // The range ends at the first key without the prefix. To get it, drop trailing 0xff bytes and increment the last byte.
         let mut end = prefix.to_vec();
         while let Some(last) = end.pop() {
             if last < u8::MAX {
@@ -62,16 +66,19 @@ impl KeyRange {
         KeyRange { key: if key.is_empty() { NO_END } else { key }, range_end: NO_END }
     }
 
+    /// All keys of the store.
     pub fn all() -> KeyRange {
         KeyRange::from(Bytes::new())
     }
 }
 
+/// A request to write one key. Send it with [`Client::put`], or add it to a [`Txn`].
 #[derive(Debug, Clone, PartialEq)]
 #[must_use = "a request does nothing until a client sends it"]
 pub struct Put(pb::PutRequest);
 
 impl Put {
+    /// Creates or overwrites the key. By default, the key has no lease afterwards, even if it had one before.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Put {
         Put(pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() })
     }
@@ -88,14 +95,14 @@ impl Put {
         self
     }
 
-    /// Changes only the lease.
+    /// Changes only the lease. The request fails with [`Reason::KeyNotFound`] if the key does not exist.
     pub fn ignore_value(mut self) -> Put {
         self.0.ignore_value = true;
         self.0.value = Bytes::new();
         self
     }
 
-    /// Changes only the value.
+    /// Changes only the value. The request fails with [`Reason::KeyNotFound`] if the key does not exist.
     pub fn ignore_lease(mut self) -> Put {
         self.0.ignore_lease = true;
         self.0.lease = 0;
@@ -103,46 +110,55 @@ impl Put {
     }
 }
 
+/// A request to read keys. Send it with [`Client::get`], or add it to a [`Txn`]. By default, the read is linearizable: it sees all writes
+/// that were acknowledged before it.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use = "a request does nothing until a client sends it"]
 pub struct Get(pb::RangeRequest);
 
 impl Get {
+    /// Reads all keys in the range.
     pub fn new(range: KeyRange) -> Get {
         let KeyRange { key, range_end } = range;
         Get(pb::RangeRequest { key, range_end, ..Default::default() })
     }
 
+    /// Reads one key.
     pub fn key(key: impl Into<Bytes>) -> Get {
         Get::new(KeyRange::one(key))
     }
 
+    /// Reads all keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Get {
         Get::new(KeyRange::prefix(prefix))
     }
 
-    /// Reads as of this revision.
+    /// Reads as of this revision. The default, 0, is the latest one. A compacted revision fails with [`Reason::Compacted`].
     pub fn revision(mut self, revision: i64) -> Get {
         self.0.revision = revision;
         self
     }
 
+    /// Returns at most this many keys. The default, 0, is no limit. The field `more` of the response tells whether keys were left out.
     pub fn limit(mut self, limit: i64) -> Get {
         self.0.limit = limit;
         self
     }
 
+    /// Sorts the keys before the limit applies. The default is ascending by key.
     pub fn sort(mut self, target: SortTarget, order: SortOrder) -> Get {
         self.0.sort_target = target.into();
         self.0.sort_order = order.into();
         self
     }
 
+    /// Returns the keys without their values.
     pub fn keys_only(mut self) -> Get {
         self.0.keys_only = true;
         self
     }
 
+    /// Returns only the number of keys, in the field `count` of the response.
     pub fn count_only(mut self) -> Get {
         self.0.count_only = true;
         self
@@ -161,20 +177,24 @@ impl Get {
     }
 }
 
+/// A request to delete keys. Send it with [`Client::delete`], or add it to a [`Txn`].
 #[derive(Debug, Clone, PartialEq)]
 #[must_use = "a request does nothing until a client sends it"]
 pub struct Delete(pb::DeleteRangeRequest);
 
 impl Delete {
+    /// Deletes all keys in the range.
     pub fn new(range: KeyRange) -> Delete {
         let KeyRange { key, range_end } = range;
         Delete(pb::DeleteRangeRequest { key, range_end, prev_kv: false })
     }
 
+    /// Deletes one key.
     pub fn key(key: impl Into<Bytes>) -> Delete {
         Delete::new(KeyRange::one(key))
     }
 
+    /// Also returns the deleted keys with their values.
     pub fn prev_kv(mut self) -> Delete {
         self.0.prev_kv = true;
         self
@@ -196,6 +216,7 @@ pub struct Subject<V> {
 }
 
 impl Compare {
+    /// Compares the version of the key. It is 1 for a new key, grows with each write, and is 0 if the key does not exist.
     pub fn version(key: impl Into<Bytes>) -> Subject<i64> {
         Subject {
             key: key.into(),
@@ -204,7 +225,7 @@ impl Compare {
         }
     }
 
-    /// The version is 0 if the key does not exist.
+    /// Compares the revision that created the key. It is 0 if the key does not exist.
     pub fn create_revision(key: impl Into<Bytes>) -> Subject<i64> {
         Subject {
             key: key.into(),
@@ -213,6 +234,7 @@ impl Compare {
         }
     }
 
+    /// Compares the revision that last wrote the key. It is 0 if the key does not exist.
     pub fn mod_revision(key: impl Into<Bytes>) -> Subject<i64> {
         Subject {
             key: key.into(),
@@ -221,10 +243,12 @@ impl Compare {
         }
     }
 
+    /// Compares the ID of the key's lease. It is 0 if the key has no lease or does not exist.
     pub fn lease(key: impl Into<Bytes>) -> Subject<i64> {
         Subject { key: key.into(), target: compare::CompareTarget::Lease, union: compare::TargetUnion::Lease }
     }
 
+    /// Compares the value of the key, byte by byte. If the key does not exist, the comparison is false with every operator.
     pub fn value(key: impl Into<Bytes>) -> Subject<Bytes> {
         Subject { key: key.into(), target: compare::CompareTarget::Value, union: compare::TargetUnion::Value }
     }
@@ -240,7 +264,7 @@ impl Compare {
         Compare::version(format!("\0lease/{id}")).greater(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// The comparison must hold for all keys up to this one.
+    /// Extends the comparison to a range: it must hold for all keys up to, but not including, `range_end`.
     pub fn up_to(mut self, range_end: impl Into<Bytes>) -> Compare {
         self.0.range_end = range_end.into();
         self
@@ -248,6 +272,7 @@ impl Compare {
 }
 
 impl<V> Subject<V> {
+    /// Completes the comparison with an operator that is chosen at run time.
     pub fn is(self, result: compare::CompareResult, value: impl Into<V>) -> Compare {
         Compare(pb::Compare {
             result: result.into(),
@@ -258,18 +283,22 @@ impl<V> Subject<V> {
         })
     }
 
+    /// True if the compared field equals `value`.
     pub fn equal(self, value: impl Into<V>) -> Compare {
         self.is(compare::CompareResult::Equal, value)
     }
 
+    /// True if the compared field differs from `value`.
     pub fn not_equal(self, value: impl Into<V>) -> Compare {
         self.is(compare::CompareResult::NotEqual, value)
     }
 
+    /// True if the compared field is greater than `value`.
     pub fn greater(self, value: impl Into<V>) -> Compare {
         self.is(compare::CompareResult::Greater, value)
     }
 
+    /// True if the compared field is less than `value`.
     pub fn less(self, value: impl Into<V>) -> Compare {
         self.is(compare::CompareResult::Less, value)
     }
@@ -289,20 +318,24 @@ struct Locks {
 }
 
 impl Txn {
+    /// An empty transaction. Without conditions, it always succeeds.
     pub fn new() -> Txn {
         Txn::default()
     }
 
+    /// Adds a condition. The transaction succeeds if all its conditions are true.
     pub fn when(mut self, condition: Compare) -> Txn {
         self.0.compare.push(condition.0);
         self
     }
 
+    /// Adds an operation that runs if all conditions are true: a [`Put`], a [`Get`], a [`Delete`] or another transaction.
     pub fn then(mut self, operation: impl Into<pb::RequestOp>) -> Txn {
         self.0.success.push(operation.into());
         self
     }
 
+    /// Adds an operation that runs if any condition is false.
     pub fn otherwise(mut self, operation: impl Into<pb::RequestOp>) -> Txn {
         self.0.failure.push(operation.into());
         self
@@ -361,6 +394,8 @@ fn kv(channel: CallChannel) -> KvClient<CallChannel> {
 }
 
 impl Client {
+    /// Writes a key. If a member fails meanwhile, the outcome can be [unknown](ClientError::is_unknown). The client retries such a write
+    /// only [with write IDs](Client::with_write_ids).
     pub async fn put(&self, put: Put) -> Result<pb::PutResponse, ClientError> {
         self.unary(self.at_most_once(), |channel| {
             let put = put.0.clone();
@@ -369,6 +404,8 @@ impl Client {
         .await
     }
 
+    /// Reads keys. A missing key is no error: the response then has no `kvs`. If a member fails, the client retries within the request
+    /// timeout.
     pub async fn get(&self, get: Get) -> Result<pb::RangeResponse, ClientError> {
         self.unary(Repeat::Harmless, |channel| {
             let get = get.0.clone();
@@ -394,6 +431,7 @@ impl Client {
         }
     }
 
+    /// Deletes keys. A missing key is no error: the response tells how many were deleted. Retries are as for [`Client::put`].
     pub async fn delete(&self, delete: Delete) -> Result<pb::DeleteRangeResponse, ClientError> {
         self.unary(self.at_most_once(), |channel| {
             let delete = delete.0.clone();
@@ -402,6 +440,10 @@ impl Client {
         .await
     }
 
+    /// Runs a transaction atomically. A false condition is no error, so check the field `succeeded` of the response.
+    ///
+    /// A transaction that only reads is retried like [`Client::get`], and any other like [`Client::put`]. Fails with
+    /// [`ClientError::TooLate`] if a lock has less time left than [`Txn::with_at_least`] requires.
     pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, ClientError> {
         let Locks { deadline, at_least } = txn.1;
         if let Some(remaining) = deadline.map(|deadline| deadline.remaining())
@@ -446,7 +488,8 @@ impl Client {
     }
 }
 
-/// The records that the read at this place of a transaction returned.
+/// The keys that a read in a transaction returned. `place` is the index of the read in the branch that ran, from 0. The result is empty if
+/// that operation is not a read.
 pub fn records(response: &pb::TxnResponse, place: usize) -> &[KeyValue] {
     match response.responses.get(place).and_then(|op| op.response.as_ref()) {
         Some(response_op::Response::ResponseRange(range)) => &range.kvs,

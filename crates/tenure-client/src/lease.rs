@@ -1,4 +1,5 @@
-//! Requests about leases. To renew a lease in the background, use [`crate::KeepAlive`].
+//! Requests of etcd's lease API, where TTLs are whole seconds. They work with Tenure and etcd. [`crate::leases`] has Tenure's own lease
+//! API. To renew a lease in the background, use [`crate::KeepAlive`].
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::{
 
 pub use crate::lease_id::LeaseId;
 
-/// TTLs are whole seconds in etcd's API. Fractions are rounded up.
+/// Converts a TTL to the whole seconds of etcd's API. Fractions are rounded up.
 pub fn whole_seconds(ttl: Duration) -> i64 {
     let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
     i64::try_from(seconds).unwrap_or(i64::MAX)
@@ -23,11 +24,13 @@ pub fn whole_seconds(ttl: Duration) -> i64 {
 /// A granted lease.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Grant {
+    /// The ID, with which you attach keys to the lease, renew it and revoke it.
     pub id: LeaseId,
     /// The TTL that the server granted. It may be longer than requested.
     pub ttl: Duration,
     /// The holder can rely on the lease until this deadline without a renewal.
     pub deadline: Deadline,
+    /// The header of the server's response, with the cluster ID and the revision.
     pub header: pb::ResponseHeader,
 }
 
@@ -63,7 +66,7 @@ impl Renewal for pb::LeaseKeepAliveRequest {
 }
 
 impl Client {
-    /// Grants a lease. The server chooses the ID.
+    /// Grants a lease. The server chooses the ID, and the TTL is rounded up to whole seconds. To renew it, call [`Client::keep_alive`].
     pub async fn grant(&self, ttl: Duration) -> Result<Grant, ClientError> {
         self.grant_as(LeaseId(0), ttl).await
     }
@@ -90,7 +93,7 @@ impl Client {
         })
     }
 
-    /// Revokes the lease and deletes its keys.
+    /// Revokes the lease and deletes its keys. Fails with [`ClientError::LeaseNotFound`] if it does not exist.
     pub async fn revoke(&self, id: LeaseId) -> Result<pb::LeaseRevokeResponse, ClientError> {
         self.send_revoke(id, self.at_most_once()).await
     }
@@ -101,7 +104,7 @@ impl Client {
         id: LeaseId,
         rules: Rules,
     ) -> Result<pb::LeaseRevokeResponse, ClientError> {
-        self.doubtful_children.give_up([id]);
+        self.pending_children.give_up([id]);
         self.unary(rules, |channel| async move {
             lease(channel).lease_revoke(pb::LeaseRevokeRequest { id: id.0 }).await
         })
@@ -109,7 +112,8 @@ impl Client {
         .map_err(|error| if error.is_lease_not_found() { ClientError::LeaseNotFound { id } } else { error })
     }
 
-    /// The remaining TTL. With `keys`, also the attached keys.
+    /// The remaining TTL in seconds. With `keys`, also the attached keys. Fails with [`ClientError::LeaseNotFound`] if the lease does not
+    /// exist.
     pub async fn time_to_live(
         &self,
         id: LeaseId,
@@ -124,6 +128,7 @@ impl Client {
         if response.ttl < 0 { Err(ClientError::LeaseNotFound { id }) } else { Ok(response) }
     }
 
+    /// The IDs of all live leases, in one response. For details and filters, use [`Client::lease_pages`].
     pub async fn leases(&self) -> Result<Vec<LeaseId>, ClientError> {
         let response = self
             .unary(Repeat::Harmless, |channel| async move {
@@ -133,7 +138,7 @@ impl Client {
         Ok(response.leases.iter().map(|status| LeaseId(status.id)).collect())
     }
 
-    /// Renews the lease once. It can be retried, because a repeated renewal has no additional effect.
+    /// Renews the lease once. Fails with [`ClientError::LeaseNotFound`] if it does not exist.
     pub async fn keep_alive_once(&self, id: LeaseId) -> Result<Grant, ClientError> {
         let (sent_at, response) = self
             .unary(Repeat::Harmless, |channel| {

@@ -1,4 +1,4 @@
-//! The ID of a lease.
+//! The type of lease IDs, and how they are printed and parsed.
 
 use std::{fmt, num::ParseIntError, str::FromStr};
 

@@ -1,4 +1,5 @@
-//! Reads the lease table page by page, and follows it for programs that keep a copy.
+//! Lists the leases of a cluster page by page. For programs that keep a copy of the list, it also combines the list with a watch of its
+//! changes.
 
 use bytes::Bytes;
 
@@ -26,9 +27,11 @@ pub struct LeaseFollower {
     watcher: Option<LeaseWatcher>,
 }
 
+/// An update for a program's copy of the leases; see [`LeaseFollower::next`].
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct LeaseUpdate {
+    /// All live leases or only the changed ones, depending on `is_complete`.
     pub leases: Vec<Lease>,
     /// Whether `leases` has all live leases, and replaces the copy. Otherwise, it has the leases that have changed or ended.
     pub is_complete: bool,
@@ -81,6 +84,7 @@ impl LeasePages {
         Ok(Some(response.leases))
     }
 
+    /// Whether [`LeasePages::next`] has another page to read. That page may be empty.
     pub fn has_more(&self) -> bool {
         self.request.is_some()
     }
@@ -93,6 +97,7 @@ impl LeasePages {
         Ok(())
     }
 
+    /// Reads all remaining pages into memory. Stops at the first error.
     pub async fn collect(self) -> Result<Vec<Lease>, ClientError> {
         let mut leases = Vec::new();
         self.for_each(|lease| leases.push(lease)).await?;
@@ -101,7 +106,7 @@ impl LeasePages {
 }
 
 impl LeaseFollower {
-    /// The first update is complete, and so is the first one after an error. It is cancel-safe.
+    /// Waits for the next update. The first update is complete, and so is the first one after an error. This method is cancel-safe.
     pub async fn next(&mut self) -> Result<LeaseUpdate, ClientError> {
         if let Some(watcher) = &mut self.watcher {
             let changes = watcher.next().await.inspect_err(|_| self.watcher = None)?;

@@ -1,4 +1,4 @@
-//! Watches the lease table: which leases are granted, wait, hold their resource, are late or end.
+//! Watches leases through `tenure.v1`. The watch reports each change of a lease's state, such as its grant, getting a lock, or its end.
 
 use std::{collections::VecDeque, mem};
 
@@ -11,7 +11,7 @@ use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 use crate::{
     channel::{
         CallChannel, Client, require_leader,
-        subscription::{Position, Subscription},
+        resumable_stream::{Position, ResumableStream},
     },
     error::ClientError,
     leases::leases,
@@ -37,7 +37,7 @@ pub struct LeaseChanges {
 /// A running watch of the lease table. Dropping it cancels the watch.
 #[derive(Debug)]
 #[must_use = "dropping it cancels the watch"]
-pub struct LeaseWatcher(Subscription<LeasePosition>);
+pub struct LeaseWatcher(ResumableStream<LeasePosition>);
 
 #[derive(Debug)]
 struct LeasePosition {
@@ -55,7 +55,7 @@ impl Client {
     pub async fn watch_leases(&self, request: WatchRequest) -> Result<LeaseWatcher, ClientError> {
         let position =
             LeasePosition { request, has_begun: false, reconnected: false, ready: VecDeque::new() };
-        Subscription::start(self, position).await.map(LeaseWatcher)
+        ResumableStream::start(self, position).await.map(LeaseWatcher)
     }
 }
 
@@ -93,11 +93,11 @@ impl Position for LeasePosition {
         Ok((response.metadata().contains_key(HEARTBEATS), response.into_inner()))
     }
 
-    fn shows_life(has_heartbeats: &bool) -> bool {
+    fn has_heartbeats(has_heartbeats: &bool) -> bool {
         *has_heartbeats
     }
 
-    fn is_sign_of_life(answer: &WatchResponse) -> bool {
+    fn is_heartbeat(answer: &WatchResponse) -> bool {
         answer.leases.is_empty() && !answer.history_lost
     }
 
@@ -113,7 +113,7 @@ impl Position for LeasePosition {
         true
     }
 
-    fn take_in(&mut self, answer: WatchResponse) -> Result<(), ClientError> {
+    fn handle_response(&mut self, answer: WatchResponse) -> Result<(), ClientError> {
         let WatchResponse { leases, position, history_lost, .. } = answer;
         self.request.after = position;
         self.has_begun = true;

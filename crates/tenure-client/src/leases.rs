@@ -18,7 +18,7 @@
 //! ```
 
 pub(crate) mod abandoned;
-mod strays;
+mod orphans;
 
 use std::{
     collections::HashSet,
@@ -38,9 +38,9 @@ use crate::{
         renewal_stream::{Renewal, RenewalStream},
     },
     clock::{Deadline, Moment},
-    doubtful_children::Child,
     error::{ClientError, denial},
     lease::LeaseId,
+    pending_children::Child,
 };
 
 pub use tenure_proto::leases::{
@@ -58,9 +58,11 @@ const ABANDONED: &str = "the client gave up the grant";
 /// A lease that was just granted or renewed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Granted {
+    /// The lease as the server described it.
     pub lease: Lease,
     /// The holder can rely on the lease until this deadline without a renewal.
     pub deadline: Deadline,
+    /// The header of the server's response, with the cluster ID and the revision.
     pub header: ResponseHeader,
 }
 
@@ -70,6 +72,7 @@ impl Granted {
         Granted { lease, deadline, header: header.unwrap_or_default() }
     }
 
+    /// The ID of the lease.
     pub fn id(&self) -> LeaseId {
         LeaseId(self.lease.id)
     }
@@ -162,7 +165,7 @@ impl Client {
                         },
                     )
                 };
-                strays::expect(&unclaimed.client, children.into_iter().map(child));
+                orphans::expect(&unclaimed.client, children.into_iter().map(child));
             }
             (results, is_unknown, unclaimed)
         });
@@ -290,7 +293,7 @@ impl Client {
         request: pb::RevokeRequest,
         rules: Rules,
     ) -> Result<RevokeResponse, ClientError> {
-        self.doubtful_children.give_up(request.ids.iter().copied().map(LeaseId));
+        self.pending_children.give_up(request.ids.iter().copied().map(LeaseId));
         self.unary(rules, |channel| {
             let request = request.clone();
             async move { leases(channel).revoke(request).await }
@@ -353,7 +356,7 @@ fn contains(name: &[u8], lowercase_part: &str) -> bool {
 #[must_use = "nothing is renewed until `renew` is called"]
 pub struct Renewals {
     stream: RenewalStream<pb::KeepAliveRequest>,
-    patience: Duration,
+    timeout: Duration,
     secret: String,
 }
 
@@ -368,18 +371,18 @@ pub struct Renewed {
 }
 
 impl Renewed {
-    /// Until when the holder can rely on the leases with this TTL that are no exceptions.
+    /// Until when the holder can rely on a renewed lease with this TTL. This does not apply to the leases in `exceptions`.
     pub fn deadline(&self, ttl: Duration) -> Deadline {
         Deadline::new(self.sent_at, ttl)
     }
 }
 
 impl Renewals {
-    /// `patience` is how long to wait for each answer.
-    pub(crate) fn new(client: &Client, patience: Duration) -> Renewals {
+    /// `timeout` is how long to wait for each answer.
+    pub(crate) fn new(client: &Client, timeout: Duration) -> Renewals {
         Renewals {
             stream: RenewalStream::new(client, ClusterCheck::default()),
-            patience,
+            timeout,
             secret: client.secret(),
         }
     }
@@ -396,8 +399,8 @@ impl Renewals {
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {
         let (ttl_ms, secret) = (ttl.map_or(0, ttl_ms), self.secret.clone());
         let request = pb::KeepAliveRequest { ids: wire_ids(ids), ttl_ms, secret, expected_ttl_ms: 0 };
-        let patience = self.patience.saturating_add(self.stream.server_delay_max());
-        let (sent_at, answer) = self.stream.ask(request, patience).await?;
+        let timeout = self.timeout.saturating_add(self.stream.server_delay_max());
+        let (sent_at, answer) = self.stream.ask(request, timeout).await?;
         if ids.len() == 1 {
             check_permitted(&answer)?;
         }
@@ -406,8 +409,8 @@ impl Renewals {
     }
 
     /// Whether all endpoints that answer belong to another cluster.
-    pub(crate) fn is_nowhere(&self) -> bool {
-        self.stream.is_nowhere()
+    pub(crate) fn is_cluster_replaced(&self) -> bool {
+        self.stream.is_cluster_replaced()
     }
 }
 

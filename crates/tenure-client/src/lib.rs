@@ -24,7 +24,7 @@
 //! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
 //!
 //! * A client takes several endpoints, such as the [`default_endpoints`]. If a member fails, it connects to the next one. It retries reads,
-//!   and the writes of recipes. It repeats your own writes only [with write IDs](Client::with_write_ids).
+//!   and its writes for locks and caches. It repeats your own writes only [with write IDs](Client::with_write_ids).
 //! * Watches continue after a lost connection. If the revisions in between have been compacted, they fail ([`Watcher`]).
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).
 //! * Endpoints with `https:` use TLS. [`Tls`] has the settings for other CAs and client certificates.
@@ -43,6 +43,8 @@
 //! # Ok(()) }
 //! ```
 
+#![warn(missing_docs)]
+
 mod auth;
 mod cache;
 pub mod channel;
@@ -50,7 +52,6 @@ mod claim_key;
 pub mod clients;
 mod clock;
 mod cluster;
-mod doubtful_children;
 pub mod error;
 mod fallback;
 #[doc(hidden)]
@@ -63,6 +64,7 @@ mod lease_watch;
 pub mod leases;
 mod lock;
 mod os;
+mod pending_children;
 mod program_name;
 mod renew;
 mod tls;
@@ -82,10 +84,10 @@ pub use lease_table::{LeaseFollower, LeasePages, LeaseUpdate};
 pub use lease_watch::{LeaseChanges, LeaseWatcher};
 pub use lock::{
     Lock, LockError, LockRequest,
+    break_lock::BrokenLock,
     election::Observer,
     queue::{LockQueue, lock_key_ranges, oldest_claim},
     session::{Session, SessionOptions, SessionState},
-    take::BrokenLock,
 };
 pub use program_name::set_program_name;
 pub use renew::{
@@ -93,6 +95,6 @@ pub use renew::{
     lease_group::{GroupLease, LeaseGroup},
     loss::Loss,
 };
-pub use tenure_proto::{authpb, etcdserverpb, health, mvccpb};
+pub use tenure_proto::{authpb, etcdserverpb, health, limits, mvccpb};
 pub use tls::{Certificates, Pem, Tls};
 pub use watch::{Filter, Notice, Watch, Watcher};

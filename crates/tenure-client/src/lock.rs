@@ -1,13 +1,16 @@
-//! Exclusive locks, shared locks and semaphores.
+//! The public API of exclusive locks, shared locks and semaphores. A `Session` creates a `LockRequest`, which waits and returns a `Lock`.
+//!
+//! Each holder or waiter has a key in the cluster, called its *claim*. The claims of a lock form a queue, ordered by age. `lock/claim.rs`
+//! implements the protocol, and `lock/queue.rs` describes the keys.
 
+pub(crate) mod break_lock;
 mod claim;
 pub(crate) mod election;
-pub(crate) mod local;
+pub(crate) mod local_queue;
+mod orphans;
 pub(crate) mod queue;
-mod seat;
+mod queue_slot;
 pub(crate) mod session;
-mod strays;
-pub(crate) mod take;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -18,7 +21,7 @@ use tokio::time;
 use self::{
     claim::{Claim, Failure, PAUSE},
     queue::{Mode, number},
-    seat::Seat,
+    queue_slot::QueueSlot,
     session::{Session, SessionState},
 };
 use crate::{
@@ -35,33 +38,58 @@ use crate::{
 /// Pause before a request that the server has refused is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// Why an operation on a lock or an election failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
+    /// [`LockRequest::try_acquire`] would have had to wait.
     #[error("the lock is held by someone else")]
     Held,
+    /// The lock was not acquired within the time given to [`LockRequest::wait`].
     #[error("waited {0:?} for the lock, which is held by someone else")]
     TimedOut(Duration),
+    /// The session was lost, or the key of the lock was deleted.
     #[error("{0}")]
     Lost(Loss),
+    /// The semaphore exists with another number of permits. [`Session::resize`] changes the number.
     #[error("the semaphore has {permits} permits, not {asked}")]
-    OtherPermits { permits: usize, asked: usize },
+    OtherPermits {
+        /// The number that the semaphore has.
+        permits: usize,
+        /// The number in the request.
+        asked: usize,
+    },
+    /// [`Lock::set_value`] or [`Lock::choose_next`] was called on a shared lock or a semaphore.
     #[error("this is possible only with an exclusive lock")]
     NotExclusive,
+    /// No waiter has the value given to [`Lock::choose_next`].
     #[error("no candidate with this value is waiting")]
     NoCandidate,
+    /// The `RWMutex` of etcd's Go client uses the same name. Its readers would ignore this lock.
     #[error(
         "the name is in use by RWMutex of etcd's Go client, whose readers do not wait for other locks (key {key:?})"
     )]
-    RwMutex { key: Bytes },
+    RwMutex {
+        /// The key of the `RWMutex` that was found in the queue.
+        key: Bytes,
+    },
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// The session does not hold the lock given to [`LockRequest::reenter`] or [`LockRequest::inherit`].
     #[error("the lock cannot be re-entered, because this session does not hold it with this token")]
     NotHeld,
+    /// A shared lock or a semaphore cannot be re-entered as another kind of lock.
     #[error(
         "the lock is held as {held}, so it cannot be re-entered as {asked}; make the outer lock exclusive"
     )]
-    OtherMode { held: &'static str, asked: &'static str },
+    OtherMode {
+        /// The kind that is held, such as "a shared lock".
+        held: &'static str,
+        /// The kind that was requested.
+        asked: &'static str,
+    },
+    /// [`Lock::share`] was called on a lock that is re-entered or inherited.
     #[error("this is not possible while the lock is re-entered")]
     Reentered,
 }
@@ -156,17 +184,17 @@ impl LockRequest {
         time::timeout(wait, self.held_or_lost()).await.unwrap_or(Err(LockError::TimedOut(wait)))
     }
 
-    /// Fails with [`LockError::Held`] instead of waiting.
+    /// Acquires the lock if it is available now. Fails with [`LockError::Held`] instead of waiting.
     pub async fn try_acquire(self) -> Result<Lock, LockError> {
-        let entrance = self.session.entrances().turns(&self.names).await;
+        let entry_guards = self.session.entry_queues().acquire(&self.names).await;
         self.check_permits().await?;
-        if self.mode == Mode::Exclusive && self.session.users().try_turns(&self.names).is_none() {
+        if self.mode == Mode::Exclusive && self.session.use_queues().try_acquire(&self.names).is_none() {
             return Err(LockError::Held);
         }
-        let seat = Seat::take(&self.session, &self.names).await?.ok_or(LockError::Held)?;
-        let claim = Claim::new(self.session.clone(), self.names, self.mode, seat);
+        let slot = QueueSlot::take(&self.session, &self.names).await?.ok_or(LockError::Held)?;
+        let claim = Claim::new(self.session.clone(), self.names, self.mode, slot);
         let claim = claim.enter_if_free(self.value, self.permits).await?.ok_or(LockError::Held)?;
-        drop(entrance);
+        drop(entry_guards);
         match claim.is_first().await {
             Ok(true) => Ok(Lock(Arc::new(claim))),
             Ok(false) => {
@@ -295,19 +323,19 @@ impl LockRequest {
 
     async fn enter(&self) -> Result<Claim, LockError> {
         let LockRequest { session, names, mode, value, .. } = self;
-        let mut entrance = session.entrances().turns(names).await;
+        let mut entry_guards = session.entry_queues().acquire(names).await;
         self.check_permits().await?;
-        let seat = match Seat::take(session, names).await? {
-            Some(seat) => seat,
+        let slot = match QueueSlot::take(session, names).await? {
+            Some(slot) => slot,
             None => {
-                entrance.clear();
-                Seat::wait_for_session(session, names).await
+                entry_guards.clear();
+                QueueSlot::wait_for_session(session, names).await
             }
         };
-        Ok(Claim::new(session.clone(), names.clone(), *mode, seat).enter(value.clone()).await?)
+        Ok(Claim::new(session.clone(), names.clone(), *mode, slot).enter(value.clone()).await?)
     }
 
-    /// The number is stored in a separate key, which outlives the holders.
+    /// Stores the number of permits of a new semaphore, or fails if it has another number. The key with the number outlives the holders.
     async fn check_permits(&self) -> Result<(), LockError> {
         if self.mode != Mode::Permits {
             return Ok(());
@@ -357,12 +385,13 @@ impl Lock {
         self.0.token
     }
 
+    /// The session that holds this lock.
     pub fn session(&self) -> &Session {
         &self.0.session
     }
 
-    /// The lease of its [key](crate::claim_key). This is the session, unless another task of the session was in the queue already. Then it is
-    /// a child of the session, which ends with the lock.
+    /// The lease of the lock's [key](crate::claim_key()). This is the session, unless another task of the session was in the queue already.
+    /// Then it is a child of the session, which ends with the lock.
     pub fn lease(&self) -> LeaseId {
         self.0.lease()
     }
@@ -443,6 +472,6 @@ impl fmt::Debug for Lock {
 impl Txn {
     /// The transaction succeeds only while this lock is held. See also [`Txn::with_at_least`].
     pub fn held(self, lock: &Lock) -> Txn {
-        lock.0.while_there(self).until(lock.deadline())
+        lock.0.require_claim(self).until(lock.deadline())
     }
 }

@@ -1,4 +1,4 @@
-//! The name under which servers know this program.
+//! Builds the `User-Agent` header. It includes the name of the program, which servers show in their logs and lists of clients.
 
 use std::{env, sync::OnceLock};
 

@@ -88,8 +88,8 @@ impl Tls {
         self.identity.is_some()
     }
 
-    /// These settings for a client, which must outlast a certificate that is replaced before its key.
-    pub(crate) fn remembering(self) -> Result<Tls, String> {
+    /// Loads the files and keeps their content as a fallback. During a rotation, the new certificate may briefly not match the old key.
+    pub(crate) fn with_cached_files(self) -> Result<Tls, String> {
         Ok(Tls { last_valid: Some(Arc::new(Mutex::new(self.load()?))), ..self })
     }
 

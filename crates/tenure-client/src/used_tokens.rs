@@ -1,7 +1,7 @@
-//! The fencing tokens that a session has had in this process.
+//! Records the fencing tokens that a session has used, so that it never holds a lock twice with one token. This module has no public items.
 //!
-//! A claim that was released comes back if the cluster loses its latest writes, as with `--force-new-cluster`. Others may have held the lock
-//! meanwhile, so the session must not take up this claim again.
+//! The key of a released lock comes back if the cluster loses its latest writes, as with `--force-new-cluster`. Others may have held the
+//! lock meanwhile, so the session must not reuse this key.
 
 use std::{
     collections::HashSet,

@@ -20,7 +20,7 @@ use tonic::{Request, Status, Streaming};
 use crate::{
     channel::{
         CallChannel, Client, MESSAGE_BYTES_MAX, require_leader,
-        subscription::{self, Subscription},
+        resumable_stream::{self, ResumableStream},
     },
     error::{ClientError, denial, reason::message_of_cancellation},
     kv::KeyRange,
@@ -49,14 +49,17 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// Watches all keys in the range. By default, it reports puts and deletes from now on, without the previous values.
     pub fn new(range: KeyRange) -> Watch {
         Watch { range, start_revision: 0, prev_kv: false, progress_notify: false, filters: Vec::new() }
     }
 
+    /// Watches one key, which need not exist yet.
     pub fn key(key: impl Into<Bytes>) -> Watch {
         Watch::new(KeyRange::one(key))
     }
 
+    /// Watches all keys that start with `prefix`. An empty prefix selects all keys.
     pub fn prefix(prefix: impl Into<Bytes>) -> Watch {
         Watch::new(KeyRange::prefix(prefix))
     }
@@ -104,17 +107,28 @@ impl Watch {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Notice {
     /// The server has created the watch: all changes after this revision will be returned. This message comes once.
-    Created { revision: i64 },
+    Created {
+        /// The revision of the store when the watch was created.
+        revision: i64,
+    },
     /// Events in order. All events of a revision are in the same message.
-    Events { revision: i64, events: Vec<mvccpb::Event> },
+    Events {
+        /// The revision in the response header. It can be ahead of the events, so resume from [`Watcher::next_revision`] instead.
+        revision: i64,
+        /// The puts and deletes, the oldest first.
+        events: Vec<mvccpb::Event>,
+    },
     /// There are no more events up to this revision.
-    Progress { revision: i64 },
+    Progress {
+        /// The revision that the watch has reached.
+        revision: i64,
+    },
 }
 
 /// A running watch. Dropping it cancels the watch.
 #[derive(Debug)]
 #[must_use = "dropping it cancels the watch"]
-pub struct Watcher(Subscription<Position>);
+pub struct Watcher(ResumableStream<Position>);
 
 /// The position of a watch.
 #[derive(Debug)]
@@ -135,7 +149,7 @@ impl Client {
     /// Starts a watch. It returns when the server has created the watch, so no later change is missed. An invalid request or an
     /// unreachable cluster is an error.
     pub async fn watch(&self, watch: Watch) -> Result<Watcher, ClientError> {
-        Subscription::start(self, Position::new(watch)).await.map(Watcher)
+        ResumableStream::start(self, Position::new(watch)).await.map(Watcher)
     }
 }
 
@@ -180,7 +194,7 @@ impl Watcher {
     pub fn request_progress(&self) {
         self.0.position.wants_progress.store(true, Ordering::Relaxed);
         if let Some(requests) = self.0.requests() {
-            <Position as subscription::Position>::request_progress(requests);
+            <Position as resumable_stream::Position>::request_progress(requests);
         }
     }
 }
@@ -199,7 +213,7 @@ impl Position {
     }
 }
 
-impl subscription::Position for Position {
+impl resumable_stream::Position for Position {
     type Request = pb::WatchCreateRequest;
     type Answer = pb::WatchResponse;
     type Notice = Notice;
@@ -245,7 +259,7 @@ impl subscription::Position for Position {
             requests.try_send(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
     }
 
-    fn is_sign_of_life(answer: &pb::WatchResponse) -> bool {
+    fn is_heartbeat(answer: &pb::WatchResponse) -> bool {
         answer.created && answer.canceled
     }
 
@@ -265,7 +279,7 @@ impl subscription::Position for Position {
         self.ready.pop_front()
     }
 
-    fn take_in(&mut self, response: pb::WatchResponse) -> Result<(), ClientError> {
+    fn handle_response(&mut self, response: pb::WatchResponse) -> Result<(), ClientError> {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         // Events that were found before the end still count.
         if let Some(last) = response.events.last() {
@@ -274,7 +288,7 @@ impl subscription::Position for Position {
             self.next_revision = self.next_revision.max(last_revision.saturating_add(1));
             self.ready.push_back(Notice::Events { revision, events: response.events });
         } else if response.created && !response.canceled {
-            // "From now on" is bound here: without this, what happens between a lost connection and the next is lost, too.
+            // Pin the start revision now. Otherwise, a reconnect would skip the changes that happened while the watch was disconnected.
             if self.next_revision == 0 {
                 self.next_revision = revision.saturating_add(1);
             }
@@ -307,7 +321,7 @@ impl subscription::Position for Position {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::channel::subscription::Position as _;
+    use crate::channel::resumable_stream::Position as _;
 
     fn header(revision: i64) -> Option<pb::ResponseHeader> {
         Some(pb::ResponseHeader { revision, ..Default::default() })
@@ -323,13 +337,13 @@ mod tests {
         let mut position = Position::new(Watch::key("k"));
         assert_eq!(position.request().start_revision, 0);
         let created = pb::WatchResponse { header: header(7), created: true, ..Default::default() };
-        position.take_in(created.clone()).expect("created");
+        position.handle_response(created.clone()).expect("created");
         assert_eq!(position.request().start_revision, 8);
         assert_eq!(position.ready.pop_front(), Some(Notice::Created { revision: 7 }));
 
         // A second connection creates the watch again, at a later revision: nothing may be skipped, nothing told twice.
         let again = pb::WatchResponse { header: header(9), ..created };
-        position.take_in(again).expect("created again");
+        position.handle_response(again).expect("created again");
         assert_eq!(position.request().start_revision, 8);
         assert_eq!(position.ready, []);
     }
@@ -339,12 +353,14 @@ mod tests {
         let mut position = Position::new(Watch::key("k").start_revision(2));
         let replay =
             pb::WatchResponse { header: header(90), events: vec![event(2), event(5)], ..Default::default() };
-        position.take_in(replay).expect("events");
+        position.handle_response(replay).expect("events");
         assert_eq!(position.next_revision, 6);
-        position.take_in(pb::WatchResponse { header: header(90), ..Default::default() }).expect("progress");
+        position
+            .handle_response(pb::WatchResponse { header: header(90), ..Default::default() })
+            .expect("progress");
         assert_eq!(position.next_revision, 91);
         position
-            .take_in(pb::WatchResponse { header: header(3), ..Default::default() })
+            .handle_response(pb::WatchResponse { header: header(3), ..Default::default() })
             .expect("late progress");
         assert_eq!(position.next_revision, 91);
     }
@@ -353,10 +369,10 @@ mod tests {
     fn progress_that_the_program_has_not_requested_only_moves_the_position() {
         let mut position = Position::new(Watch::key("k").start_revision(2));
         let progress = pb::WatchResponse { header: header(9), watch_id: ALL_WATCHES, ..Default::default() };
-        position.take_in(progress.clone()).expect("progress");
+        position.handle_response(progress.clone()).expect("progress");
         assert_eq!((position.next_revision, position.next()), (10, None));
         *position.wants_progress.get_mut() = true;
-        position.take_in(progress).expect("progress");
+        position.handle_response(progress).expect("progress");
         assert_eq!(position.next(), Some(Notice::Progress { revision: 9 }));
     }
 
@@ -364,7 +380,7 @@ mod tests {
     fn compaction_and_other_ends_are_told_apart() {
         let mut position = Position::new(Watch::key("k").start_revision(2));
         let compacted = pb::WatchResponse { canceled: true, compact_revision: 5, ..Default::default() };
-        let error = position.take_in(compacted).expect_err("the history is gone");
+        let error = position.handle_response(compacted).expect_err("the history is gone");
         assert!(matches!(error, ClientError::Compacted { compact_revision: 5 }));
         let denied = pb::WatchResponse {
             created: true,
@@ -372,7 +388,7 @@ mod tests {
             cancel_reason: "rpc error: code = PermissionDenied desc = etcdserver: permission denied".into(),
             ..Default::default()
         };
-        let error = position.take_in(denied).expect_err("refused");
+        let error = position.handle_response(denied).expect_err("refused");
         assert_eq!(error.to_string(), "the server ended the watch: etcdserver: permission denied");
     }
 }

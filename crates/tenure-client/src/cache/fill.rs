@@ -1,6 +1,8 @@
-//! Values that are computed once and then shared. The caller that fills a key first writes a mark to it, on a lease that ends with this
-//! caller. The result replaces the mark, but only if the key has not changed since. So deleting the key also discards a result that is just being
-//! computed.
+//! `Cache::get_or_fill`: if a key is missing, one caller in the cluster computes its value while the others wait. This prevents a cache
+//! stampede.
+//!
+//! That caller first writes a placeholder (the *mark*) to the key, on a lease that expires if the caller crashes. The result replaces the
+//! mark only if the key has not changed since. So deleting the key also discards a result that is still being computed.
 
 use std::{slice, time::Duration};
 
@@ -58,18 +60,18 @@ impl Cache {
     {
         let key = key.into();
         self.check(&key);
-        let mut turn = None;
+        let mut guard = None;
         loop {
             let found = self.0.mirror.read(|| one_key(&key), |copy| copy.keys.get(&key).cloned()).await?;
             let Answer { value, revision, age } = found;
             match value {
                 Some(kv) if !is_mark(&kv) => return Ok(Answer { value: kv.value, revision, age }),
                 // Tasks of this process wait for each other without asking the server.
-                _ if turn.is_none() => turn = Some(self.0.fills.turns(slice::from_ref(&key)).await),
+                _ if guard.is_none() => guard = Some(self.0.fills.acquire(slice::from_ref(&key)).await),
                 Some(_) => {
                     // If the server cannot be reached, the next read says so.
-                    let patience = self.0.mirror.client.options().request_timeout;
-                    let _ = time::timeout(patience, self.changed(revision)).await;
+                    let timeout = self.0.mirror.client.options().request_timeout;
+                    let _ = time::timeout(timeout, self.changed(revision)).await;
                 }
                 None => {
                     if let Some(filled) = self.fill(&key, ttl, &mut fill).await? {

@@ -25,6 +25,7 @@ pub struct CacheFollower {
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct CacheUpdate {
+    /// The keys that were created or changed, with their current values.
     pub written: Vec<KeyValue>,
     /// The keys that were deleted. They may include keys that no earlier update had.
     pub deleted: Vec<Bytes>,

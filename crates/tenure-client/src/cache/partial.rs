@@ -1,4 +1,7 @@
-//! A cache that keeps only the keys that it was asked for. The watch removes those that change.
+//! A cache with a memory limit, which keeps only the keys that the program has read. A watch evicts the keys that change.
+//!
+//! While a key is being fetched, the cache has a placeholder for it (a *ticket*). If the watch evicts the ticket meanwhile, the fetched
+//! value may be stale, and is not kept.
 
 use std::{sync::Arc, time::Duration};
 
@@ -51,7 +54,9 @@ impl PartialCache {
                     value: Bytes::copy_from_slice(&kv.value),
                     ..kv.clone()
                 };
-                value.as_ref().map(own).into_iter().for_each(|kv| copy.keep(kv, self.bytes_max));
+                if let Some(kv) = value.as_ref().map(own) {
+                    copy.keep(kv, self.bytes_max);
+                }
             }
         });
         let revision = response.header.unwrap_or_default().revision;

@@ -1,4 +1,4 @@
-//! Allows and lists the prefixes that can have strict caches.
+//! Requests that allow, disallow and list the prefixes for strict caches. Such caches can delay writes, so each prefix must opt in.
 
 use bytes::Bytes;
 use tenure_proto::leases::{AllowRequest, CachePrefix, ListPrefixesRequest, caches_client::CachesClient};

@@ -1,7 +1,8 @@
-//! The lease of a strict cache. While the cache holds it, the response to a write waits until the cache has confirmed the write.
+//! Strict caches, which never return a value older than an acknowledged write. This file grants, renews and releases their leases.
 //!
-//! The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the copy has all changes that
-//! came before it.
+//! While a cache holds a lease on its prefix, the cluster delays the response to each write there until the cache *confirms* that it has
+//! received the write. The cluster waits at most for the time that the lease had left at the write. So the cache may rely on a renewal only
+//! once its copy has all changes that came before that renewal.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -81,18 +82,18 @@ impl Cache {
     }
 }
 
-/// The right of a strict cache to answer from its copy.
+/// The lease of a strict cache, which decides whether the cache may answer from its copy.
 #[derive(Clone, Default)]
-pub(super) enum Right {
+pub(super) enum LeaseState {
     #[default]
     NoLease,
-    Leased(Leased),
+    Leased(StrictLease),
     /// This is final.
     Closed,
 }
 
 #[derive(Clone)]
-pub(super) struct Leased {
+pub(super) struct StrictLease {
     granted: Arc<Granted>,
     /// When the grant was answered. An earlier copy may be of data that a restore has replaced.
     since: Moment,
@@ -101,36 +102,39 @@ pub(super) struct Leased {
     until: Deadline,
 }
 
-impl Right {
+impl LeaseState {
     pub(super) fn until(&self) -> Deadline {
         match self {
-            Right::Leased(leased) => leased.until,
-            Right::NoLease | Right::Closed => Deadline::PASSED,
+            LeaseState::Leased(leased) => leased.until,
+            LeaseState::NoLease | LeaseState::Closed => Deadline::PASSED,
         }
     }
 
-    pub(super) fn for_new_copy(&self) -> Right {
+    pub(super) fn for_new_copy(&self) -> LeaseState {
         match self {
-            Right::Leased(leased) => Right::Leased(Leased { until: Deadline::PASSED, ..leased.clone() }),
+            LeaseState::Leased(leased) => {
+                LeaseState::Leased(StrictLease { until: Deadline::PASSED, ..leased.clone() })
+            }
             other => other.clone(),
         }
     }
 }
 
 impl Copy {
-    /// Lets the last renewal count, if the copy has got far enough.
+    /// Extends the deadline to that of the last renewal, if the copy has reached the revision of that renewal.
     pub(super) fn settle(&mut self) {
         if self.is_leased()
-            && let Right::Leased(Leased { offer: (deadline, revision), until, .. }) = &mut self.right
+            && let LeaseState::Leased(StrictLease { offer: (deadline, revision), until, .. }) =
+                &mut self.lease_state
             && self.revision >= *revision
         {
             *until = (*deadline).max(*until);
         }
     }
 
-    /// Whether the copy is of the same data as the lease.
+    /// Whether the copy was loaded after the grant of the lease, and from the same cluster.
     fn is_leased(&self) -> bool {
-        let Right::Leased(Leased { granted, since, .. }) = &self.right else { return false };
+        let LeaseState::Leased(StrictLease { granted, since, .. }) = &self.lease_state else { return false };
         self.loaded_at >= *since && self.cluster_id == granted.header.cluster_id
     }
 }
@@ -149,9 +153,13 @@ impl Mirror {
             self.client.grant_lease(NewLease { ttl_ms, holder, cache_prefix, ..NewLease::default() });
         let granted = Arc::new(granted.await?);
         let offer = (granted.deadline, granted.lease.cache_revision);
-        let leased =
-            Leased { granted: Arc::clone(&granted), since: Moment::now(), offer, until: Deadline::PASSED };
-        if let Some(release) = self.release(self.replace_right(Right::Leased(leased))) {
+        let leased = StrictLease {
+            granted: Arc::clone(&granted),
+            since: Moment::now(),
+            offer,
+            until: Deadline::PASSED,
+        };
+        if let Some(release) = self.release(self.replace_lease_state(LeaseState::Leased(leased))) {
             release.await?;
         }
         Ok(granted)
@@ -165,7 +173,7 @@ impl Mirror {
                 () = self.is_closed.notified() => return,
                 () = self.until_next_grant(lease) => {}
             }
-            self.replace_right(Right::NoLease);
+            self.replace_lease_state(LeaseState::NoLease);
             lease = self.grant_again(&strict).await;
         }
     }
@@ -199,39 +207,39 @@ impl Mirror {
             .await;
             let renewed = match renewals.renew(&[granted.id()], None).await {
                 Ok(renewed) => renewed,
-                Err(ClientError::OtherCluster { .. }) if renewals.is_nowhere() => return,
+                Err(ClientError::OtherCluster { .. }) if renewals.is_cluster_replaced() => return,
                 Err(_) => continue,
             };
-            // The lease of a cache is always an exception.
+            // The response always lists the lease of a cache in `exceptions`, with its revision.
             let Some(lease) = renewed.exceptions.first().filter(|lease| lease.state() != State::Unspecified)
             else {
                 return;
             };
             deadline = renewed.deadline(Duration::from_millis(lease.remaining_ms));
             self.copy.send_if_modified(|copy| {
-                if let Right::Leased(leased) = &mut copy.right {
+                if let LeaseState::Leased(leased) = &mut copy.lease_state {
                     leased.offer = (deadline, lease.cache_revision);
                 }
                 copy.settle();
                 false
             });
             // A member that has restarted knows no confirmations.
-            self.has_news.notify_one();
+            self.needs_confirmation.notify_one();
         }
     }
 
-    /// Tells the cluster how far the copy has got, whenever there is news. Never returns.
+    /// Tells the cluster the revision of the copy, after each change and each renewal. Never returns.
     async fn confirm(&self, granted: &Granted) {
-        let patience = Duration::from_millis(granted.lease.ttl_ms) / RENEWALS_PER_TTL;
+        let timeout = Duration::from_millis(granted.lease.ttl_ms) / RENEWALS_PER_TTL;
         let mut stream = RenewalStream::new(&self.client, ClusterCheck::of(&granted.header));
         loop {
-            self.has_news.notified().await;
+            self.needs_confirmation.notified().await;
             let Some(revision) = self.confirmable() else { continue };
             let request =
                 ConfirmRequest { id: granted.lease.id, secret: granted.lease.secret.clone(), revision };
-            if stream.ask(request, patience).await.is_err() {
+            if stream.ask(request, timeout).await.is_err() {
                 time::sleep(RETRY_PAUSE).await;
-                self.has_news.notify_one();
+                self.needs_confirmation.notify_one();
             }
         }
     }
@@ -245,24 +253,27 @@ impl Mirror {
     /// Stops answering from the copy for good. Returns the request that releases the lease, if there is one.
     pub(super) fn give_up_lease(&self) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
         self.is_closed.notify_one();
-        self.release(self.replace_right(Right::Closed))
+        self.release(self.replace_lease_state(LeaseState::Closed))
     }
 
-    fn release(&self, right: Right) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
-        let Right::Leased(Leased { granted, .. }) = right else { return None };
+    fn release(
+        &self,
+        lease_state: LeaseState,
+    ) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
+        let LeaseState::Leased(StrictLease { granted, .. }) = lease_state else { return None };
         let holder = granted.holder(&self.client);
         Some(async move { holder.release_all(&[granted.id()], "").await.map(drop) })
     }
 
-    /// Returns the old right, or the new one if the cache is closed.
-    fn replace_right(&self, mut right: Right) -> Right {
+    /// Sets the lease, and returns the previous one. If the cache is closed, it changes nothing and returns the argument.
+    fn replace_lease_state(&self, mut lease_state: LeaseState) -> LeaseState {
         self.copy.send_if_modified(|copy| {
-            if !matches!(copy.right, Right::Closed) {
-                mem::swap(&mut copy.right, &mut right);
+            if !matches!(copy.lease_state, LeaseState::Closed) {
+                mem::swap(&mut copy.lease_state, &mut lease_state);
             }
             false
         });
-        right
+        lease_state
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tells a slow call from a silent one. A large message can take many seconds, and must not be sent or fetched again meanwhile.
+//! Records when a call last sent or received data, to tell a slow transfer from a stalled call. A large message can take many seconds, and
+//! the client must not retry the call meanwhile.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

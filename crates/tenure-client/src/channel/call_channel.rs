@@ -1,4 +1,5 @@
-//! The channel of this crate's own calls. It adds their metadata, and records their traffic.
+//! The gRPC channel that all calls of this crate use. It adds the request headers, such as the token, the timeout and the client's
+//! capabilities. It also records when data arrives, so that the client can detect stalled calls and idle connections.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -8,17 +9,22 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use tenure_proto::capabilities;
 use tonic::{
     body::Body,
     codegen::{
         BoxFuture, Service,
-        http::{HeaderValue, Request, Response, StatusCode},
+        http::{HeaderName, HeaderValue, Request, Response, StatusCode},
     },
     transport::{self, Channel},
 };
 
 use super::{activity::Activity, client_channel::Token, write_id::WriteId};
 use crate::clock::Moment;
+
+/// What this client supports; see [`capabilities`]. Each renewal through `tenure.v1` must therefore check the field `refused` of its response.
+static CAPABILITIES: HeaderValue = HeaderValue::from_static("fail-fast,refused-renewals");
+static CAPABILITIES_HEADER: HeaderName = HeaderName::from_static(capabilities::HEADER);
 
 #[derive(Debug, Clone)]
 pub(crate) struct CallChannel {
@@ -83,6 +89,7 @@ impl Service<Request<Body>> for CallChannel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        request.headers_mut().insert(&CAPABILITIES_HEADER, CAPABILITIES.clone());
         if let Some(token) = &self.token {
             token.add_to(&mut request);
         }
@@ -116,7 +123,9 @@ impl Service<Request<Body>> for CallChannel {
             }
             let note = move |_| {
                 hear();
-                activity.iter().for_each(|activity| activity.note_received());
+                if let Some(activity) = &activity {
+                    activity.note_received();
+                }
             };
             Ok(response.map(|body| observed(body, note)))
         })

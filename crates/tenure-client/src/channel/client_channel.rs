@@ -1,4 +1,7 @@
-//! A connection that sends the token of a login with each request.
+//! The auth token of a login, and the public channel that adds it to each request, for programs that call the generated gRPC stubs
+//! themselves.
+//!
+//! This channel announces no capabilities to the server, because the program handles retries and responses, not this crate.
 
 use std::{
     sync::{

@@ -5,21 +5,21 @@ use tenure_proto::etcdserverpb::ResponseHeader;
 
 use crate::error::ClientError;
 
-/// The cluster that something began with, as the heads of the answers name it.
+/// Compares the cluster ID of each response with the ID that a watch or a lease started with.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct ClusterCheck {
-    /// 0 as long as no answer has named it; one that names none, as of some proxies, says nothing either way.
+    /// 0 until a response has an ID. Responses without one, as from some proxies, are always accepted.
     cluster_id: u64,
     /// How often in a row another cluster answered.
-    strangers: usize,
+    mismatch_count: usize,
 }
 
 impl ClusterCheck {
     pub(crate) fn of(header: &ResponseHeader) -> ClusterCheck {
-        ClusterCheck { cluster_id: header.cluster_id, strangers: 0 }
+        ClusterCheck { cluster_id: header.cluster_id, mismatch_count: 0 }
     }
 
-    /// An error where the answer is not of this cluster: then nothing in it counts.
+    /// Fails if the response is from another cluster. The caller must then ignore the response.
     pub(crate) fn check(
         &mut self,
         header: Option<&ResponseHeader>,
@@ -30,21 +30,21 @@ impl ClusterCheck {
             self.cluster_id = found;
         }
         if found != 0 && found != self.cluster_id {
-            self.strangers += 1;
+            self.mismatch_count += 1;
             return Err(ClientError::OtherCluster {
                 endpoint: endpoint.to_owned(),
                 known: self.cluster_id,
                 found,
             });
         }
-        self.strangers = 0;
+        self.mismatch_count = 0;
         Ok(())
     }
 
-    /// Whether another cluster answered as often in a row as there are endpoints: then none of those that answer is of this one.
-    /// Before that, one endpoint too many in a list must not end what the others can go on with.
-    pub(crate) fn is_nowhere(&self, endpoints: usize) -> bool {
-        self.strangers >= endpoints
+    /// Whether all reachable endpoints belong to another cluster: there were as many mismatches in a row as there are endpoints. A single
+    /// wrong endpoint in the list must not end a watch or a lease.
+    pub(crate) fn is_cluster_replaced(&self, endpoints: usize) -> bool {
+        self.mismatch_count >= endpoints
     }
 }
 
@@ -64,9 +64,9 @@ mod tests {
             error.to_string(),
             "http://a:1 belongs to another cluster now: 0000000000000008, not 0000000000000007"
         );
-        assert!(cluster.is_nowhere(1) && !cluster.is_nowhere(2));
+        assert!(cluster.is_cluster_replaced(1) && !cluster.is_cluster_replaced(2));
         cluster.check(Some(&header(7)), "http://b:1").expect("the same");
-        assert!(!cluster.is_nowhere(1));
+        assert!(!cluster.is_cluster_replaced(1));
         assert!(ClusterCheck::of(&header(7)).check(Some(&header(8)), "http://a:1").is_err());
     }
 }

@@ -85,15 +85,15 @@ impl Endpoint {
         self.open(probed).await
     }
 
-    /// The same without probes. Each request has a time limit.
+    /// Connects without HTTP/2 pings. Instead, each request has a timeout.
     pub async fn connect_with_limit(&self, request_timeout: Duration) -> Result<Channel, String> {
         self.open(self.transport.clone().timeout(request_timeout)).await
     }
 
     /// Why the server closes new connections, if the reason is the client's certificate.
-    pub async fn objection(&self) -> Option<String> {
+    pub async fn certificate_rejection(&self) -> Option<String> {
         match &self.security {
-            Security::Tls(tls) => tls.objection(self.transport.uri().clone()).await,
+            Security::Tls(tls) => tls.certificate_rejection(self.transport.uri().clone()).await,
             Security::None | Security::TlsUnix(..) => None,
         }
     }
@@ -147,7 +147,7 @@ fn full_name(text: &str, has_tls: bool) -> Result<String, &'static str> {
         _ if name.contains(':') && !name.ends_with(']') => {
             Err("write an IPv6 address in brackets, as in [::1]:2379")
         }
-        // parse takes a sign of its own.
+        // `parse` would accept a leading plus sign.
         Ok(1..) if !port.starts_with('+') => Ok(format!("{scheme}://{host}")),
         _ => Err("the port must be a number from 1 to 65535"),
     }

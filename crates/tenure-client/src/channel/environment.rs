@@ -1,4 +1,4 @@
-//! The endpoints of a program that has none of its own.
+//! Reads the default endpoints from the environment variable `TENURE_ENDPOINTS`.
 
 use std::env;
 

@@ -20,26 +20,26 @@ use super::{Client, activity::Activity, link::Link};
 /// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The only endpoint has this long for a request, and then for a greeting, before it is asked on a new connection. Usually it is just slow,
-/// and handshakes would add to its load.
-const REDIAL_HEAD_START_MIN: Duration = Duration::from_secs(1);
+/// With a single endpoint, the client waits this long for a response, and again for a ping, before it opens a new connection. Usually the
+/// member is just slow, and handshakes would add to its load.
+const REDIAL_HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// A member is probed as long as such a value exists. All watches on a connection share the probes.
 #[derive(Debug)]
 pub(crate) struct Probe(Arc<watch::Receiver<bool>>);
 
 impl Client {
-    /// The head start for [`Client::ask_others`], if the caller would like this one.
-    pub(crate) fn head_start(&self, wanted: Duration) -> Duration {
-        if self.shared.endpoints.len() == 1 { wanted.max(REDIAL_HEAD_START_MIN) } else { wanted }
+    /// How long to wait for the current member before [`Client::ask_others`] tries elsewhere. With a single endpoint, it has a minimum.
+    pub(crate) fn hedge_delay(&self, wanted: Duration) -> Duration {
+        if self.shared.endpoints.len() == 1 { wanted.max(REDIAL_HEDGE_DELAY_MIN) } else { wanted }
     }
 
-    /// Waits for `head_start`, and then asks all members except `silent` again and again. Returns the first answer. Later requests go to the
+    /// Waits for `hedge_delay`, and then asks all members except `silent` again and again. Returns the first answer. Later requests go to the
     /// member that gave it. The only endpoint is asked again.
     pub(crate) async fn ask_others<T, F>(
         &self,
         silent: Option<&Link>,
-        head_start: Duration,
+        hedge_delay: Duration,
         ask: impl Fn(Link) -> F + Clone + Send + 'static,
     ) -> T
     where
@@ -47,12 +47,12 @@ impl Client {
         F: Future<Output = Option<T>> + Send + 'static,
     {
         let count = self.shared.endpoints.len();
-        time::sleep(head_start).await;
+        time::sleep(hedge_delay).await;
         let mut attempts = JoinSet::new();
         let is_other =
             |index: &usize| count == 1 || silent.is_none_or(|link| link.connection.index != *index);
         for index in (0..count).filter(is_other) {
-            attempts.spawn(self.clone().keep_asking(index, silent.cloned(), head_start / 2, ask.clone()));
+            attempts.spawn(self.clone().keep_asking(index, silent.cloned(), hedge_delay / 2, ask.clone()));
         }
         match attempts.join_next().await {
             Some(Ok((link, answer))) => {
@@ -98,7 +98,7 @@ impl Client {
             return Some(Link::on(connection));
         }
         if let Some(silent) = silent.filter(|silent| silent.connection.index == index)
-            && matches!(time::timeout(REDIAL_HEAD_START_MIN, silent.greet()).await, Ok(Ok(_)))
+            && matches!(time::timeout(REDIAL_HEDGE_DELAY_MIN, silent.ping()).await, Ok(Ok(_)))
         {
             return Some(silent.without_login());
         }
@@ -109,15 +109,15 @@ impl Client {
 
     /// Returns once nothing arrives on this connection, while a new one to its endpoint works. Later requests use the new one.
     pub(super) async fn replace_if_silent(&self, link: &Link, activity: &Activity) {
-        let is_silent = || link.channel.idle() >= REDIAL_HEAD_START_MIN / 2;
+        let is_silent = || link.channel.idle() >= REDIAL_HEDGE_DELAY_MIN / 2;
         loop {
-            activity.silence(REDIAL_HEAD_START_MIN).await;
+            activity.silence(REDIAL_HEDGE_DELAY_MIN).await;
             // Boxed, because most calls do not need this large future.
             if is_silent()
                 && let Some(new) = Box::pin(self.spare(link.connection.index, Some(link))).await
                 && !Arc::ptr_eq(&new.connection, &link.connection)
             {
-                match time::timeout(self.shared.options.dial_timeout, new.greet()).await {
+                match time::timeout(self.shared.options.dial_timeout, new.ping()).await {
                     Ok(Ok(_)) if is_silent() => return self.prefer(&new),
                     Ok(Ok(_)) => {}
                     _ => new.connection.give_up(),

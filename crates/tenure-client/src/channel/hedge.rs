@@ -1,5 +1,7 @@
-//! Sends copies of a call that gets no response, on the same connection. Behind a gRPC proxy, each call can reach another member, and a
-//! connection that works says nothing about one call. The earlier attempts stay open, because the cluster may only be slow.
+//! Hedged requests: if a call gets no response, the client sends copies of it on the same connection, and takes the first result.
+//!
+//! Behind a gRPC proxy, each call can reach another member, so one call can stall while the connection works. The earlier attempts stay
+//! open, because the cluster may only be slow.
 
 use std::{future::poll_fn, iter, pin::Pin, task::Poll, time::Duration};
 

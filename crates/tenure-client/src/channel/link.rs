@@ -1,4 +1,5 @@
-//! A connection to one member, and what the client has learned about it.
+//! A `Connection` to one member, with what the client knows about that member's health. Clients with different logins can share a
+//! connection, so calls use a `Link`: a connection together with one client's auth token.
 
 use std::{
     sync::{
@@ -15,14 +16,14 @@ use tenure_proto::{
 use tokio::{sync::watch, time};
 use tonic::{Response, Status, transport::Channel};
 
-use super::{call_channel::CallChannel, endpoint::Endpoint, lanes::Lanes};
+use super::{call_channel::CallChannel, connection_pool::ConnectionPool, endpoint::Endpoint};
 use crate::error::{
     ClientError, Failure, Outcome, Reason,
     reason::{is_timeout, words},
 };
 
 /// A member answers a request for its status by itself. If that takes longer, a proxy may have sent it to a failed member.
-const STATUS_HEAD_START: Duration = Duration::from_millis(400);
+const STATUS_HEDGE_DELAY: Duration = Duration::from_millis(400);
 
 /// A connection with the login of one client.
 #[derive(Debug, Clone)]
@@ -35,12 +36,12 @@ pub(crate) struct Link {
 /// What all links on a connection share. The connection is closed with the last of them.
 #[derive(Debug)]
 pub(super) struct Connection {
-    pub(super) lanes: Lanes,
+    pub(super) pool: ConnectionPool,
     endpoint: String,
     /// The place of the endpoint in the client's list.
     pub(super) index: usize,
     /// Whether the member has answered a request on it.
-    spoke: AtomicBool,
+    has_answered: AtomicBool,
     /// A request was cancelled, and the member has not answered since.
     pub(super) is_in_doubt: AtomicBool,
     is_given_up: AtomicBool,
@@ -71,10 +72,10 @@ impl Link {
         let link = Link::new(endpoint.connect().await?, endpoint, index);
         // With TLS 1.3, a server refuses the client's certificate only after the handshake.
         if is_one_of_several || endpoint.uses_tls() {
-            match link.greet().await {
+            match link.ping().await {
                 Ok(_) => (),
                 Err(ClientError::Broken { why, .. }) => {
-                    return Err(endpoint.objection().await.unwrap_or(why));
+                    return Err(endpoint.certificate_rejection().await.unwrap_or(why));
                 }
                 Err(error) => return Err(error.to_string()),
             }
@@ -84,10 +85,10 @@ impl Link {
 
     pub(super) fn new(channel: Channel, endpoint: &Endpoint, index: usize) -> Link {
         Link::on(Arc::new(Connection {
-            lanes: Lanes::new(CallChannel::new(channel)),
+            pool: ConnectionPool::new(CallChannel::new(channel)),
             endpoint: endpoint.name.clone(),
             index,
-            spoke: AtomicBool::new(false),
+            has_answered: AtomicBool::new(false),
             is_in_doubt: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             refuses_status: AtomicBool::new(false),
@@ -97,7 +98,7 @@ impl Link {
     }
 
     pub(super) fn on(connection: Arc<Connection>) -> Link {
-        let channel = connection.lanes.first().clone();
+        let channel = connection.pool.first().clone();
         Link { channel, endpoint: connection.endpoint.clone(), connection }
     }
 
@@ -133,7 +134,7 @@ impl Link {
             Box::pin(async move { maintenance.status(StatusRequest {}).await })
         };
         let mut first = ask();
-        if let Ok(answer) = time::timeout(STATUS_HEAD_START, &mut first).await {
+        if let Ok(answer) = time::timeout(STATUS_HEDGE_DELAY, &mut first).await {
             return answer;
         }
         tokio::select! {
@@ -145,13 +146,13 @@ impl Link {
     }
 
     pub(crate) fn answered(&self) {
-        self.connection.spoke.store(true, Ordering::Relaxed);
+        self.connection.has_answered.store(true, Ordering::Relaxed);
         self.connection.is_in_doubt.store(false, Ordering::Relaxed);
     }
 
     /// Sends a request that the member answers by itself. Any answer shows that it does not hang. Returns its applied index if it
     /// has committed entries that it has not applied.
-    pub(super) async fn greet(&self) -> Result<Option<u64>, ClientError> {
+    pub(super) async fn ping(&self) -> Result<Option<u64>, ClientError> {
         let told = self.status().await;
         let behind = told.as_ref().ok().map(Response::get_ref).and_then(|status| {
             // Before 3.4, etcd reports no applied index.
@@ -186,9 +187,9 @@ impl Link {
         }
         match error {
             ClientError::Broken { endpoint, why, of }
-                if !self.connection.spoke.load(Ordering::Relaxed) && !is_timeout(&why) =>
+                if !self.connection.has_answered.load(Ordering::Relaxed) && !is_timeout(&why) =>
             {
-                let why = format!("{why}; the server never answered, {}", self.suspicion());
+                let why = format!("{why}; the server never answered, {}", self.close_hint());
                 ClientError::Broken { endpoint, why, of }
             }
             error => error,
@@ -197,7 +198,7 @@ impl Link {
 
     /// Why a server may close a new connection without an answer. On its peer URL, a member does so if the client does not use the peer
     /// protocol.
-    fn suspicion(&self) -> String {
+    fn close_hint(&self) -> String {
         if self.endpoint.starts_with("https:") {
             format!("does it require another {}?", words::CLIENT_CERTIFICATE)
         } else {

@@ -1,5 +1,5 @@
-//! Decides when a quiet stream is probed, and when it counts as silent. Each step is timed from the one before, so time in which the
-//! program does not read the stream cannot end it.
+//! The timers that detect a dead watch stream. If nothing arrives, the client first requests a progress report, then sends a ping, and
+//! finally reconnects. Each step is timed from the previous one, so a program that pauses reading does not lose a healthy stream.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tokio::time::Instant;
 /// A stream without messages is asked for its progress this often. That also keeps a compaction from passing its position.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Then it gets a ping. Servers report no progress for a watch that starts at a future revision, and etcd's proxy never does.
+/// If no progress is reported within this time, the client sends a ping. Servers report none for a watch that starts at a future revision,
+/// and etcd's proxy never does.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limits of the time for a ping. It grows on a slow link.

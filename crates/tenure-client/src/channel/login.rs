@@ -22,22 +22,23 @@ const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// How a client proves who it is; see [`Client::with_login`].
 #[derive(Clone)]
-pub struct Login(Proof);
+pub struct Login(Credentials);
 
 #[derive(Clone)]
-enum Proof {
+enum Credentials {
     Password { user: String, password: String },
     Token(String),
 }
 
 impl Login {
+    /// A user name and its password. The client exchanges them for a token, and does so again when the token expires.
     pub fn password(user: impl Into<String>, password: impl Into<String>) -> Login {
-        Login(Proof::Password { user: user.into(), password: password.into() })
+        Login(Credentials::Password { user: user.into(), password: password.into() })
     }
 
     /// A token from elsewhere, such as a JWT. The client cannot replace it when it expires.
     pub fn token(token: impl Into<String>) -> Login {
-        Login(Proof::Token(token.into()))
+        Login(Credentials::Token(token.into()))
     }
 }
 
@@ -57,11 +58,11 @@ pub(super) enum Account {
 
 pub(super) struct User {
     request: AuthenticateRequest,
-    /// Without a login. With all endpoints, because a client for a single member may not reach it.
+    /// Sends the login requests. It has all endpoints, because the login is shared with clients for single members, which may be down.
     client: Client,
     state: Arc<Mutex<State>>,
     /// The server's answer to the last attempt of the current login, if it failed.
-    trouble: watch::Sender<Option<Status>>,
+    login_error: watch::Sender<Option<Status>>,
 }
 
 #[derive(Default)]
@@ -83,13 +84,13 @@ impl Account {
     pub(super) fn new(login: Login, client: Client) -> Result<Account, ClientError> {
         let refuse = |why: &str| ClientError::Login { why: why.to_owned() };
         match login.0 {
-            Proof::Password { user, .. } if user.is_empty() => Err(refuse("the user name is empty")),
-            Proof::Password { user, password } => {
+            Credentials::Password { user, .. } if user.is_empty() => Err(refuse("the user name is empty")),
+            Credentials::Password { user, password } => {
                 let request = AuthenticateRequest { name: user, password };
-                let (state, trouble) = Default::default();
-                Ok(Account::User(Arc::new(User { request, client, state, trouble })))
+                let (state, login_error) = Default::default();
+                Ok(Account::User(Arc::new(User { request, client, state, login_error })))
             }
-            Proof::Token(text) => {
+            Credentials::Token(text) => {
                 let token = Token::new(&text)
                     .ok_or_else(|| refuse("the token is empty, or has characters that no token has"))?;
                 Ok(Account::Token(Arc::new(token)))
@@ -98,9 +99,9 @@ impl Account {
     }
 
     /// Why a login has not succeeded yet, although the server answers.
-    pub(super) fn trouble(&self) -> Option<ClientError> {
+    pub(super) fn login_error(&self) -> Option<ClientError> {
         let Account::User(user) = self else { return None };
-        let status = user.trouble.borrow().clone()?;
+        let status = user.login_error.borrow().clone()?;
         Some(ClientError::Server { code: status.code(), message: status.message().to_owned() })
     }
 
@@ -132,16 +133,16 @@ fn log_in(
 ) -> Pin<Box<dyn Future<Output = Result<Arc<Token>, ClientError>> + Send>> {
     Box::pin(async move {
         let answer = user.client.unary(Repeat::Harmless, |channel| {
-            let (request, trouble) = (user.request.clone(), &user.trouble);
+            let (request, login_error) = (user.request.clone(), &user.login_error);
             async move {
                 let answer = AuthClient::new(channel).authenticate(request).await;
                 let refusal = answer.as_ref().err().filter(|status| Failure::of(status) == Failure::Answered);
-                trouble.send_replace(refusal.cloned());
+                login_error.send_replace(refusal.cloned());
                 answer
             }
         });
         let answer = answer.await;
-        user.trouble.send_replace(None);
+        user.login_error.send_replace(None);
         let token = match answer {
             Ok(response) => Token::new(&response.token)
                 .ok_or(ClientError::Protocol { what: "the server returned an invalid token" })?,

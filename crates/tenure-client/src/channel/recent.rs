@@ -1,4 +1,4 @@
-//! Shares new connections, so that a failover wastes no TLS handshakes.
+//! Keeps the newest connection to each endpoint for a second, so that tasks that fail over at the same time share one TLS handshake.
 //!
 //! Requests, renewals and probes each ask several members at once, and take the first answer. If each attempt opened its own connection,
 //! slow handshakes would cause more handshakes, until the members had no time left for renewals.
@@ -13,7 +13,7 @@ use tokio::{
 use super::{Client, link::Link};
 use crate::error::ClientError;
 
-/// For so long, the member's greeting counts as proof that a connection works.
+/// A new connection is reused for this long without another check that it works.
 const KEEP_TIME: Duration = Duration::from_secs(1);
 
 /// The newest connection to an endpoint. It is locked while a task connects.

@@ -1,5 +1,7 @@
-//! A stream on which each renewal gets one answer. It is opened when it is needed. After a failure, the next renewal uses another member.
-//! If an answer is late, the same renewal also goes to the other members, and the stream moves to the one that answers first.
+//! The gRPC stream for lease renewals, with failover. It opens on first use, and has one renewal in flight at a time.
+//!
+//! After an error, the next renewal uses another member. If the current member does not answer within its *hedge delay*, the same renewal
+//! also goes to the other members, and the stream moves to the one that answers first.
 
 use std::{fmt::Debug, time::Duration};
 
@@ -9,23 +11,24 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    CallChannel, Client, Link, cluster_check::ClusterCheck, lanes::Lane, patience::Unanswered, require_leader,
+    CallChannel, Client, Link, cluster_check::ClusterCheck, connection_pool::PooledChannel,
+    hang_detection::Unanswered, require_leader,
 };
 use crate::{
     clock::Moment,
     error::{ClientError, Outcome, denial},
 };
 
-/// A member has this part of the time for an answer to itself, within the limits. The rest is for connecting to another member and logging
-/// in. A shorter head start would multiply the load on a cluster that is only slow.
-const HEAD_STARTS_PER_PATIENCE: u32 = 6;
-const HEAD_START_MIN: Duration = Duration::from_millis(10);
-const HEAD_START_MAX: Duration = Duration::from_secs(1);
+/// The hedge delay is the timeout divided by this number, within the limits below. The rest of the timeout is for connecting to another
+/// member and logging in. A shorter hedge delay would multiply the load on a cluster that is only slow.
+const HEDGE_DELAYS_PER_TIMEOUT: u32 = 6;
+const HEDGE_DELAY_MIN: Duration = Duration::from_millis(10);
+const HEDGE_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The first pause after an error, while copies are open.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// If nobody has answered this long after the head start, the endpoints may be proxies that have sent all attempts to a failed member.
+/// If nobody has answered this long after the hedge delay, the endpoints may be proxies that have sent all attempts to a failed member.
 const PAIR_DELAY: Duration = Duration::from_secs(1);
 
 /// The server may delay a renewal, so that it shares a log entry with others: for a tenth of the time since the last answer on its stream,
@@ -42,11 +45,11 @@ fn delay_after(idle: Duration) -> Duration {
 }
 
 /// How long the first member has before the others are asked too.
-fn head_start(needed_within: Duration, idle: Duration) -> Duration {
-    (needed_within / HEAD_STARTS_PER_PATIENCE).clamp(HEAD_START_MIN, HEAD_START_MAX) + delay_after(idle)
+fn hedge_delay(needed_within: Duration, idle: Duration) -> Duration {
+    (needed_within / HEDGE_DELAYS_PER_TIMEOUT).clamp(HEDGE_DELAY_MIN, HEDGE_DELAY_MAX) + delay_after(idle)
 }
 
-/// The renewals of an API.
+/// A request that can be sent on such a stream: a renewal of either lease API, or the confirmation of a strict cache.
 pub(crate) trait Renewal: Clone + Send + Sync + 'static {
     type Answer: Debug + Send;
 
@@ -73,7 +76,7 @@ pub(crate) struct RenewalStream<R: Renewal> {
 #[derive(Debug)]
 struct Open<R: Renewal> {
     link: Link,
-    _lane: Lane,
+    _pooled: PooledChannel,
     requests: mpsc::Sender<R>,
     answers: Streaming<R::Answer>,
 }
@@ -101,9 +104,9 @@ impl<R: Renewal> RenewalStream<R> {
     pub(crate) async fn ask(
         &mut self,
         renewal: R,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(Moment, R::Answer), ClientError> {
-        let head_start = self.client.head_start(head_start(patience.min(self.needed_within), self.idle()));
+        let hedge_delay = self.client.hedge_delay(hedge_delay(timeout.min(self.needed_within), self.idle()));
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
         // If its login is known to be invalid, the refusal would only cost time.
         let mut open = self.open.take().filter(|open| !open.link.has_refused_token());
@@ -118,10 +121,10 @@ impl<R: Renewal> RenewalStream<R> {
         let mut last_error = None;
         // An error must not cancel the copies. On slow disks, new ones would need several more fsyncs.
         let own = async {
-            let mut pause = head_start.min(RETRY_PAUSE_MIN);
+            let mut pause = hedge_delay.min(RETRY_PAUSE_MIN);
             loop {
                 match ask_first(&self.client, open.take(), &mut asked, renewal.clone()).await {
-                    Err(error) if error.is_transient() && began.until(Moment::now()) >= head_start => {
+                    Err(error) if error.is_transient() && began.until(Moment::now()) >= hedge_delay => {
                         last_error = Some(error)
                     }
                     answered => return answered,
@@ -130,19 +133,19 @@ impl<R: Renewal> RenewalStream<R> {
                     self.client.give_up(&link);
                 }
                 time::sleep(pause).await;
-                pause = (pause * 2).min(head_start);
+                pause = (pause * 2).min(hedge_delay);
             }
         };
         let answered = tokio::select! {
             biased;
             answered = own => answered,
-            answered = self.client.ask_others(first.as_ref(), head_start, copy.clone()) => Ok(answered),
-            Some(answered) = ask_twice(&self.client, head_start + PAIR_DELAY, copy) => Ok(answered),
-            () = time::sleep(patience) => Err(last_error.unwrap_or_else(|| timed_out(&self.client, asked.as_ref(), patience))),
+            answered = self.client.ask_others(first.as_ref(), hedge_delay, copy.clone()) => Ok(answered),
+            Some(answered) = ask_twice(&self.client, hedge_delay + PAIR_DELAY, copy) => Ok(answered),
+            () = time::sleep(timeout) => Err(last_error.unwrap_or_else(|| timed_out(&self.client, asked.as_ref(), timeout))),
         };
         unanswered.settle();
         let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));
-        let may_be_copied = began.until(Moment::now()) >= head_start;
+        let may_be_copied = began.until(Moment::now()) >= hedge_delay;
         self.is_settled = answered.is_ok() && !may_be_copied;
         if let (Err(_), Some(link)) = (&answered, &asked) {
             self.client.give_up(link);
@@ -184,8 +187,8 @@ impl<R: Renewal> RenewalStream<R> {
     }
 
     /// Whether all endpoints that answer belong to another cluster.
-    pub(crate) fn is_nowhere(&self) -> bool {
-        self.cluster.is_nowhere(self.client.endpoints().count())
+    pub(crate) fn is_cluster_replaced(&self) -> bool {
+        self.cluster.is_cluster_replaced(self.client.endpoints().count())
     }
 }
 
@@ -252,22 +255,22 @@ async fn ask_with_login<R: Renewal>(
     }
 }
 
-fn timed_out(client: &Client, asked: Option<&Link>, patience: Duration) -> ClientError {
-    let after = Duration::from_millis(patience.as_millis() as u64);
+fn timed_out(client: &Client, asked: Option<&Link>, timeout: Duration) -> ClientError {
+    let after = Duration::from_millis(timeout.as_millis() as u64);
     match asked {
         Some(link) => {
             ClientError::Timeout { endpoint: link.endpoint.clone(), after, of: Outcome::NothingChanged }
         }
-        None => client.nobody_within(after),
+        None => client.connect_timeout_error(after),
     }
 }
 
 impl<R: Renewal> Open<R> {
     async fn start(client: &Client, link: Link, renewal: R) -> Result<Answered<R>, ClientError> {
-        let (channel, lane) = client.lane(&link).await?;
+        let (channel, pooled) = client.stream_channel(&link).await?;
         let sent_at = Moment::now();
-        // The first request waits in the queue before the stream is opened: a server may send the head of its answer only with the
-        // first answer. One place, because there is never more than one renewal on its way.
+        // Queue the first request before opening the stream, because a server may send its headers only with the first response. A capacity
+        // of one is enough, because only one renewal is in flight.
         let (requests, queue) = mpsc::channel(1);
         requests.try_send(renewal).expect("the queue is new and has one place");
         let mut request = Request::new(ReceiverStream::new(queue));
@@ -275,7 +278,7 @@ impl<R: Renewal> Open<R> {
         let opened = R::stream(channel, request).await;
         let response = opened.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
         link.answered();
-        Open { link, _lane: lane, requests, answers: response.into_inner() }.answer(sent_at).await
+        Open { link, _pooled: pooled, requests, answers: response.into_inner() }.answer(sent_at).await
     }
 
     async fn ask(self, renewal: R) -> Result<Answered<R>, ClientError> {
@@ -310,12 +313,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_of_the_server_does_not_shorten_the_head_start() {
+    fn the_delay_of_the_server_does_not_shorten_the_hedge_delay() {
         for ttl in [100, 1000, 10_000, 600_000].map(Duration::from_millis) {
             // Web sessions need their answers within a tenth of the TTL, other leases within a third.
             for needed_within in [ttl / 10, ttl / 3] {
-                let left = head_start(needed_within, ttl / 3) - server_delay_max(ttl);
-                assert!(left >= head_start(needed_within, Duration::ZERO), "{ttl:?}");
+                let left = hedge_delay(needed_within, ttl / 3) - server_delay_max(ttl);
+                assert!(left >= hedge_delay(needed_within, Duration::ZERO), "{ttl:?}");
             }
         }
     }

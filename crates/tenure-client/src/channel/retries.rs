@@ -1,4 +1,4 @@
-//! Which calls may be sent again, and what a failed attempt says about that.
+//! The retry policy of unary calls: which calls are safe to send again, and which errors show that a request was not executed.
 
 use tonic::{Code, Status};
 
@@ -46,15 +46,15 @@ impl Repeat {
 }
 
 /// What an error means for the next attempt.
-pub(super) struct Verdict {
+pub(super) struct RetryDecision {
     /// Another member may do better.
     pub(super) leaves_member: bool,
     /// The attempt had no effect, and another one can succeed.
     pub(super) is_untouched: bool,
 }
 
-impl Verdict {
-    pub(super) fn of(status: &Status, has_other_endpoints: bool) -> Verdict {
+impl RetryDecision {
+    pub(super) fn of(status: &Status, has_other_endpoints: bool) -> RetryDecision {
         let failure = Failure::of(status);
         let is_unavailable = failure != Failure::Answered || status.code() == Code::Unavailable;
         let is_refused = match Reason::of_message(status.message()) {
@@ -64,7 +64,7 @@ impl Verdict {
             // The count may come from a member that is far behind.
             _ => is_outdated_write_id(status),
         };
-        Verdict {
+        RetryDecision {
             leaves_member: is_unavailable || is_refused,
             is_untouched: failure == Failure::NotSent || is_refused || is_limited(status),
         }
@@ -85,8 +85,8 @@ mod tests {
     #[test]
     fn a_request_that_does_not_fit_the_memory_is_not_repeated() {
         let status = Status::resource_exhausted("tenure: not enough memory for the response");
-        let verdict = Verdict::of(&status, true);
-        assert!(!verdict.leaves_member && !verdict.is_untouched);
+        let decision = RetryDecision::of(&status, true);
+        assert!(!decision.leaves_member && !decision.is_untouched);
         let error = ClientError::Server { code: status.code(), message: status.message().to_owned() };
         assert_eq!((error.reason(), error.is_transient()), (Some(Reason::NotEnoughMemory), false));
     }

@@ -1,4 +1,5 @@
-//! Sends a request until it has a response or times out. Each *round* uses one connection, and may send copies on it (`hedge`).
+//! The retry loop of unary gRPC calls. It sends a request until it has a response, a final error or a timeout. Each *round* of the loop
+//! uses one connection, and may send several copies of the request on it (see `hedge.rs`).
 
 use std::{
     mem,
@@ -16,7 +17,7 @@ use super::{
     activity::Activity,
     call_channel::CallChannel,
     link::Link,
-    retries::{Repeat, Rules, Verdict, is_limited},
+    retries::{Repeat, RetryDecision, Rules, is_limited},
     write_id::{KnownSupport, Support, WriteId},
 };
 use crate::error::{ClientError, Outcome, Reason, reason::is_outdated_write_id};
@@ -84,7 +85,7 @@ struct Call<'a> {
     rules: Rules,
     attempt: &'a Attempt<'a>,
     until: Instant,
-    /// Afterwards, a member that is left behind is better than none.
+    /// How many more times a member with a slow disk may refuse the call. At 0, the call waits for such a member.
     failovers_left: usize,
     id: Option<Arc<WriteId>>,
     /// The attempts of the current round.
@@ -94,10 +95,10 @@ struct Call<'a> {
 }
 
 /// Why a round has no response.
-enum Miss {
+enum RoundError {
     Failed(Status),
     Silent,
-    /// The endpoint would not recognize the repeat.
+    /// The endpoint does not support write IDs, so it could apply the write twice.
     IgnoresId,
 }
 
@@ -110,16 +111,20 @@ impl Call<'_> {
         loop {
             let began = Instant::now();
             let (error, again) = match time::timeout_at(self.until, client.link()).await {
-                Err(_) => return Err(last.unwrap_or_else(|| client.nobody_within(timeout))),
+                Err(_) => return Err(last.unwrap_or_else(|| client.connect_timeout_error(timeout))),
                 // Only the cluster can tell the outcome, and it may be back in time.
                 Ok(Err(error)) if self.has_lost_id() && error.is_transient() => (error, true),
                 Ok(Err(error)) => return Err(error),
                 Ok(Ok(link)) => {
                     let asked_at = Instant::now();
                     let round = time::timeout_at(self.until, self.round(&link)).await;
-                    let Err(miss) = round.unwrap_or(Err(Miss::Silent)) else { return Ok(()) };
-                    let is_all_of_it = last.is_none() && Instant::now() >= self.until;
-                    self.judge(&link, miss, if is_all_of_it { timeout } else { in_ms(asked_at.elapsed()) })
+                    let Err(failure) = round.unwrap_or(Err(RoundError::Silent)) else { return Ok(()) };
+                    let used_whole_timeout = last.is_none() && Instant::now() >= self.until;
+                    self.classify_failure(
+                        &link,
+                        failure,
+                        if used_whole_timeout { timeout } else { in_ms(asked_at.elapsed()) },
+                    )
                 }
             };
             // The only endpoint is a port for something else, and will remain one.
@@ -127,7 +132,7 @@ impl Call<'_> {
             if is_wrong || !again {
                 return Err(error);
             }
-            // What went wrong before says more than that time is up.
+            // The previous error is more useful than a timeout.
             if Instant::now() >= self.until {
                 return Err(last.unwrap_or(error));
             }
@@ -145,7 +150,7 @@ impl Call<'_> {
         }
     }
 
-    async fn round(&mut self, link: &Link) -> Result<(), Miss> {
+    async fn round(&mut self, link: &Link) -> Result<(), RoundError> {
         self.prepare(link).await?;
         let (client, activity) = (self.client, Arc::new(Activity::default()));
         // Reads are retried instead.
@@ -165,7 +170,7 @@ impl Call<'_> {
             client.hedged(link, &activity, attempt, is_overloaded).await
         } else {
             let mut answer = attempt();
-            match client.patiently_with(link, &activity, answer.as_mut()).await {
+            match client.unless_hung_with(link, &activity, answer.as_mut()).await {
                 // Other calls leave the member. But only this one can tell whether the write was applied, if it comes back.
                 None if self.rules.repeat == Repeat::Never => {
                     client.give_up(link);
@@ -174,7 +179,7 @@ impl Call<'_> {
                 answer => answer,
             }
         };
-        let headers = answer.ok_or(Miss::Silent)?.map_err(Miss::Failed)?;
+        let headers = answer.ok_or(RoundError::Silent)?.map_err(RoundError::Failed)?;
         link.answered();
         if self.id.is_some() {
             self.known(link).set(Support::of(&headers));
@@ -183,14 +188,14 @@ impl Call<'_> {
     }
 
     /// Chooses the ID, and checks an idle connection.
-    async fn prepare(&mut self, link: &Link) -> Result<(), Miss> {
+    async fn prepare(&mut self, link: &Link) -> Result<(), RoundError> {
         let support = match self.support_if_ready(link) {
             Some(support) => support,
             None => {
                 let activity = Activity::default();
                 // Boxed, because most calls do not need this large future.
                 let asked = Box::pin(self.client.while_connected(link, &activity, self.ask_status(link)));
-                asked.await.ok_or(Miss::Silent)??
+                asked.await.ok_or(RoundError::Silent)??
             }
         };
         match (support, &self.lost_at) {
@@ -198,7 +203,7 @@ impl Call<'_> {
                 self.id = Some(Arc::new(WriteId::new(count)))
             }
             (_, None) => self.id = None,
-            (Support::No, Some(_)) if self.id.is_some() => return Err(Miss::IgnoresId),
+            (Support::No, Some(_)) if self.id.is_some() => return Err(RoundError::IgnoresId),
             (_, Some(_)) => {}
         }
         Ok(())
@@ -213,8 +218,8 @@ impl Call<'_> {
     }
 
     /// Concurrent calls share one request.
-    async fn ask_status(&self, link: &Link) -> Result<Support, Miss> {
-        let _turn = link.connection.asking.lock().await;
+    async fn ask_status(&self, link: &Link) -> Result<Support, RoundError> {
+        let _guard = link.connection.asking.lock().await;
         if let Some(support) = self.support_if_ready(link) {
             return Ok(support);
         }
@@ -228,7 +233,7 @@ impl Call<'_> {
                 let error = ClientError::from_status(&link.endpoint, &status, Outcome::NothingChanged);
                 let is_wrong = matches!(error, ClientError::NotGrpc { .. });
                 if error.is_transient() || self.client.logs_in_again(&error) {
-                    return Err(Miss::Failed(status));
+                    return Err(RoundError::Failed(status));
                 } else if is_wrong || error.refuses_token() {
                     // This says nothing about the cluster, or about clones with a valid login.
                     return Ok(Support::No);
@@ -242,37 +247,37 @@ impl Call<'_> {
     }
 
     /// Returns the error of a round that has taken this long, and whether another round may follow.
-    fn judge(&mut self, link: &Link, miss: Miss, after: Duration) -> (ClientError, bool) {
+    fn classify_failure(&mut self, link: &Link, failure: RoundError, after: Duration) -> (ClientError, bool) {
         let (client, endpoint) = (self.client, link.endpoint.clone());
         let sent_count = mem::take(&mut self.sent_count);
         let is_harmless = sent_count == 0 || self.rules.repeat == Repeat::Harmless;
         let of = if is_harmless { Outcome::NothingChanged } else { Outcome::Unknown };
         let may_repeat = is_harmless || self.id.is_some() || self.rules.repeat == Repeat::Idempotent;
-        let leave = Verdict { leaves_member: true, is_untouched: false };
-        let (error, verdict) = match &miss {
-            Miss::Failed(status) => {
-                (link.error(status, of), Verdict::of(status, client.shared.endpoints.len() > 1))
+        let leave = RetryDecision { leaves_member: true, is_untouched: false };
+        let (error, decision) = match &failure {
+            RoundError::Failed(status) => {
+                (link.error(status, of), RetryDecision::of(status, client.shared.endpoints.len() > 1))
             }
             // Also with a single endpoint: a new connection may work, for example through a load balancer.
-            Miss::Silent => (ClientError::Timeout { endpoint, after, of }, leave),
-            Miss::IgnoresId => (ClientError::Unsupported { endpoint }, leave),
+            RoundError::Silent => (ClientError::Timeout { endpoint, after, of }, leave),
+            RoundError::IgnoresId => (ClientError::Unsupported { endpoint }, leave),
         };
-        if verdict.leaves_member {
+        if decision.leaves_member {
             client.give_up(link);
         }
         if error.reason() == Some(Reason::LeftBehind) {
             self.failovers_left = self.failovers_left.saturating_sub(1);
         }
-        let is_lost = !verdict.is_untouched && (verdict.leaves_member || error.is_unknown());
+        let is_lost = !decision.is_untouched && (decision.leaves_member || error.is_unknown());
         if sent_count > 1 || (sent_count == 1 && is_lost) {
             self.lost_at = Some(link.endpoint.clone());
         }
-        if matches!(&miss, Miss::Failed(status) if is_outdated_write_id(status)) {
+        if matches!(&failure, RoundError::Failed(status) if is_outdated_write_id(status)) {
             self.known(link).forget();
             return (error, self.lost_at.is_none());
         }
-        let is_worth_it = verdict.leaves_member || (is_lost && self.id.is_some());
-        (error, verdict.is_untouched || (may_repeat && is_worth_it))
+        let should_retry = decision.leaves_member || (is_lost && self.id.is_some());
+        (error, decision.is_untouched || (may_repeat && should_retry))
     }
 
     /// The error of the whole call. If a member has refused a repeat before its log, another attempt may still have been applied.

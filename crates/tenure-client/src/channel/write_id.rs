@@ -1,6 +1,8 @@
-//! IDs of writes. The cluster keeps a receipt for each recent write that had one, and answers a repeat from it.
+//! Write IDs: idempotency keys that make it safe to retry a write. The cluster keeps a record (a *receipt*) of each recent write with an
+//! ID, and does not apply that write again.
 //!
-//! An ID includes the number of receipts so far. From that, the cluster can tell whether it may have dropped the receipt already.
+//! An ID includes the number of receipts that the cluster had created before. From this number, the cluster can tell whether an ID is so
+//! old that its receipt may have been dropped.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},

@@ -1,4 +1,5 @@
-//! Remembers which permission was missing. The error cannot carry it: programs compare its message, and its variant cannot gain a field.
+//! Remembers which permission the last denied request lacked, so that commands can print a hint. This is a global variable, because
+//! `ClientError` cannot carry the text: a new field or a changed message would break the programs that use it.
 
 use std::sync::{Mutex, PoisonError};
 

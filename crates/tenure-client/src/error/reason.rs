@@ -16,7 +16,9 @@ pub enum Reason {
     KeyNotFound,
     /// The revision has been compacted.
     Compacted,
+    /// The lease has expired, was revoked, or never existed.
     LeaseNotFound,
+    /// A grant has the ID of an existing lease.
     LeaseExists,
     /// A quota, a memory limit or a disk is full.
     StoreFull,
@@ -35,14 +37,18 @@ pub enum Reason {
     NeedsVoter,
     /// The learner cannot be promoted until it has caught up.
     LearnerBehind,
+    /// The member cannot be promoted, because it is already a voter.
     NotALearner,
+    /// The cluster already has its maximum number of learners.
     TooManyLearners,
+    /// Another member already has this peer URL.
     PeerUrlExists,
     /// The data of members differs.
     Corrupt,
     /// The server or another member must be upgraded for this request.
     NeedsUpgrade,
 
+    /// The request, such as a login, is possible only while authentication is enabled.
     AuthNotEnabled,
     /// Authentication is enabled, and the request has no user.
     LoginRequired,
@@ -52,6 +58,7 @@ pub enum Reason {
     InvalidToken,
     /// Users or roles have changed since the token was issued.
     OldToken,
+    /// The user lacks a permission; see [`last_missing_permission`](crate::error::last_missing_permission).
     PermissionDenied,
     /// Authentication cannot be enabled without the user `root`.
     NoRootUser,
@@ -59,16 +66,22 @@ pub enum Reason {
     NoRootRole,
     /// While authentication is enabled, the user `root` must exist and keep its role.
     RootRequired,
+    /// No user has this name.
     UserNotFound,
+    /// No role has this name.
     RoleNotFound,
+    /// A role with this name already exists.
     RoleExists,
+    /// The role cannot be revoked, because the user does not have it.
     RoleNotGranted,
+    /// The permission cannot be revoked, because the role has none for exactly this range.
     PermissionNotGranted,
 
     /// No trusted CA has signed the server's certificate.
     UnknownCa,
     /// No CA was given, and this machine has no list of them.
     NoTrustedCas,
+    /// The server's certificate has expired, according to this machine's clock.
     ServerCertificateExpired,
     /// The server's certificate is not for the host of the endpoint.
     WrongServerName,
@@ -267,7 +280,7 @@ fn of_connections<'a>(whys: impl Iterator<Item = &'a String> + Clone) -> Option<
 pub struct StatusAlarm<'a> {
     /// The member that has raised it, if the status names one.
     pub member_id: Option<u64>,
-    /// Such as `NOSPACE`.
+    /// The kind of alarm, such as `NOSPACE`.
     pub name: &'a str,
 }
 

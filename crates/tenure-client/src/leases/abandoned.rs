@@ -1,5 +1,5 @@
-//! Releases leases that nobody will use: their release has failed, or their grant has no receiver. A child without a TTL would otherwise
-//! block its resource for as long as its parent lives.
+//! Releases leases in the background if the program cannot do so: its own release has failed, or it cancelled the grant and never learned
+//! the ID. A child lease without a TTL would otherwise keep its lock for as long as its parent lives.
 
 use std::{mem, time::Duration};
 

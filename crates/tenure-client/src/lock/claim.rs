@@ -1,6 +1,8 @@
-//! Places in queues for locks. Each is a key on a session or its child, ordered by create revision. etcd's clients use the same keys, so
-//! all clients share one queue. A waiter reads the queue again when its own key changes, or one that it waits for, and every
-//! few seconds.
+//! The lock protocol: enters the queue of a lock, waits for the lock, and leaves the queue.
+//!
+//! A *claim* is an entry in this queue: a key on the lease of a session, or on a child of that lease. Claims are ordered by create
+//! revision, which is also the fencing token. etcd's clients use the same keys, so all clients share one queue. A waiter reads the queue
+//! again when its own key or a key that blocks it changes, and every few seconds.
 
 use std::{collections::HashSet, mem, ops::Range, time::Duration};
 
@@ -15,7 +17,7 @@ use super::{
     queue::{
         Mode, PERMITTED, SHARED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits,
     },
-    seat::{Seat, Use},
+    queue_slot::{QueueSlot, UseGuards},
     session::Session,
 };
 use crate::{
@@ -42,12 +44,12 @@ pub(crate) struct Claim {
     pub(crate) mode: Mode,
     /// The revision that created the keys. 0 until it is known.
     pub(crate) token: i64,
-    seat: Seat,
-    in_use: Use,
+    slot: QueueSlot,
+    in_use: UseGuards,
 }
 
 /// What a waiter waits for: a change to one of these keys, or to its own, after this revision.
-struct Obstacle {
+struct Blocker {
     keys: HashSet<Bytes>,
     /// Contains the keys.
     range: KeyRange,
@@ -72,8 +74,13 @@ enum Attempt {
 
 impl Claim {
     /// A claim that is in no queue yet.
-    pub(crate) fn new(session: Session, names: Vec<Bytes>, mode: Mode, (seat, in_use): (Seat, Use)) -> Claim {
-        Claim { session, names, mode, token: 0, seat, in_use }
+    pub(crate) fn new(
+        session: Session,
+        names: Vec<Bytes>,
+        mode: Mode,
+        (slot, in_use): (QueueSlot, UseGuards),
+    ) -> Claim {
+        Claim { session, names, mode, token: 0, slot, in_use }
     }
 
     /// Goes to the end of the queues. If the session has unused places of this kind from an earlier process or request, it keeps them.
@@ -94,8 +101,9 @@ impl Claim {
     async fn enter_in_task(mut self, value: Bytes, entry: Entry) -> Result<Claim, ClientError> {
         let in_use = mem::take(&mut self.in_use);
         // In a task, because the keys must be deleted even if the caller gives up before the answer.
-        let mut claim =
-            tokio::spawn(self.enter_surely(value, entry)).await.unwrap_or(Err(ClientError::SHUT_DOWN))?;
+        let mut claim = tokio::spawn(self.enter_with_retries(value, entry))
+            .await
+            .unwrap_or(Err(ClientError::SHUT_DOWN))?;
         claim.in_use = in_use;
         Ok(claim)
     }
@@ -108,22 +116,22 @@ impl Claim {
         mode: Mode,
         token: i64,
     ) -> Claim {
-        Claim { session, names, mode, token, seat: Seat::Inherited(lease), in_use: Use::new() }
+        Claim { session, names, mode, token, slot: QueueSlot::Inherited(lease), in_use: UseGuards::new() }
     }
 
     pub(crate) fn is_inherited(&self) -> bool {
-        matches!(self.seat, Seat::Inherited(_))
+        matches!(self.slot, QueueSlot::Inherited(_))
     }
 
     /// The lease of its keys.
     pub(crate) fn lease(&self) -> LeaseId {
-        match self.seat {
-            Seat::Session(_) => self.session.id(),
-            Seat::Child { id, .. } | Seat::Inherited(id) => id,
+        match self.slot {
+            QueueSlot::Session(_) => self.session.id(),
+            QueueSlot::Child { id, .. } | QueueSlot::Inherited(id) => id,
         }
     }
 
-    async fn enter_surely(mut self, value: Bytes, mut entry: Entry) -> Result<Claim, ClientError> {
+    async fn enter_with_retries(mut self, value: Bytes, mut entry: Entry) -> Result<Claim, ClientError> {
         let value = match self.mode {
             Mode::Exclusive => value,
             Mode::Shared => SHARED.into(),
@@ -135,7 +143,7 @@ impl Claim {
                 crate::error::denial::remember_for_locks(&self.names);
             }
             if entered.as_ref().is_err_and(ClientError::is_transient) {
-                self.expect_strays();
+                self.expect_orphans();
             }
             match entered {
                 Ok(Attempt::Entered { token }) => {
@@ -153,10 +161,10 @@ impl Claim {
         }
     }
 
-    fn expect_strays(&self) {
+    fn expect_orphans(&self) {
         // A late request cannot use a child that was revoked.
         if self.lease() == self.session.id() {
-            self.session.expect_strays(&self.names);
+            self.session.expect_orphans(&self.names);
         }
     }
 
@@ -179,13 +187,13 @@ impl Claim {
             }
         }
         // With an ID, a late copy does nothing. But an ID costs a receipt, and often another call.
-        let (response, is_repeated) = if self.session.expects_many_strays() {
+        let (response, is_repeated) = if self.session.expects_many_orphans() {
             (Box::pin(client.txn_by(Rules::WRITE_WITH_ID, txn)).await, false)
         } else {
             client.hedged_txn(txn).await
         };
         if is_repeated {
-            self.expect_strays();
+            self.expect_orphans();
         }
         let response = response?;
         if response.succeeded {
@@ -235,12 +243,12 @@ impl Claim {
     pub(crate) async fn wait(&self) -> Result<(), Failure> {
         let mut has_waited = false;
         loop {
-            match self.obstacle().await {
+            match self.blocker().await {
                 Ok(None) => break,
-                Ok(Some(Obstacle { is_passed_over: true, .. })) => return Err(Failure::PassedOver),
-                Ok(Some(obstacle)) => {
+                Ok(Some(Blocker { is_passed_over: true, .. })) => return Err(Failure::PassedOver),
+                Ok(Some(blocker)) => {
                     has_waited = true;
-                    match self.changed(obstacle).await {
+                    match self.changed(blocker).await {
                         Err(error) if !error.is_transient() => return Err(error.into()),
                         Err(_) => time::sleep(PAUSE).await,
                         Ok(()) => {}
@@ -262,11 +270,11 @@ impl Claim {
 
     /// Whether this claim holds the lock now.
     pub(crate) async fn is_first(&self) -> Result<bool, Failure> {
-        self.obstacle().await.map(|obstacle| obstacle.is_none())
+        self.blocker().await.map(|blocker| blocker.is_none())
     }
 
     /// What this claim waits for, if anything.
-    async fn obstacle(&self) -> Result<Option<Obstacle>, Failure> {
+    async fn blocker(&self) -> Result<Option<Blocker>, Failure> {
         let response = self.ahead().await?;
         for (at, name) in self.names.iter().enumerate() {
             let ahead: Vec<_> =
@@ -278,13 +286,14 @@ impl Claim {
             if let Some((keys, range)) = self.waits_for(name, &ahead, setting) {
                 let chosen = setting.filter(|_| self.is_exclusive()).and_then(number::<i64>);
                 let is_passed_over = chosen > Some(self.token);
-                return Ok(Some(Obstacle { keys, range, revision: revision(&response), is_passed_over }));
+                return Ok(Some(Blocker { keys, range, revision: revision(&response), is_passed_over }));
             }
         }
         Ok(None)
     }
 
-    /// Two reads for each name: the earlier keys below it, the latest first, and its setting.
+    /// Reads two things for each name. First, the older keys in its queue, newest first. Second, its *setting*: the chosen next holder of
+    /// an exclusive lock, or the number of permits.
     async fn ahead(&self) -> Result<TxnResponse, Failure> {
         // An exclusive claim needs only the key before it, unless that belongs to another lock.
         if self.is_exclusive() {
@@ -297,14 +306,14 @@ impl Claim {
         self.read_ahead(0).await
     }
 
-    /// A limit of 0 is none.
+    /// A limit of 0 reads all older keys.
     async fn read_ahead(&self, limit: i64) -> Result<TxnResponse, Failure> {
         let txn = self.names.iter().fold(Txn::new(), |txn, name| {
             let ahead = by_age(name, SortOrder::Descend).created_until(self.token - 1).limit(limit);
             let setting = if self.is_exclusive() { key_of_chosen(name) } else { name.clone() };
             txn.then(ahead).then(Get::key(setting))
         });
-        self.if_there(txn).await
+        self.if_claim_exists(txn).await
     }
 
     /// The keys of which one must change before this claim can hold the lock, and their range. `ahead` has the latest claim first.
@@ -326,8 +335,8 @@ impl Claim {
         Some((keys, KeyRange::prefix(below(name))))
     }
 
-    async fn changed(&self, obstacle: Obstacle) -> Result<(), ClientError> {
-        let Obstacle { keys, range, revision, .. } = obstacle;
+    async fn changed(&self, blocker: Blocker) -> Result<(), ClientError> {
+        let Blocker { keys, range, revision, .. } = blocker;
         tokio::select! {
             changed = changed(self.session.client(), range, revision, |key| keys.contains(key)) => changed,
             changed = self.own_key_changed(revision) => changed,
@@ -341,8 +350,8 @@ impl Claim {
     async fn read_until_other(&self, keys: &HashSet<Bytes>) {
         loop {
             time::sleep(Duration::from_millis(rand::random_range(READ_PAUSE_MS))).await;
-            match self.obstacle().await {
-                Ok(Some(obstacle)) if obstacle.keys == *keys && !obstacle.is_passed_over => {}
+            match self.blocker().await {
+                Ok(Some(blocker)) if blocker.keys == *keys && !blocker.is_passed_over => {}
                 Err(Failure::Client(error)) if error.is_transient() => {}
                 _ => return,
             }
@@ -364,7 +373,7 @@ impl Claim {
     }
 
     /// Adds the condition that this claim exists.
-    pub(crate) fn while_there(&self, txn: Txn) -> Txn {
+    pub(crate) fn require_claim(&self, txn: Txn) -> Txn {
         self.keys().fold(txn, |txn, key| txn.when(Compare::create_revision(key).equal(self.token)))
     }
 
@@ -374,18 +383,18 @@ impl Claim {
 
     pub(crate) async fn set_value(&self, value: Bytes) -> Result<(), Failure> {
         let put = |key| Put::new(key, value.clone()).ignore_lease();
-        self.if_there(self.keys().fold(Txn::new(), |txn, key| txn.then(put(key)))).await.map(drop)
+        self.if_claim_exists(self.keys().fold(Txn::new(), |txn, key| txn.then(put(key)))).await.map(drop)
     }
 
     /// Fails unless this claim exists now. A transaction without a read would be serializable, so its result could be out of date.
     pub(crate) async fn confirm(&self) -> Result<TxnResponse, Failure> {
         let own = Get::key(claim_key(&self.names[0], self.lease())).count_only();
-        self.if_there(Txn::new().then(own)).await
+        self.if_claim_exists(Txn::new().then(own)).await
     }
 
     /// Executes a transaction if this claim exists.
-    async fn if_there(&self, txn: Txn) -> Result<TxnResponse, Failure> {
-        let response = self.session.client().txn_by(Rules::WRITE_WITH_ID, self.while_there(txn)).await?;
+    async fn if_claim_exists(&self, txn: Txn) -> Result<TxnResponse, Failure> {
+        let response = self.session.client().txn_by(Rules::WRITE_WITH_ID, self.require_claim(txn)).await?;
         if response.succeeded { Ok(response) } else { Err(Failure::Gone) }
     }
 
@@ -412,7 +421,10 @@ impl Claim {
             let place = waiting.iter().position(|claim| claim.value == value).ok_or(Failure::NoCandidate)?;
             let chosen = waiting[place].create_revision;
             if place == 0 {
-                return self.if_there(Txn::new().then(Delete::key(key_of_chosen(name)))).await.map(drop);
+                return self
+                    .if_claim_exists(Txn::new().then(Delete::key(key_of_chosen(name))))
+                    .await
+                    .map(drop);
             }
             if chosen == told {
                 let revision = response.header.map_or(0, |header| header.revision);
@@ -422,7 +434,7 @@ impl Claim {
             let setting = Put::new(key_of_chosen(name), chosen.to_string()).lease(self.lease());
             // The next one in the queue watches this key. When it leaves, the one after it reads the setting, and so on.
             let own_key = Put::new(claim_key(name, self.lease()), "").ignore_value().ignore_lease();
-            self.if_there(Txn::new().then(setting).then(own_key)).await?;
+            self.if_claim_exists(Txn::new().then(setting).then(own_key)).await?;
             told = chosen;
         }
     }
@@ -468,8 +480,8 @@ impl Claim {
         }
         let (response, is_repeated) = self.session.client().hedged_txn(self.deletion()).await;
         let deletions = response?.responses;
-        if let Seat::Session(turns) = &mut self.seat {
-            turns.clear();
+        if let QueueSlot::Session(guards) = &mut self.slot {
+            guards.clear();
         }
         // Another attempt may have deleted the keys.
         if is_repeated && !self.session.remaining().is_zero() {
@@ -483,10 +495,10 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let Seat::Session(turns) = &mut self.seat else { return };
-        let turns = mem::take(turns);
+        let QueueSlot::Session(guards) = &mut self.slot else { return };
+        let guards = mem::take(guards);
         // Without a runtime, or after the session ended, the keys are deleted with the lease.
-        if !turns.is_empty()
+        if !guards.is_empty()
             && self.token != 0
             && let Ok(runtime) = runtime::Handle::try_current()
         {
@@ -496,12 +508,12 @@ impl Drop for Claim {
                     && let Err(error) = session.client().hedged_txn(deletion.clone()).await.0
                 {
                     if !error.is_transient() {
-                        // The permission may come back. Until then, the next lock call must fail, and not wait for its turn.
-                        return session.expect_strays(&names);
+                        // The permission may come back. Until then, the next lock call must fail, and not wait for these guards.
+                        return session.expect_orphans(&names);
                     }
                     time::sleep(PAUSE).await;
                 }
-                drop(turns);
+                drop(guards);
             });
         }
     }

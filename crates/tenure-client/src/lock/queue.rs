@@ -64,8 +64,8 @@ impl Mode {
 
 /// The holders and waiters of a lock; see [`Client::lock_queue`].
 ///
-/// Each is a key. Its create revision is the fencing token. A key that differs from the [`claim_key`] of its lease belongs to a program that
-/// does not use the name as a lock, and blocks the queue like an exclusive claim.
+/// Each is a key. Its create revision is the fencing token. A key that differs from the [`claim_key`](crate::claim_key()) of its lease
+/// belongs to a program that does not use the name as a lock, and blocks the queue like an exclusive claim.
 #[derive(Debug, Clone)]
 pub struct LockQueue {
     lock: Bytes,
@@ -92,6 +92,7 @@ impl LockQueue {
         &self.places[..self.holder_count()]
     }
 
+    /// The keys that wait for the lock, the oldest first.
     pub fn waiters(&self) -> &[KeyValue] {
         &self.places[self.holder_count()..]
     }

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use tokio::{runtime, time};
 
 use super::{
-    local::LocalQueues,
-    strays::{Owner, Strays},
+    local_queue::LocalQueues,
+    orphans::{Orphans, Owner},
 };
 use crate::{
     channel::Client,
@@ -45,7 +45,7 @@ struct Inner {
     grant: AnyGrant,
     is_detached: AtomicBool,
     is_closed: AtomicBool,
-    strays: Arc<Strays>,
+    orphans: Arc<Orphans>,
 }
 
 /// Options for a session; see [`Client::session`].
@@ -63,13 +63,17 @@ pub struct SessionOptions {
     grace: Duration,
 }
 
+/// Whether a process can still rely on its session; see [`Session::state`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionState {
+    /// More than a third of the TTL is left.
     Held {
+        /// When the session is lost, unless it is renewed before.
         until: Deadline,
     },
     /// No renewal has been answered for two thirds of the TTL.
     AtRisk {
+        /// When the session is lost, unless it is renewed before. Work that needs its locks must stop by then.
         until: Deadline,
     },
     /// The session is lost. This state is final.
@@ -97,7 +101,8 @@ impl Client {
 }
 
 impl SessionOptions {
-    /// The default is 10 s.
+    /// Sets how long the session lasts without a renewal, and so how long its locks stay taken after a crash. The default is 10 s, and the
+    /// minimum is [`TTL_MIN`](crate::limits::TTL_MIN).
     pub fn ttl(mut self, ttl: Duration) -> SessionOptions {
         self.ttl = ttl;
         self
@@ -146,6 +151,8 @@ impl SessionOptions {
         self
     }
 
+    /// Grants the lease, and starts renewing it in the background. Fails if the cluster is unavailable or refuses the grant, for example
+    /// because the TTL is too short or the store is full.
     pub async fn open(self) -> Result<Session, ClientError> {
         let lease = NewLease {
             ttl_ms: ttl_ms(self.ttl),
@@ -169,16 +176,22 @@ impl SessionOptions {
 
     fn hold(self, grant: AnyGrant) -> Session {
         let alive = self.client.hold_any_while(&grant, self.limits, self.check);
-        let (entrances, users, locks, used_tokens) = Default::default();
-        let owner =
-            Arc::new(Owner { client: self.client, id: alive.id(), entrances, users, locks, used_tokens });
+        let (entry_queues, use_queues, key_queues, used_tokens) = Default::default();
+        let owner = Arc::new(Owner {
+            client: self.client,
+            id: alive.id(),
+            entry_queues,
+            use_queues,
+            key_queues,
+            used_tokens,
+        });
         Session(Arc::new(Inner {
             owner,
             alive,
             grant,
             is_detached: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
-            strays: Arc::default(),
+            orphans: Arc::default(),
         }))
     }
 }
@@ -198,6 +211,7 @@ impl Session {
             .filter(|secret| !secret.is_empty())
     }
 
+    /// The current state, according to the last renewal and this machine's clock. This does not contact the cluster.
     pub fn state(&self) -> SessionState {
         match self.0.alive.hold() {
             Hold::Held { deadline: until, ttl, .. } => match until.remaining() {
@@ -284,7 +298,7 @@ impl Session {
     /// # }
     /// ```
     pub async fn recover(&self) -> Result<Session, ClientError> {
-        let Inner { owner, alive, grant, strays, is_detached, .. } = &*self.0;
+        let Inner { owner, alive, grant, orphans, is_detached, .. } = &*self.0;
         let alive = alive.recover().await?;
         let is_detached = AtomicBool::new(is_detached.load(Ordering::Relaxed));
         Ok(Session(Arc::new(Inner {
@@ -293,7 +307,7 @@ impl Session {
             grant: grant.clone(),
             is_detached,
             is_closed: AtomicBool::new(false),
-            strays: Arc::clone(strays),
+            orphans: Arc::clone(orphans),
         })))
     }
 
@@ -325,16 +339,16 @@ impl Session {
         Some(NewLease { parent: own.id, holder, reserved, forget: true, ..NewLease::default() })
     }
 
-    pub(crate) fn entrances(&self) -> &LocalQueues {
-        &self.0.owner.entrances
+    pub(crate) fn entry_queues(&self) -> &LocalQueues {
+        &self.0.owner.entry_queues
     }
 
-    pub(crate) fn users(&self) -> &LocalQueues {
-        &self.0.owner.users
+    pub(crate) fn use_queues(&self) -> &LocalQueues {
+        &self.0.owner.use_queues
     }
 
-    pub(crate) fn locks(&self) -> &LocalQueues {
-        &self.0.owner.locks
+    pub(crate) fn key_queues(&self) -> &LocalQueues {
+        &self.0.owner.key_queues
     }
 
     pub(crate) fn used_tokens(&self) -> &UsedTokens {
@@ -342,12 +356,12 @@ impl Session {
     }
 
     /// Claims on these names may be left over: a request to enter has got no answer, or a request to leave was refused.
-    pub(crate) fn expect_strays(&self, names: &[Bytes]) {
-        names.iter().for_each(|name| self.0.strays.expect(&self.0.owner, name));
+    pub(crate) fn expect_orphans(&self, names: &[Bytes]) {
+        names.iter().for_each(|name| self.0.orphans.expect(&self.0.owner, name));
     }
 
-    pub(crate) fn expects_many_strays(&self) -> bool {
-        self.0.strays.are_many()
+    pub(crate) fn expects_many_orphans(&self) -> bool {
+        self.0.orphans.are_many()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Chooses the TTL of a lease by the time that its renewals take.
+//! Adaptive TTLs. While renewals are fast, the TTL shrinks, so that the lease expires soon after a crash. While they are slow, it grows, so
+//! that the holder keeps the lease.
 
 use std::{ops::RangeInclusive, time::Duration};
 

@@ -1,4 +1,4 @@
-//! One renewal of one lease, through etcd's API or through `tenure.v1`.
+//! Sends one renewal of one lease, and interprets the response. It hides from `keep_alive.rs` whether etcd's API or `tenure.v1` is used.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -18,14 +18,14 @@ use crate::{
 
 /// What the holder needs to renew its lease.
 #[derive(Debug, Clone)]
-pub(super) struct Terms {
+pub(super) struct RenewalParams {
     /// With the secret of the lease.
     pub(super) client: Client,
     pub(super) id: LeaseId,
     pub(super) ttl: Duration,
     pub(super) header: ResponseHeader,
     /// Whether it is renewed through `tenure.v1`.
-    pub(super) is_precise: bool,
+    pub(super) uses_tenure_api: bool,
     pub(super) adapt: Option<RangeInclusive<Duration>>,
     /// Whether the lease is lost with the claim that it was granted with.
     pub(super) needs_claim: bool,
@@ -33,24 +33,24 @@ pub(super) struct Terms {
 
 pub(super) enum Api {
     Etcd(RenewalStream<pb::LeaseKeepAliveRequest>),
-    Tenure(Precise),
+    Tenure(TenureApi),
 }
 
 impl Api {
-    pub(super) fn new(terms: &Terms) -> Api {
-        let Terms { client, ttl, .. } = terms;
-        let cluster = ClusterCheck::of(&terms.header);
-        if !terms.is_precise {
+    pub(super) fn new(params: &RenewalParams) -> Api {
+        let RenewalParams { client, ttl, .. } = params;
+        let cluster = ClusterCheck::of(&params.header);
+        if !params.uses_tenure_api {
             return Api::Etcd(RenewalStream::new(client, cluster));
         }
-        Api::Tenure(Precise {
+        Api::Tenure(TenureApi {
             stream: RenewalStream::new(client, cluster),
             secret: client.secret(),
-            needs_claim: terms.needs_claim,
+            needs_claim: params.needs_claim,
             ttl: *ttl,
             is_ttl_sure: true,
-            has_stray_ttl: false,
-            adaptation: terms.adapt.clone().map(|limits| Adaptation::new(limits, *ttl)),
+            has_pending_ttl_change: false,
+            adaptation: params.adapt.clone().map(|limits| Adaptation::new(limits, *ttl)),
         })
     }
 
@@ -58,14 +58,14 @@ impl Api {
     pub(super) async fn renew(
         &mut self,
         id: LeaseId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Result<Renewed, Loss>, ClientError> {
         let stream = match self {
             Api::Etcd(stream) => stream,
-            Api::Tenure(precise) => return precise.renew(id, patience).await,
+            Api::Tenure(tenure) => return tenure.renew(id, timeout).await,
         };
         let request = pb::LeaseKeepAliveRequest { id: id.0 };
-        let (sent_at, answer) = stream.ask(request, patience).await?;
+        let (sent_at, answer) = stream.ask(request, timeout).await?;
         if answer.id != id.0 {
             stream.leave();
             return Err(OTHER_LEASE);
@@ -75,7 +75,7 @@ impl Api {
         }
         // Tenure also answers a refused renewal like this, unless it is the first one of its stream.
         stream.close();
-        match stream.ask(request, patience.saturating_sub(sent_at.until(Moment::now()))).await {
+        match stream.ask(request, timeout.saturating_sub(sent_at.until(Moment::now()))).await {
             Err(error) if error.is_permission_denied() => Err(error),
             _ => Ok(Err(Loss::Gone { id })),
         }
@@ -84,14 +84,14 @@ impl Api {
     pub(super) fn can_fail_over(&self) -> bool {
         match self {
             Api::Etcd(stream) => stream.can_fail_over(),
-            Api::Tenure(precise) => precise.stream.can_fail_over(),
+            Api::Tenure(tenure) => tenure.stream.can_fail_over(),
         }
     }
 
-    pub(super) fn is_nowhere(&self) -> bool {
+    pub(super) fn is_cluster_replaced(&self) -> bool {
         match self {
-            Api::Etcd(stream) => stream.is_nowhere(),
-            Api::Tenure(precise) => precise.stream.is_nowhere(),
+            Api::Etcd(stream) => stream.is_cluster_replaced(),
+            Api::Tenure(tenure) => tenure.stream.is_cluster_replaced(),
         }
     }
 }
@@ -100,7 +100,7 @@ const OTHER_LEASE: ClientError =
     ClientError::Protocol { what: "the answer to a renewal names another lease" };
 
 /// A lease that is renewed through `tenure.v1`.
-pub(super) struct Precise {
+pub(super) struct TenureApi {
     stream: RenewalStream<KeepAliveRequest>,
     secret: String,
     needs_claim: bool,
@@ -108,22 +108,22 @@ pub(super) struct Precise {
     /// Whether an answer has confirmed this TTL.
     is_ttl_sure: bool,
     /// A member that hung may apply an old change of the TTL at any time. Answers do not show the TTL, so each renewal must then set it.
-    has_stray_ttl: bool,
+    has_pending_ttl_change: bool,
     adaptation: Option<Adaptation>,
 }
 
-impl Precise {
-    async fn renew(&mut self, id: LeaseId, patience: Duration) -> Result<Result<Renewed, Loss>, ClientError> {
+impl TenureApi {
+    async fn renew(&mut self, id: LeaseId, timeout: Duration) -> Result<Result<Renewed, Loss>, ClientError> {
         if let Some(adaptation) = &mut self.adaptation {
             adaptation.attempt();
         }
         // A child without a TTL expects none.
         let expected_ttl_ms = if self.ttl.is_zero() { 0 } else { ttl_ms(self.ttl) };
-        let ttl_ms = if self.is_ttl_sure && !self.has_stray_ttl { 0 } else { ttl_ms(self.ttl) };
+        let ttl_ms = if self.is_ttl_sure && !self.has_pending_ttl_change { 0 } else { ttl_ms(self.ttl) };
         let request =
             KeepAliveRequest { ids: vec![id.0], ttl_ms, secret: self.secret.clone(), expected_ttl_ms };
-        let answered = self.stream.ask(request, patience).await;
-        self.has_stray_ttl |= ttl_ms != 0 && !self.stream.is_settled();
+        let answered = self.stream.ask(request, timeout).await;
+        self.has_pending_ttl_change |= ttl_ms != 0 && !self.stream.is_settled();
         let (sent_at, answer) = answered?;
         check_permitted(&answer)?;
         self.is_ttl_sure = true;

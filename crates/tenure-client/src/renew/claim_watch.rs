@@ -1,4 +1,5 @@
-//! Tells the holder of a lease on a resource early that its claim was deleted. The next renewal would show that too, but may be far away.
+//! Watches the key (the *claim*) of a lease that was granted together with a lock. If the key is deleted, the holder learns at once that it
+//! has lost the lock, instead of at its next renewal.
 
 use std::{future, pin::Pin, time::Duration};
 

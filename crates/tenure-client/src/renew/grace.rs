@@ -1,4 +1,5 @@
-//! Gets a lease back in its grace period, after its holder has given it up.
+//! Recovers a lease that its holder considers lost. This works during the *grace period*: an optional time after the TTL in which the
+//! cluster still keeps the lease and its keys. The holder has stopped its work by then, so the recovery releases its locks.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use tokio::time;
 
 use super::{
     RENEWALS_PER_TTL,
-    api::{Api, Terms},
+    api::{Api, RenewalParams},
     loss::Loss,
 };
 use crate::{
@@ -20,44 +21,44 @@ use crate::{
 /// attempt and the pause after it take no more than a sixth.
 const ATTEMPTS_PER_TTL: u32 = 8;
 const PAUSES_PER_TTL: u32 = 24;
-const PATIENCE_MIN: Duration = Duration::from_millis(100);
+const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Returns a renewal that has succeeded after the claims of the lease were deleted, and the way that it took.
+/// Renews the lease, releases its locks, and renews it again. Returns the stream that worked, and the last renewal.
 pub(super) async fn recover(
-    terms: &Terms,
+    params: &RenewalParams,
     is_healthy: impl Fn() -> bool,
 ) -> Result<(Api, Renewed), ClientError> {
-    let quickly = (terms.ttl / ATTEMPTS_PER_TTL).max(PATIENCE_MIN);
-    let patiently = terms.ttl.max(quickly * 2);
+    let short_timeout = (params.ttl / ATTEMPTS_PER_TTL).max(TIMEOUT_MIN);
+    let long_timeout = params.ttl.max(short_timeout * 2);
     let quick = async {
-        let mut api = Api::new(terms);
-        renew(terms, &mut api, quickly, &is_healthy).await.map(|_| api)
+        let mut api = Api::new(params);
+        renew(params, &mut api, short_timeout, &is_healthy).await.map(|_| api)
     };
-    // On a slow network, no quick attempt gets its answer, and each gives up its connection. So these have their own.
-    let patient = async {
-        time::sleep(quickly).await;
-        let client = terms.client.with_request_timeout(terms.client.options().request_timeout);
-        let mut api = Api::new(&Terms { client, ..terms.clone() });
-        renew(terms, &mut api, patiently, &is_healthy).await.map(|_| api)
+    // On a slow network, all attempts with the short timeout fail and drop their connection. So the slow attempts use another one.
+    let slow = async {
+        time::sleep(short_timeout).await;
+        let client = params.client.with_request_timeout(params.client.options().request_timeout);
+        let mut api = Api::new(&RenewalParams { client, ..params.clone() });
+        renew(params, &mut api, long_timeout, &is_healthy).await.map(|_| api)
     };
     let mut api = tokio::select! {
         api = quick => api?,
-        api = patient => api?,
+        api = slow => api?,
     };
     let keep_renewing = async {
         loop {
-            time::sleep((terms.ttl / RENEWALS_PER_TTL).max(PAUSE_MIN)).await;
-            if let Err(error) = renew(terms, &mut api, patiently, &is_healthy).await {
+            time::sleep((params.ttl / RENEWALS_PER_TTL).max(PAUSE_MIN)).await;
+            if let Err(error) = renew(params, &mut api, long_timeout, &is_healthy).await {
                 return error;
             }
         }
     };
     let give_up_locks = async {
         loop {
-            match delete_claims(terms).await {
-                Err(error) if error.is_transient() => pause(terms).await,
+            match delete_claims(params).await {
+                Err(error) if error.is_transient() => pause(params).await,
                 deleted => return deleted,
             }
         }
@@ -66,35 +67,37 @@ pub(super) async fn recover(
         error = keep_renewing => return Err(error),
         deleted = give_up_locks => deleted?,
     }
-    renew(terms, &mut api, patiently, &is_healthy).await.map(|renewed| (api, renewed))
+    renew(params, &mut api, long_timeout, &is_healthy).await.map(|renewed| (api, renewed))
 }
 
 /// Tries until the cluster answers.
 async fn renew(
-    terms: &Terms,
+    params: &RenewalParams,
     api: &mut Api,
-    patience: Duration,
+    timeout: Duration,
     is_healthy: impl Fn() -> bool,
 ) -> Result<Renewed, ClientError> {
     loop {
         if is_healthy() {
-            match api.renew(terms.id, patience).await {
+            match api.renew(params.id, timeout).await {
                 Ok(Ok(renewed)) => return Ok(renewed),
                 Ok(Err(Loss::Gone { id })) => return Err(ClientError::LeaseNotFound { id }),
-                Err(error @ ClientError::OtherCluster { .. }) if api.is_nowhere() => return Err(error),
+                Err(error @ ClientError::OtherCluster { .. }) if api.is_cluster_replaced() => {
+                    return Err(error);
+                }
                 _ => {}
             }
         }
-        pause(terms).await;
+        pause(params).await;
     }
 }
 
-async fn pause(terms: &Terms) {
-    time::sleep((terms.ttl / PAUSES_PER_TTL).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+async fn pause(params: &RenewalParams) {
+    time::sleep((params.ttl / PAUSES_PER_TTL).clamp(PAUSE_MIN, PAUSE_MAX)).await;
 }
 
 /// The holder has stopped its work, so its locks must pass on. So must those of children without a TTL, which have its deadline.
-async fn delete_claims(Terms { client, id, .. }: &Terms) -> Result<(), ClientError> {
+async fn delete_claims(RenewalParams { client, id, .. }: &RenewalParams) -> Result<(), ClientError> {
     let mut leases: Vec<Lease> =
         client.lease_pages(ListRequest { ids: vec![id.0], ..ListRequest::default() }).collect().await?;
     while let Some(lease) = leases.pop() {

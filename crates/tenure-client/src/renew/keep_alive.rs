@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     CHILD_CHECK_INTERVAL, RENEWALS_PER_TTL,
-    api::{Api, Terms},
+    api::{Api, RenewalParams},
     claim_watch::{self, ClaimWatch},
     grace,
     loss::Loss,
@@ -63,6 +63,7 @@ const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub enum Hold {
     /// The lease is held until the deadline.
     Held {
+        /// Until when the holder can rely on the lease without another renewal.
         deadline: Deadline,
         /// The remaining TTL in the last answer.
         ttl: Duration,
@@ -97,7 +98,7 @@ type Refusal = Arc<Mutex<Option<String>>>;
 /// ```
 #[must_use = "dropping it stops the renewals"]
 pub struct KeepAlive {
-    terms: Box<Terms>,
+    params: Box<RenewalParams>,
     check: Option<Check>,
     hold: watch::Receiver<Hold>,
     refusal: Refusal,
@@ -117,24 +118,24 @@ impl Client {
 
     pub(crate) fn keep_alive_while(&self, grant: &Grant, check: Option<Check>) -> KeepAlive {
         let Grant { id, ttl, deadline, header } = *grant;
-        let terms = Terms {
+        let params = RenewalParams {
             client: self.clone(),
             id,
             ttl,
             header,
-            is_precise: false,
+            uses_tenure_api: false,
             adapt: None,
             needs_claim: false,
         };
-        Keeper::start(Api::new(&terms), terms, ttl, deadline, check, claim_watch::none())
+        Renewer::start(Api::new(&params), params, ttl, deadline, check, claim_watch::none())
     }
 
-    /// The same through `tenure.v1`, where TTLs are milliseconds. A child without a TTL is only checked every 2 s: renew its
-    /// parent. A lease on a resource is lost as soon as its claim is deleted.
+    /// Like [`Client::keep_alive`], through `tenure.v1`, where TTLs are milliseconds. A child without a TTL is only checked every 2 s:
+    /// renew its parent. A lease on a resource is lost as soon as its claim is deleted.
     ///
-    /// With `adapt`, the TTL follows the delays of the renewals within these limits: it is short while they are fast, so that the lease
-    /// expires soon after a crash, and longer while they are slow, so that it is not lost. The minimum is 100 ms. No one else may change the
-    /// TTL meanwhile.
+    /// With `adapt`, the TTL follows the delays of the renewals within these limits. It is short while they are fast, so that the lease
+    /// expires soon after a crash, and longer while they are slow, so that it is not lost. The minimum is
+    /// [`TTL_MIN`](crate::limits::TTL_MIN). No one else may change the TTL meanwhile.
     pub fn hold(&self, granted: &Granted, adapt: Option<RangeInclusive<Duration>>) -> KeepAlive {
         self.hold_while(granted, adapt, None)
     }
@@ -147,14 +148,23 @@ impl Client {
     ) -> KeepAlive {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
         let (client, id, header) = (granted.holder(self), granted.id(), granted.header);
-        let terms = Terms { client, id, ttl, header, is_precise: true, adapt, needs_claim: true };
-        Keeper::start(Api::new(&terms), terms, ttl, granted.deadline, check, claim_watch::of(self, granted))
+        let params =
+            RenewalParams { client, id, ttl, header, uses_tenure_api: true, adapt, needs_claim: true };
+        Renewer::start(
+            Api::new(&params),
+            params,
+            ttl,
+            granted.deadline,
+            check,
+            claim_watch::of(self, granted),
+        )
     }
 }
 
 impl KeepAlive {
+    /// The ID of the lease.
     pub fn id(&self) -> LeaseId {
-        self.terms.id
+        self.params.id
     }
 
     /// Whether the lease is held now. This is correct even right after the machine was suspended.
@@ -185,6 +195,8 @@ impl KeepAlive {
         self.last.notify_one();
     }
 
+    /// The state that the background task reported last. Its deadline may have passed since, so use [`KeepAlive::is_held`] to decide
+    /// whether to continue working.
     pub fn hold(&self) -> Hold {
         self.hold.borrow().clone()
     }
@@ -231,12 +243,12 @@ impl KeepAlive {
     /// Its other keys remain. The result renews the lease from then on.
     pub async fn recover(&self) -> Result<KeepAlive, ClientError> {
         self.lost().await;
-        let terms = Terms { needs_claim: false, ..(*self.terms).clone() };
+        let params = RenewalParams { needs_claim: false, ..(*self.params).clone() };
         let is_healthy = || self.check.as_ref().is_none_or(|check| check());
-        let (api, Renewed { sent_at, remaining }) = grace::recover(&terms, is_healthy).await?;
-        Ok(Keeper::start(
+        let (api, Renewed { sent_at, remaining }) = grace::recover(&params, is_healthy).await?;
+        Ok(Renewer::start(
             api,
-            terms,
+            params,
             remaining,
             Deadline::new(sent_at, remaining),
             self.check.clone(),
@@ -267,7 +279,7 @@ impl Drop for KeepAlive {
 }
 
 /// The background task.
-struct Keeper {
+struct Renewer {
     api: Api,
     id: LeaseId,
     pause_max: Duration,
@@ -282,10 +294,10 @@ struct Keeper {
     hold: watch::Sender<Hold>,
 }
 
-impl Keeper {
+impl Renewer {
     fn start(
         api: Api,
-        terms: Terms,
+        params: RenewalParams,
         ttl: Duration,
         deadline: Deadline,
         check: Option<Check>,
@@ -293,10 +305,10 @@ impl Keeper {
     ) -> KeepAlive {
         let (sender, hold) = watch::channel(Hold::Held { deadline, ttl, renewals: 0 });
         let (last, refusal) = (Arc::new(Notify::new()), Refusal::default());
-        let keeper = Keeper {
+        let renewer = Renewer {
             api,
-            id: terms.id,
-            pause_max: if terms.ttl.is_zero() { CHILD_CHECK_INTERVAL } else { Duration::MAX },
+            id: params.id,
+            pause_max: if params.ttl.is_zero() { CHILD_CHECK_INTERVAL } else { Duration::MAX },
             deadline,
             check: check.clone(),
             last: Arc::clone(&last),
@@ -305,8 +317,8 @@ impl Keeper {
             refusal: Arc::clone(&refusal),
             hold: sender,
         };
-        let task = tokio::spawn(keeper.run(ttl, claim)).abort_handle();
-        KeepAlive { terms: Box::new(terms), check, hold, refusal, last, task }
+        let task = tokio::spawn(renewer.run(ttl, claim)).abort_handle();
+        KeepAlive { params: Box::new(params), check, hold, refusal, last, task }
     }
 
     async fn run(mut self, granted: Duration, claim: ClaimWatch) {
@@ -330,20 +342,20 @@ impl Keeper {
                 () = self.last.notified() => is_last = true,
                 () = &mut claim => claim = claim_watch::none(),
             }
-            // A member that takes a renewal and does not answer is as good as dead: no attempt may eat the time of the next.
+            // Limit each attempt, so that a member that hangs leaves time for the next attempt.
             let usual = (remaining / RENEWALS_PER_TTL).max(TICK);
-            let patience = usual.min(self.deadline.remaining());
+            let timeout = usual.min(self.deadline.remaining());
             if self.check.as_ref().is_some_and(|check| !check()) {
                 self.last_error = Some("the process is not healthy".to_owned());
                 pause = (remaining / RETRY_PAUSES_PER_TTL).max(TICK);
                 continue;
             }
-            match self.api.renew(self.id, patience).await {
+            match self.api.renew(self.id, timeout).await {
                 Ok(Ok(renewed)) => {
                     remaining = renewed.remaining;
                     retry_pause = RETRY_PAUSE_MIN;
                     self.renewals += 1;
-                    // An answer that leaves less than an older one did does not take back what that one promised.
+                    // The deadline never moves back, because the time that an earlier response promised still holds.
                     self.deadline = self.deadline.max(Deadline::new(renewed.sent_at, remaining));
                     self.last_error = None;
                     self.note_refusal(None);
@@ -360,11 +372,11 @@ impl Keeper {
                     continue;
                 }
                 Ok(Err(loss)) => return loss,
-                Err(error @ ClientError::OtherCluster { .. }) if self.api.is_nowhere() => {
+                Err(error @ ClientError::OtherCluster { .. }) if self.api.is_cluster_replaced() => {
                     return Loss::OtherCluster { id: self.id, why: error.to_string() };
                 }
                 // An attempt that the deadline cut short says less than the one before it.
-                Err(ClientError::Timeout { .. }) if patience < usual && self.last_error.is_some() => (),
+                Err(ClientError::Timeout { .. }) if timeout < usual && self.last_error.is_some() => (),
                 Err(error) => {
                     let is_refusal = matches!(error, ClientError::Server { .. }) && !error.is_transient();
                     self.note_refusal(is_refusal.then(|| error.to_string()));
@@ -426,7 +438,7 @@ pub(crate) fn renew_after(remaining: Duration) -> Duration {
 }
 
 fn jittered(interval: Duration) -> Duration {
-    // Divided first: what a server answers may be as long as fits.
+    // Divide first, because a huge TTL from the server could overflow.
     interval / 100 * (100 - rand::random_range(0..=JITTER_PERCENT))
 }
 
@@ -474,7 +486,7 @@ mod tests {
     async fn nobody_sleeps_past_the_deadline() {
         let id = LeaseId(7);
         let client = Client::new(["127.0.0.1:1"], crate::Options::default()).expect("a well formed endpoint");
-        let keeper = Keeper {
+        let renewer = Renewer {
             api: Api::Etcd(RenewalStream::new(&client, ClusterCheck::default())),
             id,
             pause_max: Duration::MAX,
@@ -486,7 +498,7 @@ mod tests {
             refusal: Refusal::default(),
             hold: watch::Sender::new(Hold::Lost(Loss::Stopped { id })),
         };
-        let slept = time::timeout(Duration::from_secs(60), keeper.sleep(Duration::from_secs(600))).await;
+        let slept = time::timeout(Duration::from_secs(60), renewer.sleep(Duration::from_secs(600))).await;
         assert_eq!(slept, Ok(false));
     }
 }

@@ -103,7 +103,7 @@ impl LeaseGroup {
             began = Moment::now();
             pause = match self.renew_once(&mut renewals, &batch, &ids).await {
                 Ok(()) => renew_after(ttl).saturating_sub(began.until(Moment::now())),
-                Err(ClientError::OtherCluster { .. }) if renewals.is_nowhere() => {
+                Err(ClientError::OtherCluster { .. }) if renewals.is_cluster_replaced() => {
                     self.lose(&batch, &ids);
                     renewals = new_stream();
                     continue;
@@ -160,6 +160,7 @@ impl LeaseGroup {
 }
 
 impl GroupLease {
+    /// The ID of the lease.
     pub fn id(&self) -> LeaseId {
         self.id
     }

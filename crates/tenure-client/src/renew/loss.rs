@@ -8,15 +8,34 @@ use crate::lease::LeaseId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Loss {
     /// The lease no longer exists: it expired or was revoked.
-    Gone { id: LeaseId },
+    Gone {
+        /// The lost lease.
+        id: LeaseId,
+    },
     /// The key with which the lease held its resource, or waited for it, was deleted.
-    Unclaimed { id: LeaseId },
+    Unclaimed {
+        /// The lease, which may still exist.
+        id: LeaseId,
+    },
     /// All endpoints that answer belong to another cluster than the one that granted the lease.
-    OtherCluster { id: LeaseId, why: String },
+    OtherCluster {
+        /// The lost lease.
+        id: LeaseId,
+        /// A message with the endpoint and both cluster IDs.
+        why: String,
+    },
     /// No renewal was answered in time. The lease may still exist, but the holder cannot be sure.
-    Unanswered { id: LeaseId, last_error: Option<String> },
+    Unanswered {
+        /// The lost lease.
+        id: LeaseId,
+        /// Why the last attempt to renew it failed, if that is known.
+        last_error: Option<String>,
+    },
     /// The handle was dropped, its runtime shut down, or the renewals were [stopped](crate::Session::stop_renewing).
-    Stopped { id: LeaseId },
+    Stopped {
+        /// The lease that is no longer renewed.
+        id: LeaseId,
+    },
 }
 
 impl fmt::Display for Loss {

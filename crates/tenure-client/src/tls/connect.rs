@@ -18,13 +18,13 @@ use tower::{ServiceExt, service_fn};
 use super::{Tls, explain};
 use crate::error::ClientError;
 
-/// How long to wait for an objection of the server. It normally follows the handshake at once.
-const OBJECTION_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long to wait for the alert with which a server rejects the client's certificate. It normally follows the handshake at once.
+const ALERT_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
 impl Tls {
-    /// Reads the files, and says what is wrong with them.
+    /// Reads the certificates and the key without connecting. Fails with [`ClientError::Tls`] if they are unreadable or invalid.
     pub fn validate(&self) -> Result<(), ClientError> {
         self.config().map(drop).map_err(|why| ClientError::Tls { why })
     }
@@ -65,9 +65,9 @@ impl Tls {
 
     /// Finds out why a server closes new connections. With TLS 1.3, it checks the client's certificate after the handshake. If the client
     /// has sent a request by then, the reason is often lost, so this sends nothing.
-    pub(crate) async fn objection(&self, uri: Uri) -> Option<String> {
+    pub(crate) async fn certificate_rejection(&self, uri: Uri) -> Option<String> {
         let mut stream = self.dial(uri).await.ok()?;
-        let answer = time::timeout(OBJECTION_TIMEOUT, stream.read_u8()).await.ok()?;
+        let answer = time::timeout(ALERT_TIMEOUT, stream.read_u8()).await.ok()?;
         explain::alert(&answer.err()?)
     }
 

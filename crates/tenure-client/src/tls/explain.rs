@@ -1,4 +1,4 @@
-//! Errors of TLS in words that say what is wrong on which side.
+//! Turns TLS errors and alerts into messages that tell the user what is wrong, and whether on the client or on the server.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Where certificates and keys come from. No message contains a part of a file.
+//! Reads certificates and keys in PEM format, from a file or from memory. Errors never quote the content, which may be a private key.
 
 use std::{fmt, fs, path::PathBuf, sync::Arc};
 
@@ -25,6 +25,7 @@ impl Pem {
         Pem { source: Source::File(path.into()), setting: None }
     }
 
+    /// PEM data that is already in memory. Errors in it are reported when it is used.
     pub fn text(text: impl AsRef<[u8]>) -> Pem {
         Pem { source: Source::Text(text.as_ref().into()), setting: None }
     }

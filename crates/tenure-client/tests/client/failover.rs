@@ -62,10 +62,10 @@ async fn a_late_renewal_goes_to_the_only_endpoint_again() {
 }
 
 #[tokio::test]
-async fn a_slow_endpoint_that_answers_greetings_gets_no_new_connection() {
+async fn a_slow_endpoint_that_answers_pings_gets_no_new_connection() {
     let members = members::<1>();
     let mut renewals = connected(&members, None).await.renewals();
-    // On a busy machine, a greeting can be late too. Then the client rightly connects again.
+    // On a busy machine, a ping can be late too. Then the client rightly connects again.
     for _ in 0..5 {
         let (connections, count) = {
             let mut script = members[0].script();

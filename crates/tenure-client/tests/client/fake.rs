@@ -22,6 +22,7 @@ use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{
     Request, Response, Status, Streaming,
     codegen::BoxStream,
+    metadata::MetadataMap,
     transport::{Server, server::TcpIncoming},
 };
 
@@ -49,6 +50,8 @@ pub struct Script {
     pub streams: usize,
     pub streams_with_leader: usize,
     pub connections: usize,
+    /// The headers of the last call, except for calls of the services Maintenance and Auth.
+    pub headers: MetadataMap,
     /// The error for all KV requests, if set.
     pub kv_refusal: Option<Status>,
     pub kv_requests: usize,
@@ -230,7 +233,10 @@ impl Fake {
         let address = listener.local_addr().expect("it is bound");
         let guard = || {
             let member = member.clone();
-            move |request| member.admit(request)
+            move |request: Request<()>| {
+                member.script().headers = request.metadata().clone();
+                member.admit(request)
+            }
         };
         let router = Server::builder()
             .add_service(kv_server::KvServer::with_interceptor(member.clone(), guard()))
@@ -279,7 +285,7 @@ impl Fake {
             let _ = hangs.send(());
             let _ = resumed.recv();
         });
-        is_hanging.recv_timeout(crate::PATIENCE).expect("the thread takes the script");
+        is_hanging.recv_timeout(crate::WAIT_TIMEOUT).expect("the thread takes the script");
         Hang(Some((resume, thread)))
     }
 

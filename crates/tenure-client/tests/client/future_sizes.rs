@@ -1,4 +1,5 @@
-//! Unoptimized programs copy futures on their stack. If ours grew, programs that join many of them could overflow it.
+//! Tests that the client's futures stay small. Unoptimized programs copy futures on their stack, so joining many large ones can overflow
+//! it.
 
 use tenure_client::{Client, Session, Watch};
 

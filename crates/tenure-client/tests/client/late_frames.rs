@@ -12,7 +12,7 @@ use tenure_client::{
 };
 use tonic::Code;
 
-use super::{PATIENCE, within};
+use super::{WAIT_TIMEOUT, within};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -53,7 +53,7 @@ async fn late_frames_close_no_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let endpoint = listener.local_addr().expect("an address").to_string();
     thread::spawn(|| serve(listener));
-    let options = Options { dial_timeout: PATIENCE, request_timeout: PATIENCE };
+    let options = Options { dial_timeout: WAIT_TIMEOUT, request_timeout: WAIT_TIMEOUT };
     let client = Client::new([endpoint], options).expect("a well formed endpoint");
     let mut api = KvClient::new(within(client.open_channel()).await.expect("a connection"));
     for number in 0..1200 {

@@ -1,4 +1,4 @@
-//! The guarantees of what this client offers through `tenure.v1`.
+//! Tests how the client grants, renews, lists and watches leases through `tenure.v1`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tenure_client::{
 use tenure_proto::leases::WatchResponse;
 use tokio::sync::oneshot;
 
-use super::{PATIENCE, client, impatient, within};
+use super::{WAIT_TIMEOUT, client, short_timeout_client, within};
 use crate::fake::{Fake, Script, Table};
 
 fn with(table: Table) -> Fake {
@@ -30,7 +30,7 @@ async fn a_grant_without_an_answer_is_repeated_with_the_same_id() {
     assert!(granted.deadline.remaining() < Duration::from_millis(250));
 
     member.script().table.grants_to_lose = usize::MAX;
-    let error = impatient(&[&member]).grant_lease(lasting(250)).await.expect_err("nobody knows");
+    let error = short_timeout_client(&[&member]).grant_lease(lasting(250)).await.expect_err("nobody knows");
     assert!(error.is_unknown(), "{error:?}");
 }
 
@@ -125,7 +125,7 @@ async fn a_batch_of_renewals_names_exceptions_and_continues_on_another_member() 
     let ids = [LeaseId(1), LeaseId(2)];
     let renewed = renewals.renew(&ids, None).await.expect("renewed");
     assert_eq!(renewed.exceptions, []);
-    assert!(renewed.deadline(2 * PATIENCE).remaining() > PATIENCE);
+    assert!(renewed.deadline(2 * WAIT_TIMEOUT).remaining() > WAIT_TIMEOUT);
     first.kill();
     renewals.renew(&ids, None).await.expect_err("the connection is lost");
     let renewed = renewals.renew(&ids, Some(Duration::from_micros(250_001))).await.expect("renewed");

@@ -9,7 +9,7 @@ use tenure_client::{
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
-use super::{client, impatient, within};
+use super::{client, short_timeout_client, within};
 use crate::fake::{Fake, Guard, Script};
 
 const RIGHT: &str = "pass:wörd with spaces";
@@ -51,7 +51,8 @@ async fn all_clones_share_a_login() {
 async fn a_login_that_waits_for_a_leader_says_so() {
     let member = guarded();
     member.script().guard.refusal = Some(Status::unavailable("etcdserver: no leader"));
-    let client = impatient(&[&member]).with_login(Login::password("alice", RIGHT)).expect("a name");
+    let client =
+        short_timeout_client(&[&member]).with_login(Login::password("alice", RIGHT)).expect("a name");
     let error = client.get(Get::key("k")).await.expect_err("there is no leader");
     assert_eq!(error.reason(), Some(Reason::NoLeader), "{error}");
 }

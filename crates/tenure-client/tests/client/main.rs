@@ -1,5 +1,6 @@
 //! The guarantees of this client when members fail. The members are fakes that fail on request.
 
+mod capabilities;
 mod failover;
 mod fake;
 mod future_sizes;
@@ -19,14 +20,14 @@ use tenure_client::{Client, Options};
 use crate::fake::Fake;
 
 /// The deadline of every wait. Only a test that fails waits so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn client(members: &[&Fake]) -> Client {
-    client_with(members, PATIENCE)
+    client_with(members, WAIT_TIMEOUT)
 }
 
 /// A client for requests that must time out.
-fn impatient(members: &[&Fake]) -> Client {
+fn short_timeout_client(members: &[&Fake]) -> Client {
     client_with(members, Duration::from_secs(2))
 }
 
@@ -36,7 +37,7 @@ fn client_with(members: &[&Fake], timeout: Duration) -> Client {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+    tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("the wait ends before its deadline")
 }
 
 async fn until(condition: impl Fn() -> bool) {

@@ -1,4 +1,4 @@
-//! Files with certificates and keys: those that people have work, and for the others, the error says what to do.
+//! Tests that common formats of certificates and keys are accepted, and that the errors for other files say what to do.
 
 use std::fs;
 

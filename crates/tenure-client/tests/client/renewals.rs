@@ -152,9 +152,9 @@ async fn a_single_renewal_reports_an_expired_lease_as_not_found() {
 async fn a_renewal_that_another_cluster_answers_does_not_count() {
     let script = |cluster_id| Script { cluster_id, renewal_ttl_s: Some(6), ..Script::default() };
     let mut first = Fake::start(script(1));
-    let stranger = Fake::start(script(2));
+    let other_cluster = Fake::start(script(2));
     let third = Fake::start(script(1));
-    let all = client(&[&first, &stranger, &third]);
+    let all = client(&[&first, &other_cluster, &third]);
     let grant = all.grant(Duration::from_secs(6)).await.expect("granted");
     let alive = all.keep_alive(&grant);
     first.kill();
@@ -162,11 +162,11 @@ async fn a_renewal_that_another_cluster_answers_does_not_count() {
     within(hold.changed()).await.expect("it is kept");
     assert!(matches!(alive.hold(), Hold::Held { renewals: 1, .. }), "{:?}", alive.hold());
     assert_eq!(third.script().renewals.len(), 1, "the one that counts is its answer");
-    assert!(!stranger.script().renewals.is_empty(), "it was asked, and not believed");
+    assert!(!other_cluster.script().renewals.is_empty(), "it was asked, and not believed");
 
     // If no other member is left, the client reports the loss at once, not only when the TTL is over.
     let mut alone = Fake::start(Script { cluster_id: 1, renewal_ttl_s: None, ..Script::default() });
-    let two = client(&[&alone, &stranger]);
+    let two = client(&[&alone, &other_cluster]);
     let grant = two.grant(Duration::from_secs(6)).await.expect("granted");
     alone.kill();
     let loss = within(two.keep_alive(&grant).lost()).await;

@@ -7,7 +7,7 @@ use tenure_client::{
 };
 use tonic::{Code, Status};
 
-use super::{client, impatient, until, within};
+use super::{client, short_timeout_client, until, within};
 use crate::fake::{Change, Fake, Script};
 
 #[tokio::test]
@@ -31,7 +31,7 @@ async fn reads_are_retried_while_members_are_unavailable_but_writes_are_not() {
     client.txn(txn).await.expect_err("it may have been done");
     assert_eq!(member.script().kv_requests, 2);
 
-    let error = impatient(&[&member]).get(Get::key("k")).await.expect_err("nobody serves it");
+    let error = short_timeout_client(&[&member]).get(Get::key("k")).await.expect_err("nobody serves it");
     assert_eq!(error.to_string(), "etcdserver: request timed out", "why, not only that time is up");
     assert!(member.script().kv_requests > 3);
     member.script().kv_requests = 0;
@@ -124,7 +124,7 @@ async fn a_membership_change_without_a_response_is_looked_up_and_not_repeated() 
 }
 
 /// A client with timeouts so long that a test fails if the client waits for a hung member.
-fn patient(endpoints: &[String]) -> Client {
+fn long_timeout_client(endpoints: &[String]) -> Client {
     let options =
         Options { dial_timeout: Duration::from_secs(120), request_timeout: Duration::from_secs(120) };
     Client::new(endpoints, options).expect("well formed endpoints")
@@ -143,13 +143,15 @@ async fn an_endpoint_that_hangs_from_the_start_blocks_no_request() {
     let member = Fake::start(Script { renewal_ttl_s: Some(60), ..Script::default() });
     let endpoints = [hung, member.endpoint()];
     // Use a new client each time, because a client remembers which endpoints hang.
-    within(patient(&endpoints).put(Put::new("k", "v"))).await.expect("it was never sent to the first");
-    within(patient(&endpoints).get(Get::key("k"))).await.expect("read");
+    within(long_timeout_client(&endpoints).put(Put::new("k", "v")))
+        .await
+        .expect("it was never sent to the first");
+    within(long_timeout_client(&endpoints).get(Get::key("k"))).await.expect("read");
     assert_eq!(member.script().kv_requests, 2);
-    within(patient(&endpoints).status()).await.expect("asked");
-    drop(within(patient(&endpoints).watch(Watch::key("k"))).await.expect("watching"));
-    within(patient(&endpoints).keep_alive_once(LeaseId(7))).await.expect("renewed");
-    let client = patient(&endpoints);
+    within(long_timeout_client(&endpoints).status()).await.expect("asked");
+    drop(within(long_timeout_client(&endpoints).watch(Watch::key("k"))).await.expect("watching"));
+    within(long_timeout_client(&endpoints).keep_alive_once(LeaseId(7))).await.expect("renewed");
+    let client = long_timeout_client(&endpoints);
     let grant = within(client.grant(Duration::from_secs(60))).await.expect("granted");
     assert!(client.keep_alive(&grant).is_held());
 }
@@ -175,7 +177,7 @@ async fn idempotent_requests_switch_members_if_theirs_hangs() {
     let (first, second) = (Fake::start(script()), Fake::start(script()));
     let endpoints = [first.endpoint(), second.endpoint()];
     // Four clients that are connected to the first member.
-    let clients: Vec<_> = (0..4).map(|_| patient(&endpoints)).collect();
+    let clients: Vec<_> = (0..4).map(|_| long_timeout_client(&endpoints)).collect();
     for client in &clients {
         within(client.get(Get::key("k"))).await.expect("served by the first");
     }

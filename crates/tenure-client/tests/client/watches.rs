@@ -9,7 +9,7 @@ use tenure_client::{
 };
 use tonic::{Code, Status};
 
-use super::{client, impatient, within};
+use super::{client, short_timeout_client, within};
 use crate::fake::{Fake, Script};
 
 fn put_event(revision: i64) -> WatchResponse {
@@ -46,20 +46,20 @@ async fn a_watch_resumes_on_another_member_after_its_last_revision() {
 #[tokio::test]
 async fn a_watch_fails_if_only_another_cluster_responds() {
     let mut first = Fake::start(Script { cluster_id: 1, revision: 10, ..Script::default() });
-    let stranger = Fake::start(Script {
+    let other_cluster = Fake::start(Script {
         cluster_id: 2,
         revision: 20,
         watch_answers: vec![put_event(15)],
         ..Script::default()
     });
-    let mut watcher = client(&[&first, &stranger]).watch(Watch::prefix("")).await.expect("watching");
+    let mut watcher = client(&[&first, &other_cluster]).watch(Watch::prefix("")).await.expect("watching");
     let mut outage = watcher.outage();
     assert_eq!(within(watcher.next()).await.expect("created"), Notice::Created { revision: 10 });
     first.kill();
     let error = within(watcher.next()).await.expect_err("nothing to go on with");
     let text = format!(
         "http://{} belongs to another cluster now: 0000000000000002, not 0000000000000001",
-        stranger.endpoint()
+        other_cluster.endpoint()
     );
     assert_eq!(error.to_string(), text);
     assert!(matches!(error, ClientError::OtherCluster { known: 1, found: 2, .. }), "{error:?}");
@@ -75,15 +75,16 @@ async fn a_watch_skips_an_endpoint_of_another_cluster() {
         ..Script::default()
     };
     let mut first = Fake::start(answers(10));
-    let stranger = Fake::start(Script { cluster_id: 2, ..answers(10) });
+    let other_cluster = Fake::start(Script { cluster_id: 2, ..answers(10) });
     let third = Fake::start(answers(11));
-    let mut watcher = client(&[&first, &stranger, &third]).watch(Watch::prefix("")).await.expect("watching");
+    let mut watcher =
+        client(&[&first, &other_cluster, &third]).watch(Watch::prefix("")).await.expect("watching");
     let mut next = async || within(watcher.next()).await;
     assert_eq!(next().await.expect("created"), Notice::Created { revision: 10 });
     assert!(matches!(next().await, Ok(Notice::Events { revision: 11, .. })));
     first.kill();
     assert!(matches!(next().await, Ok(Notice::Events { revision: 12, .. })));
-    assert_eq!(stranger.script().watch_starts, [12], "it was asked, and not believed");
+    assert_eq!(other_cluster.script().watch_starts, [12], "it was asked, and not believed");
 }
 
 #[tokio::test]
@@ -150,7 +151,8 @@ async fn a_watch_of_compacted_history_fails() {
 async fn a_watch_that_cannot_start_returns_the_servers_error() {
     let refusal = |status| Script { watch_refusal: Some(status), ..Script::default() };
     let member = Fake::start(refusal(Status::unavailable("etcdserver: no leader")));
-    let error = impatient(&[&member]).watch(Watch::key("k")).await.expect_err("no leader all the time");
+    let error =
+        short_timeout_client(&[&member]).watch(Watch::key("k")).await.expect_err("no leader all the time");
     assert_eq!(error.to_string(), "etcdserver: no leader");
 
     let member = Fake::start(refusal(Status::unauthenticated("etcdserver: invalid auth token")));

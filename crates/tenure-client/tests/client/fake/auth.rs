@@ -65,7 +65,7 @@ impl Auth for Member {
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         match guard.password {
             None => Err(Status::failed_precondition("etcdserver: authentication is not enabled")),
-            Some(right) if name == "alice" && password == right => {
+            Some(lease_state) if name == "alice" && password == lease_state => {
                 let token = format!("token.{}", guard.token);
                 Ok(Response::new(pb::AuthenticateResponse { header: None, token }))
             }

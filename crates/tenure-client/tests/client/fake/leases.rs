@@ -1,8 +1,11 @@
-//! `tenure.v1` of the fake.
+//! The service `tenure.v1.Leases` of the fake member. It records requests, and responds as the test's script says.
 
 use std::time::Duration;
 
-use tenure_proto::leases::{self as pb, leases_server::Leases};
+use tenure_proto::{
+    leases::{self as pb, leases_server::Leases},
+    limits::TTL_MS_MIN,
+};
 use tokio_stream::StreamExt;
 use tonic::{Request, Response, Status, Streaming, codegen::BoxStream};
 
@@ -23,6 +26,8 @@ pub struct Table {
     pub renewal_error: Option<Status>,
     /// In the responses to renewals.
     pub exceptions: Vec<pb::Lease>,
+    /// The IDs that the responses to renewals report as refused.
+    pub refused: Vec<i64>,
     /// In the responses to lists.
     pub leases: Vec<pb::Lease>,
     /// The messages of the next watch. Then it ends, like that of a member that shuts down.
@@ -46,8 +51,8 @@ impl Leases for Member {
             return Err(Status::unavailable("etcdserver: leader changed"));
         }
         let granted = |pb::NewLease { id, ttl_ms, .. }: pb::NewLease| {
-            let result = if ttl_ms < 100 {
-                let message = format!("ttl_ms is {ttl_ms}; the minimum is 100");
+            let result = if ttl_ms < TTL_MS_MIN {
+                let message = format!("ttl_ms is {ttl_ms}; the minimum is {TTL_MS_MIN}");
                 pb::result::Result::Refusal(pb::Refusal { code: 3, message, ..pb::Refusal::default() })
             } else {
                 let lease = pb::Lease { id, ttl_ms, remaining_ms: ttl_ms, ..pb::Lease::default() };
@@ -75,7 +80,8 @@ impl Leases for Member {
                 };
                 tokio::time::sleep(delay).await;
                 let exceptions = member.script().table.exceptions.clone();
-                Ok(pb::KeepAliveResponse { header: member.header(), exceptions, refused: Vec::new() })
+                let refused = member.script().table.refused.clone();
+                Ok(pb::KeepAliveResponse { header: member.header(), exceptions, refused })
             }
         });
         Ok(Response::new(Box::pin(answers)))

@@ -1,5 +1,7 @@
-//! Deletes claims that nobody wants. A member that hangs can apply a request for a claim long after the client has repeated it elsewhere,
-//! and has released the lock. This claim would block its queue for as long as the session lasts.
+//! Deletes orphaned claims: keys in the queue of a lock that no task of the session uses.
+//!
+//! A member that hangs can apply a request to enter the queue long after the client has retried it elsewhere, and has released the lock.
+//! The resulting key would block the queue for as long as the session lasts. So the session watches for such keys.
 
 use std::{
     collections::HashMap,
@@ -10,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use tokio::{task::AbortHandle, time};
 
-use super::local::LocalQueues;
+use super::local_queue::LocalQueues;
 use crate::{
     channel::Client,
     claim_key::{claim_key, deletion},
@@ -24,27 +26,28 @@ use crate::{
 /// The pause after an error.
 const PAUSE: time::Duration = time::Duration::from_millis(500);
 
-/// Each name costs a watch for the rest of the session. On a slow cluster, copies of claims would add one for each new name.
+/// Each lock with a possible orphan costs a watch for the rest of the session. From this number on, claims use write IDs, which prevent
+/// orphans.
 const MANY_NAMES: usize = 16;
 
 /// The claims of a session, as far as this process knows them.
 pub(crate) struct Owner {
     pub(crate) client: Client,
     pub(crate) id: LeaseId,
-    /// A task has its turn until it has entered the queue, so that tasks enter in the order of their calls.
-    pub(crate) entrances: LocalQueues,
-    /// A task has its turn while it waits or holds with the key of the session.
-    pub(crate) users: LocalQueues,
-    /// The same, but the turn lasts until the key is deleted.
-    pub(crate) locks: LocalQueues,
+    /// A task holds its guard until it has entered the cluster's queue, so that tasks enter in the order of their calls.
+    pub(crate) entry_queues: LocalQueues,
+    /// A task holds its guard while it uses the session's key to wait for the lock or to hold it.
+    pub(crate) use_queues: LocalQueues,
+    /// Like the previous field, but the guard is held until the key is deleted.
+    pub(crate) key_queues: LocalQueues,
     pub(crate) used_tokens: UsedTokens,
 }
 
 /// One task for each name whose claim may be left over. Dropping this value stops them.
 #[derive(Default)]
-pub(crate) struct Strays(Mutex<HashMap<Bytes, AbortHandle>>);
+pub(crate) struct Orphans(Mutex<HashMap<Bytes, AbortHandle>>);
 
-impl Strays {
+impl Orphans {
     pub(crate) fn are_many(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).len() >= MANY_NAMES
     }
@@ -65,7 +68,7 @@ impl Strays {
     }
 }
 
-impl Drop for Strays {
+impl Drop for Orphans {
     fn drop(&mut self) {
         self.0.get_mut().unwrap_or_else(PoisonError::into_inner).values().for_each(AbortHandle::abort);
     }
@@ -83,10 +86,10 @@ impl Owner {
             while !matches!(watcher.next().await?, Notice::Events { .. }) {}
             return Ok(());
         };
-        let turn = self.locks.turns(names).await;
+        let guard = self.key_queues.acquire(names).await;
         // A task that has used this claim is done, and from now on no other can take it up.
         self.used_tokens.adopt(names, token);
-        drop(turn);
+        drop(guard);
         self.client.hedged_txn(deletion(key, token)).await.0.map(drop)
     }
 }

@@ -1,5 +1,7 @@
-//! The children without a TTL whose grant had an attempt without an answer. A member that hangs can apply that attempt at any time, even
-//! after the child has ended. `leases::strays` then revokes it again.
+//! The table of child leases that a delayed grant could create again.
+//!
+//! If an attempt to grant a lease got no response, a member that hangs can apply it at any time, even after the lease was revoked. A child
+//! without a TTL would then last as long as its parent. `leases/orphans.rs` checks the children in this table, and revokes them again.
 
 use std::{
     collections::HashMap,
@@ -9,7 +11,7 @@ use std::{
 use crate::lease_id::LeaseId;
 
 #[derive(Default)]
-pub(crate) struct DoubtfulChildren(Mutex<Table>);
+pub(crate) struct PendingChildren(Mutex<Table>);
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -26,12 +28,12 @@ pub(crate) struct Child {
     pub(crate) is_wanted: bool,
 }
 
-impl DoubtfulChildren {
+impl PendingChildren {
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Other IDs are ignored.
+    /// Records that the program no longer wants these leases. IDs that are not in the table are ignored.
     pub(crate) fn give_up(&self, ids: impl IntoIterator<Item = LeaseId>) {
         let mut table = self.table();
         for id in ids {

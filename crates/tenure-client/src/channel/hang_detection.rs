@@ -1,4 +1,5 @@
-//! Decides whether a member that is silent during a request hangs, or is only slow.
+//! Decides whether a member whose response is late hangs, or is only slow. The client asks the member for its status. The member hangs if
+//! it does not answer that either, or has stopped applying committed entries. The client then moves to another member.
 
 use std::{mem, pin::pin, sync::atomic::Ordering, time::Duration};
 
@@ -24,11 +25,11 @@ impl Client {
     }
 
     /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.
-    pub(crate) async fn patiently<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
-        self.patiently_with(link, &Activity::default(), answer).await
+    pub(crate) async fn unless_hung<T>(&self, link: &Link, answer: impl Future<Output = T>) -> Option<T> {
+        self.unless_hung_with(link, &Activity::default(), answer).await
     }
 
-    /// Like [`Client::patiently`], but it also gives up a silent connection to the only endpoint, if a new one works.
+    /// Like [`Client::unless_hung`], but it also gives up a silent connection to the only endpoint, if a new one works.
     pub(super) async fn while_connected<T>(
         &self,
         link: &Link,
@@ -38,13 +39,13 @@ impl Client {
         let answer = pin!(answer);
         tokio::select! {
             biased;
-            answer = self.patiently_with(link, activity, answer) => answer,
+            answer = self.unless_hung_with(link, activity, answer) => answer,
             () = self.replace_if_silent(link, activity), if self.silence().is_none() => None,
         }
     }
 
-    /// Like [`Client::patiently`]. It does not check the member while a large message is on its way, which would delay the check.
-    pub(super) async fn patiently_with<T>(
+    /// Like [`Client::unless_hung`]. It does not check the member while a large message is on its way, which would delay the check.
+    pub(super) async fn unless_hung_with<T>(
         &self,
         link: &Link,
         activity: &Activity,
@@ -95,7 +96,7 @@ impl Client {
 /// A member also hangs if it does not apply what the cluster has committed, because its disk has stalled. `behind` is its applied index
 /// at the last check, if it was behind.
 async fn hangs(link: &Link, silence: Duration, behind: &mut Option<u64>) -> bool {
-    let told = time::timeout(silence, link.greet()).await;
+    let told = time::timeout(silence, link.ping()).await;
     let before = mem::replace(behind, told.as_ref().ok().and_then(|told| *told.as_ref().ok()?));
     let hangs = told.is_err() || (behind.is_some() && *behind == before);
     if hangs {

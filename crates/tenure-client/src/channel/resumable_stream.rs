@@ -1,4 +1,5 @@
-//! A stream of changes that survives a lost connection. It remembers its position, and continues from there on the next connection.
+//! The reconnect logic that watches of keys and watches of leases share. A `ResumableStream` reads a stream of changes. If the stream fails,
+//! it opens a new one that continues at the last `Position`.
 
 use std::{
     fmt::Debug,
@@ -14,7 +15,7 @@ use super::{
     CallChannel, Client, Link, Probe,
     activity::Activity,
     cluster_check::ClusterCheck,
-    lanes::Lane,
+    connection_pool::PooledChannel,
     liveness::{Liveness, Step},
 };
 use crate::error::{ClientError, Outcome, Reason};
@@ -23,7 +24,7 @@ use crate::error::{ClientError, Outcome, Reason};
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// What to subscribe to, and how far the subscription has got: all that it needs to continue on another connection.
+/// What to subscribe to, and how far the stream has got: all that it needs to continue on another connection.
 pub(crate) trait Position: Send + 'static {
     type Request: Clone + Send + Sync;
     type Answer: Debug + Send;
@@ -42,16 +43,16 @@ pub(crate) trait Position: Send + 'static {
     /// Asks for an answer that moves the position, if the stream can do that.
     fn request_progress(_requests: &Self::Requests) {}
 
-    /// Asks for a sign of life, unless the stream sends them by itself.
+    /// Asks for a heartbeat, unless the stream sends them by itself.
     fn ping(_requests: &Self::Requests) {}
 
-    /// Whether the stream gives signs of life. If not, silence means nothing.
-    fn shows_life(_requests: &Self::Requests) -> bool {
+    /// Whether the stream gives heartbeats. If not, silence means nothing.
+    fn has_heartbeats(_requests: &Self::Requests) -> bool {
         true
     }
 
-    /// Whether an answer is only a sign of life. This does not apply to the first one on a stream.
-    fn is_sign_of_life(answer: &Self::Answer) -> bool;
+    /// Whether an answer is only a heartbeat. This does not apply to the first one on a stream.
+    fn is_heartbeat(answer: &Self::Answer) -> bool;
 
     /// The next answer is the first one on a stream.
     fn restart(&mut self) {}
@@ -61,15 +62,15 @@ pub(crate) trait Position: Send + 'static {
     /// Whether the server says with this answer that the stream has begun.
     fn begins(answer: &Self::Answer) -> bool;
 
-    /// Moves on by an answer. An error is final.
-    fn take_in(&mut self, answer: Self::Answer) -> Result<(), ClientError>;
+    /// Advances the position past a response, and queues its messages. An error ends the stream.
+    fn handle_response(&mut self, answer: Self::Answer) -> Result<(), ClientError>;
 
     /// The next of the messages that the answers contained.
     fn next(&mut self) -> Option<Self::Notice>;
 }
 
 #[derive(Debug)]
-pub(crate) struct Subscription<P: Position> {
+pub(crate) struct ResumableStream<P: Position> {
     client: Client,
     pub(crate) position: P,
     cluster: ClusterCheck,
@@ -91,7 +92,7 @@ pub(crate) struct Subscription<P: Position> {
 #[derive(Debug)]
 struct Stream<P: Position> {
     link: Link,
-    _lane: Lane,
+    _pooled: PooledChannel,
     probe: Probe,
     requests: P::Requests,
     answers: Streaming<P::Answer>,
@@ -101,10 +102,10 @@ struct Stream<P: Position> {
 /// A stream with its first answer.
 type Opened<P> = Result<(Box<Stream<P>>, <P as Position>::Answer), ClientError>;
 
-impl<P: Position> Subscription<P> {
+impl<P: Position> ResumableStream<P> {
     /// Returns when the stream has begun, so no later change is missed. An invalid request or an unreachable cluster is an error.
-    pub(crate) async fn start(client: &Client, position: P) -> Result<Subscription<P>, ClientError> {
-        let mut subscription = Subscription {
+    pub(crate) async fn start(client: &Client, position: P) -> Result<ResumableStream<P>, ClientError> {
+        let mut resumable = ResumableStream {
             client: client.clone(),
             position,
             cluster: ClusterCheck::default(),
@@ -119,23 +120,23 @@ impl<P: Position> Subscription<P> {
         };
         let after = client.options().request_timeout;
         let begun = async {
-            while !subscription.began_once {
-                subscription.step().await?;
+            while !resumable.began_once {
+                resumable.step().await?;
             }
             Ok(())
         };
         match time::timeout(after, begun).await {
             Ok(begun) => begun?,
-            // What went wrong the last time says more than that time is up.
+            // The last error is more useful than a timeout.
             Err(_) => {
-                let timeout = match subscription.accepted_by.get().cloned() {
+                let timeout = match resumable.accepted_by.get().cloned() {
                     Some(endpoint) => ClientError::Timeout { endpoint, after, of: Outcome::NothingChanged },
-                    None => client.nobody_within(after),
+                    None => client.connect_timeout_error(after),
                 };
-                return Err(subscription.last_error.take().unwrap_or(timeout));
+                return Err(resumable.last_error.take().unwrap_or(timeout));
             }
         }
-        Ok(subscription)
+        Ok(resumable)
     }
 
     /// Waits for the next message as long as necessary. If the future is dropped, no message is lost.
@@ -148,7 +149,7 @@ impl<P: Position> Subscription<P> {
         }
     }
 
-    /// Like [`Subscription::next`], but it also returns after an answer without a message, such as a sign of life or a restart.
+    /// Like [`ResumableStream::next`], but it also returns after an answer without a message, such as a heartbeat or a restart.
     pub(crate) async fn next_answer(&mut self) -> Result<Option<P::Notice>, ClientError> {
         if let Some(notice) = self.position.next() {
             return Ok(Some(notice));
@@ -157,7 +158,7 @@ impl<P: Position> Subscription<P> {
         Ok(self.position.next())
     }
 
-    /// Requests the progress, and opens the stream again if it stays silent. With `pings`, the ping does not wait for its turn.
+    /// Requests the progress, and opens the stream again if it stays silent. With `pings`, it also sends the ping at once.
     pub(crate) fn demand_answer(&mut self, pings: bool) {
         let Some(stream) = &self.stream else { return };
         P::request_progress(&stream.requests);
@@ -183,7 +184,7 @@ impl<P: Position> Subscription<P> {
             biased;
             answer = receive(&stream.link, &mut stream.answers) => answer,
             () = stream.probe.failed() => Err(stream.link.hangs()),
-            () = time::sleep_until(self.liveness.due()), if P::shows_life(&stream.requests) => {
+            () = time::sleep_until(self.liveness.due()), if P::has_heartbeats(&stream.requests) => {
                 match self.liveness.step(stream.activity.received_at()) {
                     None => {}
                     Some(Step::RequestProgress) => P::request_progress(&stream.requests),
@@ -197,11 +198,11 @@ impl<P: Position> Subscription<P> {
             }
         };
         match answer {
-            Ok(answer) if P::is_sign_of_life(&answer) => {
+            Ok(answer) if P::is_heartbeat(&answer) => {
                 self.liveness.heard();
                 Ok(true)
             }
-            Ok(answer) => self.take_in(answer),
+            Ok(answer) => self.handle_response(answer),
             Err(error) => self.failed(error),
         }
     }
@@ -214,7 +215,7 @@ impl<P: Position> Subscription<P> {
             Ok((stream, answer)) => {
                 self.stream = Some(stream);
                 self.position.restart();
-                self.take_in(answer)
+                self.handle_response(answer)
             }
             Err(error) => self.failed(error),
         }
@@ -237,14 +238,14 @@ impl<P: Position> Subscription<P> {
         });
     }
 
-    fn take_in(&mut self, answer: P::Answer) -> Result<bool, ClientError> {
+    fn handle_response(&mut self, answer: P::Answer) -> Result<bool, ClientError> {
         let link = &self.stream.as_ref().expect("the answer came from it").link;
-        if let Err(stranger) = self.cluster.check(P::header(&answer), &link.endpoint) {
-            return self.failed(stranger);
+        if let Err(other_cluster) = self.cluster.check(P::header(&answer), &link.endpoint) {
+            return self.failed(other_cluster);
         }
         self.liveness.heard();
         let begins = P::begins(&answer);
-        match self.position.take_in(answer) {
+        match self.position.handle_response(answer) {
             Ok(()) => {
                 self.began_once |= begins;
                 self.retry_pause = Duration::ZERO;
@@ -268,12 +269,12 @@ impl<P: Position> Subscription<P> {
             self.client.give_up(&stream.link);
         }
         let never_reached = matches!(error, ClientError::Connect { .. }) && !self.began_once;
-        // Broken connections, and the codes on which etcd's own clients go on. And what no gRPC server answered in the middle of
-        // a watch, something in between did.
+        // Retry after broken connections, and after the codes that etcd's clients retry. If a watch has worked before, a response that is
+        // not gRPC comes from a proxy, so retry that too.
         let is_transient = error.is_transient()
             || error.code() == Some(Code::Internal)
             || (matches!(error, ClientError::OtherCluster { .. })
-                && !self.cluster.is_nowhere(self.client.endpoints().count()))
+                && !self.cluster.is_cluster_replaced(self.client.endpoints().count()))
             || (error.reason() == Some(Reason::NeedsVoter) && self.client.endpoints().count() > 1)
             || self.client.logs_in_again(&error)
             || (self.began_once && matches!(error, ClientError::NotGrpc { .. }));
@@ -302,7 +303,7 @@ impl<P: Position> Stream<P> {
         activity: &Arc<Activity>,
         accepted_by: &OnceLock<String>,
     ) -> Opened<P> {
-        let (mut channel, lane) = client.lane(link).await?;
+        let (mut channel, pooled) = client.stream_channel(link).await?;
         channel.activity = Some(Arc::clone(activity));
         let opened = P::open(request, channel).await;
         let (requests, mut answers) =
@@ -311,7 +312,10 @@ impl<P: Position> Stream<P> {
         accepted_by.get_or_init(|| link.endpoint.clone());
         let first = receive(link, &mut answers).await?;
         let (probe, activity) = (client.probe(link), Arc::clone(activity));
-        Ok((Box::new(Stream { link: link.clone(), _lane: lane, probe, requests, answers, activity }), first))
+        Ok((
+            Box::new(Stream { link: link.clone(), _pooled: pooled, probe, requests, answers, activity }),
+            first,
+        ))
     }
 }
 

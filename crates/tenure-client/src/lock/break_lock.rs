@@ -1,7 +1,7 @@
-//! Takes a lock from its holder, and tells the holder why.
+//! Breaks a lock: deletes the key of its holder, for example at an operator's request, and stores a reason that the holder can read.
 
 use bytes::Bytes;
-use tenure_proto::leases::BreakRequest;
+use tenure_proto::{leases::BreakRequest, limits::TEXT_BYTES_MAX};
 use tonic::Code;
 
 use super::queue::key_of_reason;
@@ -16,9 +16,6 @@ use crate::{
 
 /// How long a reason is kept. It has a lease of its own: on the holder's lease, it would change which permissions a renewal needs.
 const REASON_TTL_MS: u64 = 60_000;
-
-/// The lease table keeps no longer reason.
-const REASON_BYTES_MAX: usize = 256;
 
 /// The result of [`Client::break_lock`].
 #[derive(Debug)]
@@ -49,7 +46,7 @@ impl Client {
             BreakRequest { resource, lease: lease.0, token, reason: reason.to_owned(), reason_lease: 0 };
         let mut reason_error = None;
         if !reason.is_empty() {
-            match self.break_and_tell(request.clone()).await {
+            match self.break_with_reason(request.clone()).await {
                 Err(error)
                     if matches!(error.code(), Some(Code::ResourceExhausted | Code::PermissionDenied)) =>
                 {
@@ -61,7 +58,7 @@ impl Client {
         Ok(self.send_break(request).await?.then_some(BrokenLock { reason_error }))
     }
 
-    async fn break_and_tell(&self, request: BreakRequest) -> Result<bool, ClientError> {
+    async fn break_with_reason(&self, request: BreakRequest) -> Result<bool, ClientError> {
         let holder = "reason of a broken lock".to_owned();
         let lease = NewLease { ttl_ms: REASON_TTL_MS, holder, forget: true, ..NewLease::default() };
         let reason_lease = self.grant_anywhere(lease).await?.0;
@@ -70,7 +67,7 @@ impl Client {
 
     /// Uses one revision, so that a holder that notices the deletion finds the reason. Returns whether the claim existed.
     async fn send_break(&self, request: BreakRequest) -> Result<bool, ClientError> {
-        if request.reason.len() <= REASON_BYTES_MAX {
+        if request.reason.len() <= TEXT_BYTES_MAX {
             let send = |channel| {
                 let request = request.clone();
                 async move { leases(channel).r#break(request).await }

@@ -1,17 +1,18 @@
-//! Revokes children without a TTL that a late grant has brought back. They would last as long as their parents.
+//! The background task that revokes orphaned child leases. Such a lease appears if a member applies a delayed grant after the program has
+//! given the lease up. It has no TTL, so it would last as long as its parent. `pending_children.rs` has the leases to check.
 
 use std::{collections::HashSet, mem};
 
 use tokio::time;
 
 use super::{LEASES_PER_REQUEST_MAX, ListRequest, wire_ids};
-use crate::{channel::Client, doubtful_children::Child, error::ClientError, lease::LeaseId};
+use crate::{channel::Client, error::ClientError, lease::LeaseId, pending_children::Child};
 
 const SWEEP_INTERVAL: time::Duration = time::Duration::from_secs(2);
 
 /// Checks these children regularly, until their parents have ended.
 pub(super) fn expect(client: &Client, children: impl Iterator<Item = (LeaseId, Child)>) {
-    let mut table = client.doubtful_children.table();
+    let mut table = client.pending_children.table();
     table.children.extend(children);
     if !table.children.is_empty() && !mem::replace(&mut table.is_swept, true) {
         tokio::spawn(keep_sweeping(client.clone()));
@@ -22,7 +23,7 @@ async fn keep_sweeping(client: Client) {
     loop {
         time::sleep(SWEEP_INTERVAL).await;
         let children: Vec<_> = {
-            let mut table = client.doubtful_children.table();
+            let mut table = client.pending_children.table();
             if table.children.is_empty() {
                 table.is_swept = false;
                 return;
@@ -50,18 +51,18 @@ async fn sweep(client: &Client, children: &[(LeaseId, Child)]) -> Result<(), Cli
         }
         request.page = page.next_page;
     }
-    let mut strays = Vec::new();
+    let mut orphans = Vec::new();
     for (id, child) in children {
         if !live.contains(&child.parent) {
-            client.doubtful_children.table().children.remove(id);
+            client.pending_children.table().children.remove(id);
         } else if !live.contains(id) {
-            client.doubtful_children.give_up([*id]);
+            client.pending_children.give_up([*id]);
         } else if !child.is_wanted {
-            strays.push(*id);
+            orphans.push(*id);
         }
     }
-    if !strays.is_empty() {
-        client.revoke_all(&strays, "its grant arrived late").await?;
+    if !orphans.is_empty() {
+        client.revoke_all(&orphans, "its grant arrived late").await?;
     }
     Ok(())
 }

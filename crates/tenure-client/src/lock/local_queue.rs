@@ -1,4 +1,5 @@
-//! Queues within a process, one for each name of a lock. Tasks get their turns in the order of their calls.
+//! Queues the tasks of one process that want the same lock or cache key, without contacting the cluster. Each name has a fair mutex, so
+//! tasks proceed in the order of their calls.
 
 use std::{
     collections::HashMap,
@@ -6,37 +7,41 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::sync::{Mutex as Turns, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 
-/// A task's turn. Dropping it starts the turn of the next task.
-pub(crate) type Turn = OwnedMutexGuard<()>;
+/// The tasks that want one name. The mutex of tokio wakes them in FIFO order.
+type LocalQueue = tokio::sync::Mutex<()>;
 
+/// Held by the task at the front of a queue. Dropping it lets the next task proceed.
+pub(crate) type QueueGuard = OwnedMutexGuard<()>;
+
+/// One queue for each name that is in use.
 #[derive(Default)]
 pub(crate) struct LocalQueues(Mutex<Queues>);
 
 #[derive(Default)]
 struct Queues {
-    by_name: HashMap<Bytes, Weak<Turns<()>>>,
+    by_name: HashMap<Bytes, Weak<LocalQueue>>,
     /// At this size, unused queues are removed. It is twice the size after the last removal, so each new name pays for two checks.
     len_max: usize,
 }
 
 impl LocalQueues {
-    /// The names must be sorted, so that tasks do not wait for each other.
-    pub(crate) async fn turns(&self, names: &[Bytes]) -> Vec<Turn> {
-        let mut turns = Vec::new();
+    /// Waits until the caller is at the front of the queue for each name. The names must be sorted, to prevent deadlocks.
+    pub(crate) async fn acquire(&self, names: &[Bytes]) -> Vec<QueueGuard> {
+        let mut guards = Vec::new();
         for name in names {
-            turns.push(self.queue(name).lock_owned().await);
+            guards.push(self.queue(name).lock_owned().await);
         }
-        turns
+        guards
     }
 
-    /// `None` if it is another task's turn.
-    pub(crate) fn try_turns(&self, names: &[Bytes]) -> Option<Vec<Turn>> {
+    /// Does not wait. Returns `None` if another task is in one of the queues.
+    pub(crate) fn try_acquire(&self, names: &[Bytes]) -> Option<Vec<QueueGuard>> {
         names.iter().map(|name| self.queue(name).try_lock_owned().ok()).collect()
     }
 
-    fn queue(&self, name: &Bytes) -> Arc<Turns<()>> {
+    fn queue(&self, name: &Bytes) -> Arc<LocalQueue> {
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Queues { by_name, len_max } = &mut *queues;
         if let Some(queue) = by_name.get(name).and_then(Weak::upgrade) {
@@ -61,17 +66,17 @@ mod tests {
     #[test]
     fn unused_queues_are_removed_without_checking_all_for_each_new_name() {
         let queues = LocalQueues::default();
-        let turn = |name: u32| queues.try_turns(&[name.to_string().into()]);
+        let acquire_one = |name: u32| queues.try_acquire(&[name.to_string().into()]);
         let len = || queues.0.lock().expect("no panic").by_name.len();
-        let held: Vec<_> = (0..1000).map(turn).collect();
+        let held: Vec<_> = (0..1000).map(acquire_one).collect();
         let mut removal_count = 0;
         for name in 1000..11_000 {
             let before = len();
-            drop(turn(name));
+            drop(acquire_one(name));
             removal_count += usize::from(len() <= before);
             assert!(len() <= 2 * held.len());
         }
         assert_eq!(removal_count, 10);
-        assert!(turn(0).is_none(), "it is still held");
+        assert!(acquire_one(0).is_none(), "it is still held");
     }
 }
