@@ -403,7 +403,7 @@ scale=1 time=4s lone_time=3s rate_time=10s clients_time=30s short_time=10m
 leases=$((100000 / scale))
 cpu='--goal=cpu_us_per_op.ratio<='
 
-# The page finds results by the names of the workloads, and describes their sizes: crates/tenure/src/bench/page/layout.rs.
+# The page finds results by the names of the workloads, and describes their sizes: crates/tenure-bench/src/page/layout.rs.
 
 # Everyday load. Three connections and 63 workers spread the requests evenly over three members.
 # The clients send 300 renewals a second. If fewer are answered, the machine is too busy for a result.

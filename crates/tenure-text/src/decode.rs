@@ -1,4 +1,5 @@
-//! Decodes files as editors, shells and spreadsheets save them.
+//! Converts the bytes of a text file to a string. It handles the encodings, byte order marks and line endings that editors and shells
+//! write.
 
 /// The text of a file or of standard input, with `\n` at the end of lines.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {

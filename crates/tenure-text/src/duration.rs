@@ -31,6 +31,19 @@ pub fn duration(text: &str, bare: Option<&str>) -> Result<Duration, String> {
     parse(value(text), bare).map_err(|why| format!("{why}{usage}"))
 }
 
+/// Parses a duration on the command line of a client command. A number without a unit means seconds.
+pub fn duration_argument(text: &str) -> Result<Duration, String> {
+    duration(text, Some("s"))
+}
+
+/// Like [`duration_argument`], but rejects 0, as a TTL must.
+pub fn positive_duration_argument(text: &str) -> Result<Duration, String> {
+    match duration_argument(text)? {
+        Duration::ZERO => Err("must be more than 0".into()),
+        positive => Ok(positive),
+    }
+}
+
 /// The error is the reason, or empty if the usage is explanation enough.
 fn parse(text: &str, bare: Option<&str>) -> Result<Duration, &'static str> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);

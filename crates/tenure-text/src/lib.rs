@@ -1,5 +1,6 @@
-//! Reads what people type, and files as their programs save them. All crates use these functions, so that flags, settings, scripts and
-//! certificates accept the same spellings. Errors are sentences for the user. [`show`] and [`escape`] write text for people.
+//! Parses and formats text for the other crates: durations, lists, JSON, YAML and PEM. All crates use these functions, so that flags,
+//! settings, scripts and certificates accept the same spellings. Errors are sentences for the user. [`show`] and [`escape`] format
+//! output.
 
 mod decode;
 mod duration;
@@ -15,5 +16,5 @@ mod typed;
 pub mod yaml;
 
 pub use decode::{decode, decode_verbatim, unix_lines};
-pub use duration::{duration, format_duration};
+pub use duration::{duration, duration_argument, format_duration, positive_duration_argument};
 pub use typed::{is_blank, list, paths, switch, value};

@@ -1,4 +1,5 @@
-//! A document as a tree that keeps the text and the line of each value. The caller decides what `1.10` or `no` means.
+//! The tree that the JSON and YAML parsers return. It keeps the original text and the line number of each value, so the caller decides
+//! whether `1.10` is a number, or `no` a boolean.
 
 use std::{collections::HashMap, fmt::Display, rc::Rc};
 

@@ -1,4 +1,4 @@
-//! Dates, durations and places in a queue, as commands and reports show them.
+//! Formats dates, durations and ordinal numbers for the output of commands and of the agent.
 
 use std::time::{Duration, SystemTime};
 
@@ -34,12 +34,12 @@ pub fn duration(duration: Duration) -> String {
     if text.is_empty() { "0s".to_owned() } else { text }
 }
 
-/// In tenths of a second, and from a minute in seconds. It is rounded down.
+/// Formats a remaining time, rounded down: to tenths of a second below a minute, and otherwise to seconds.
 pub fn left(ms: u64) -> String {
     if ms < 60_000 { format!("{}.{}s", ms / 1000, ms % 1000 / 100) } else { rough(ms) }
 }
 
-/// In seconds, unless it is less than one.
+/// Formats a duration, rounded down to seconds. Below one second, it shows milliseconds.
 pub fn rough(ms: u64) -> String {
     duration(Duration::from_millis(if ms < 1000 { ms } else { ms / 1000 * 1000 }))
 }

@@ -1,4 +1,4 @@
-//! Values, lists and switches as people type and paste them.
+//! Parses single values, lists and booleans from flags and environment variables. It tolerates the quotes and spaces of pasted text.
 
 /// White space, and characters without a width, which come with text that was copied from a web page or a document.
 pub fn is_blank(character: char) -> bool {

@@ -9,7 +9,7 @@ use rustix::{
 use tokio::{sync::oneshot, time::sleep};
 
 /// For systems that cannot report the end of a process.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Completes when standard output has lost its reader, even if nothing is being printed. Returns the error that the next write would
 /// return. Files and open terminals never lose their reader.
@@ -30,7 +30,7 @@ pub async fn starter_ended() {
             Ok(file) if !process.has_ended() => seen(file, PollFlags::IN).await,
             _ => {
                 while !process.has_ended() {
-                    sleep(LOOK_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }
         }

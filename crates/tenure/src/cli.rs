@@ -21,6 +21,7 @@ mod top;
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
+use tenure_bench::Bench;
 
 pub use agent::{Agent, LogFormat};
 pub use auth::{
@@ -50,7 +51,7 @@ pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, Serv
 pub use session::{Session, SessionCreate, SessionEnd, session};
 pub use top::Top;
 
-use crate::{bench::args::Bench, child::args::Supervise, global::Global};
+use crate::{child::args::Supervise, global::Global};
 
 /// A lease server that speaks etcd's v3 API, and its client.
 #[derive(Debug, Parser)]

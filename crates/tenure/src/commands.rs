@@ -1,10 +1,10 @@
-//! The client commands. Each file implements one group: it sends the requests and prints the responses.
+//! Dispatches a parsed command line to its command. Each module implements a command or a group of commands: it sends the requests and
+//! prints the responses. `cli/` defines their arguments.
 
 mod agent;
 mod alarm;
-mod answers;
-mod atomic_file;
 mod auth;
+mod bench;
 mod cache;
 mod cert;
 mod compare;
@@ -13,21 +13,15 @@ mod console;
 mod convert;
 mod cron;
 mod defrag;
-mod download;
 mod endpoint;
 mod import;
-mod input;
 mod inspect;
-mod interruptible;
 mod kv;
 mod lease;
 mod lock;
 mod manual;
 mod member;
-mod pipe;
-mod problem;
 mod program;
-mod progress;
 mod recover;
 mod replay;
 mod restore;
@@ -39,7 +33,6 @@ mod snapshot;
 mod status;
 mod top;
 mod txn;
-mod txn_script;
 mod upgrade;
 mod user;
 mod watch;
@@ -51,7 +44,7 @@ use tenure_client::KeyRange;
 
 pub use self::restore::restore;
 use crate::{
-    abandoned, bench, child,
+    abandoned, child,
     cli::{Auth, Cli, Command, Keys, Snapshot},
     exit::Failure,
     print::Out,
@@ -59,11 +52,11 @@ use crate::{
 };
 
 /// How long a command that is about to exit waits for each of its last writes, such as a release. That is enough for a failover.
-const CLOSING_MAX: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For the fuzz targets: whether this is a transaction.
 pub fn fuzz_txn_script(text: &str) -> bool {
-    txn_script::parse(text).is_ok()
+    txn::script::parse(text).is_ok()
 }
 
 pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
@@ -168,7 +161,7 @@ fn prefix_hint(keys: &Keys) -> Option<&'static str> {
         .then_some("; to select all keys with this prefix, add -p")
 }
 
-/// The name of a holder that is not given.
+/// The default name of a holder: `user@host`.
 fn user_and_host() -> String {
     let user = env::var("USER").ok().filter(|user| !user.is_empty()).unwrap_or_else(|| {
         // Containers do not set the variable.

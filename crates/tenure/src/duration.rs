@@ -6,19 +6,9 @@ use tenure_client::whole_seconds;
 
 use crate::print;
 
-pub use tenure_text::show::duration as show;
-
-pub fn parse(text: &str) -> Result<Duration, String> {
-    tenure_text::duration(text, Some("s"))
-}
-
-/// A TTL: a duration above 0.
-pub fn parse_ttl(text: &str) -> Result<Duration, String> {
-    match parse(text)? {
-        Duration::ZERO => Err("must be more than 0".into()),
-        ttl => Ok(ttl),
-    }
-}
+pub use tenure_text::{
+    duration_argument as parse, positive_duration_argument as parse_ttl, show::duration as show,
+};
 
 /// The limits of an adapted TTL, such as `2s..30s`.
 pub fn parse_limits(text: &str, at_least: Duration) -> Result<RangeInclusive<Duration>, String> {

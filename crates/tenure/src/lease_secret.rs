@@ -1,4 +1,4 @@
-//! The secret of holder-only leases, from a flag or from the environment.
+//! Reads the secret of holder-only leases from a flag or the environment. Only a client that knows the secret can renew such a lease.
 
 use std::{env, ops::RangeInclusive};
 
@@ -11,7 +11,7 @@ use crate::print;
 
 pub const VARIABLE: &str = "TENURE_LEASE_SECRET";
 
-/// What servers accept.
+/// The lengths of a secret that servers accept.
 const BYTES: RangeInclusive<usize> = 16..=256;
 
 pub fn parse(text: &str) -> Result<String, String> {

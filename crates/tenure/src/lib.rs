@@ -3,23 +3,26 @@
 
 mod abandoned;
 mod agent;
-mod bench;
 mod child;
 mod cli;
 mod commands;
 mod duration;
+mod endpoint_results;
 mod etcdutl;
 mod exit;
+mod files;
 #[doc(hidden)]
 pub mod fuzzing;
 mod global;
 mod hint;
+mod input;
 mod lease_secret;
 mod memory;
 mod notify;
 mod os;
 mod pauses;
 mod print;
+mod problem;
 mod prompt;
 mod serve;
 mod unoptimized;
@@ -38,33 +41,36 @@ use crate::{
 /// Runs the command line.
 pub fn run() -> ExitCode {
     if env::args_os().next().is_some_and(|program| etcdutl::is_named(&program)) {
-        return Etcdutl::try_parse()
-            .map_or_else(unparsed, |args| printing(Format::Table, |out| etcdutl::run(args, out)));
+        return Etcdutl::try_parse().map_or_else(report_parse_error, |args| {
+            run_with_output(Format::Table, |out| etcdutl::run(args, out))
+        });
     }
     // clap cannot parse etcd's flags, which servers take.
     if let Some((verb, args)) = serve::asked_for(env::args_os()) {
-        return ended(serve::run(verb, args));
+        return finish(serve::run(verb, args));
     }
-    Cli::read().map_or_else(unparsed, |cli| printing(cli.global.output, |out| commands::run(cli, out)))
+    Cli::read().map_or_else(report_parse_error, |cli| {
+        run_with_output(cli.global.output, |out| commands::run(cli, out))
+    })
 }
 
-fn unparsed(error: clap::Error) -> ExitCode {
+fn report_parse_error(error: clap::Error) -> ExitCode {
     // Help is not an error and goes to standard output. A closed pipe does not change the exit code.
     let _ = error.print();
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(exit::ERROR))
 }
 
-fn printing(format: Format, command: impl FnOnce(&mut Out) -> anyhow::Result<()>) -> ExitCode {
+fn run_with_output(format: Format, command: impl FnOnce(&mut Out) -> anyhow::Result<()>) -> ExitCode {
     let mut out = Out::new(format);
     let done = command(&mut out).and_then(|()| Ok(out.flush()?));
     if done.is_err() {
         // Output from before the failure is part of the answer.
         let _ = out.flush();
     }
-    ended(done)
+    finish(done)
 }
 
-fn ended(done: anyhow::Result<()>) -> ExitCode {
+fn finish(done: anyhow::Result<()>) -> ExitCode {
     let code = match done {
         Ok(()) => 0,
         Err(error) => {

@@ -1,4 +1,4 @@
-//! The program `tenure`.
+//! The entry point of the program `tenure`. It sets the allocator, and calls the library in `lib.rs`.
 
 use std::process::ExitCode;
 

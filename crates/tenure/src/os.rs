@@ -1,12 +1,11 @@
-//! What differs between Linux and other systems, mostly about processes. `linux` explains each function.
+//! The functions that differ between Linux and other systems. Most of them inspect or signal processes. `linux` and `portable` have the
+//! same functions, and `linux` documents them.
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg(any(test, feature = "portable", not(target_os = "linux")))]
 #[cfg_attr(test, allow(dead_code, reason = "on Linux, only its own tests call it"))]
 mod portable;
-
-use std::{collections::BTreeMap, time::Duration};
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use self::linux::*;
@@ -28,22 +27,6 @@ pub struct Process {
     pub name: Vec<u8>,
     /// In a unit of the system. `None` if the process cannot be read.
     pub started: Option<u64>,
-}
-
-/// What processes have used.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Usage {
-    /// Includes threads that have exited, but is counted in clock ticks, usually of 10 ms.
-    pub cpu: Duration,
-    /// By how much `cpu` can be too low. User and system time of each process are rounded down.
-    pub cpu_error: Duration,
-    /// The exact CPU time of each thread that exists, by its ID.
-    pub threads: BTreeMap<u32, Duration>,
-    /// `None` if the kernel does not count them, or the process belongs to another user.
-    pub written_bytes: Option<u64>,
-    pub rss_bytes: u64,
-    /// Memory without mapped files. Both etcd and Tenure map their database.
-    pub anon_bytes: u64,
 }
 
 #[cfg(test)]
@@ -71,7 +54,6 @@ mod tests {
         }
         let own = std::process::id();
         assert_eq!(portable::arguments(own.cast_signed())[0], arguments(own.cast_signed())[0]);
-        assert!(portable::usage(own).expect("it is running").rss_bytes > 0);
         child.wait().expect("it ends with its input");
         assert_eq!((process(id), portable::process(id)), (None, None));
     }

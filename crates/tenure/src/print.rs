@@ -3,6 +3,7 @@
 
 mod json;
 pub mod notes;
+pub mod progress;
 
 use std::{
     env,

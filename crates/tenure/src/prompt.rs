@@ -34,7 +34,7 @@ fn read_quietly(question: &str) -> io::Result<Option<Vec<u8>>> {
     let interrupt = before.special_codes[SpecialCodeIndex::VINTR];
     quiet.special_codes[SpecialCodeIndex::VEOL] = interrupt;
     quiet.local_modes &= !(LocalModes::ECHO | LocalModes::ISIG);
-    let _restored = Restored(before);
+    let _restored = TerminalGuard(before);
     tcsetattr(io::stdin(), OptionalActions::Now, &quiet)?;
     write!(io::stderr(), "{question}")?;
     let mut stdin = io::stdin().lock();
@@ -46,9 +46,9 @@ fn read_quietly(question: &str) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Restores the settings of the terminal when it is dropped.
-struct Restored(Termios);
+struct TerminalGuard(Termios);
 
-impl Drop for Restored {
+impl Drop for TerminalGuard {
     fn drop(&mut self) {
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
         // The line break that was typed was not shown.

@@ -67,7 +67,7 @@ pub fn asked_for(args: impl IntoIterator<Item = OsString>) -> Option<(Verb, Vec<
 
 /// Runs a server until it gets a signal.
 pub fn run(verb: Verb, args: Vec<OsString>) -> Result<()> {
-    crate::os::want_small_pages();
+    crate::os::disable_huge_pages();
     let args = args.into_iter().map(text).collect::<Result<Vec<_>>>()?;
     let env = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));

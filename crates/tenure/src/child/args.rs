@@ -1,4 +1,4 @@
-//! The command line of the process between `tenure` and a command. It is internal.
+//! The arguments of the internal command that starts a supervisor, the process between `tenure` and a user's command.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,5 @@
-//! What `tenure` must do in place of an init process: as PID 1 of a container, and for children that it has inherited or adopted.
+//! Does the work of an init process: exits on signals if `tenure` is PID 1 of a container, and reaps inherited or adopted child
+//! processes.
 
 use std::{
     io,

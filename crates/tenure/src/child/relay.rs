@@ -1,4 +1,5 @@
-//! Passes signals on to a command, so that it gets each one once. This is a separate task, because killing must not wait for the witnesses.
+//! Forwards signals to a user's command, unless they have reached it directly. The helper processes of `witness.rs` find that out. This
+//! is a separate task, because killing the command must not wait for them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,12 +13,12 @@ use tokio::{
 use super::{
     processes::{self, Process},
     signals,
-    witness::{Reach, Witnesses},
+    witness::{SignalScope, Witnesses},
 };
 use crate::print;
 
-/// systemd signals the main process first, and then the others one by one. The witnesses get this long to be reached.
-const SPREAD: Duration = Duration::from_millis(25);
+/// systemd signals the main process first, and then the others one by one. The relay waits this long for the witnesses.
+const SIGNAL_SKEW_MAX: Duration = Duration::from_millis(25);
 
 /// `tenure` notices a signal up to this late. A process that is younger may have started after it.
 const DELAY: Duration = Duration::from_millis(50);
@@ -29,21 +30,21 @@ const SWEEP_EVERY: Duration = Duration::from_secs(2);
 const QUEUE_LEN_MAX: usize = 1024;
 
 pub struct Relay {
-    orders: mpsc::Sender<Order>,
+    requests: mpsc::Sender<Request>,
     started: Option<oneshot::Sender<i32>>,
     /// Dropping it stops the task.
     running: Option<oneshot::Sender<()>>,
     task: JoinSet<()>,
 }
 
-enum Order {
+enum Request {
     PassOn { signal: Signal, received_at: Instant },
     Terminate,
 }
 
 impl Relay {
     pub fn start(supervisor: i32, witnesses: Witnesses) -> Relay {
-        let (orders, queue) = mpsc::channel(QUEUE_LEN_MAX);
+        let (requests, queue) = mpsc::channel(QUEUE_LEN_MAX);
         let (started, command) = oneshot::channel();
         let (running, stopped) = oneshot::channel();
         let mut task = JoinSet::new();
@@ -56,7 +57,7 @@ impl Relay {
             }
             worker.witnesses.stop().await;
         });
-        Relay { orders, started: Some(started), running: Some(running), task }
+        Relay { requests, started: Some(started), running: Some(running), task }
     }
 
     /// Signals wait until the command has a process ID.
@@ -67,12 +68,12 @@ impl Relay {
     }
 
     pub fn pass_on(&self, signal: Signal) {
-        let _ = self.orders.try_send(Order::PassOn { signal, received_at: Instant::now() });
+        let _ = self.requests.try_send(Request::PassOn { signal, received_at: Instant::now() });
     }
 
     /// Sends SIGTERM to all processes that have not received it yet.
     pub fn terminate(&self) {
-        let _ = self.orders.try_send(Order::Terminate);
+        let _ = self.requests.try_send(Request::Terminate);
     }
 
     /// Waits until the witnesses have ended, so that they do not become zombies. Cancel-safe.
@@ -85,7 +86,7 @@ impl Relay {
 struct Worker {
     supervisor: i32,
     witnesses: Witnesses,
-    queue: mpsc::Receiver<Order>,
+    queue: mpsc::Receiver<Request>,
     /// The processes that have received SIGTERM. Many programs skip their cleanup after a second one.
     terminated: BTreeMap<(u64, i32), Received>,
 }
@@ -102,19 +103,19 @@ impl Worker {
         let Ok(command) = command.await else { return };
         let mut is_terminating = false;
         loop {
-            let order = tokio::select! {
-                order = self.queue.recv() => order,
+            let request = tokio::select! {
+                request = self.queue.recv() => request,
                 () = self.witnesses.listen() => None,
                 () = sleep(SWEEP_EVERY), if is_terminating => {
                     self.terminate_orphans();
                     continue;
                 }
             };
-            match order {
-                Some(Order::PassOn { signal, received_at }) => {
+            match request {
+                Some(Request::PassOn { signal, received_at }) => {
                     self.pass_on(signal, received_at, command).await
                 }
-                Some(Order::Terminate) => {
+                Some(Request::Terminate) => {
                     is_terminating = true;
                     self.terminate_all().await;
                 }
@@ -124,7 +125,7 @@ impl Worker {
     }
 
     async fn pass_on(&mut self, signal: Signal, received_at: Instant, command: i32) {
-        sleep_until(received_at + SPREAD).await;
+        sleep_until(received_at + SIGNAL_SKEW_MAX).await;
         let reach = self.witnesses.take(signal, received_at).await;
         let targets = self.targets(reach, command);
         if signal == Signal::TERM {
@@ -139,14 +140,14 @@ impl Worker {
     }
 
     /// The processes that would have got a signal without `tenure`, but have not.
-    fn targets(&self, reach: Reach, command: i32) -> Vec<Process> {
+    fn targets(&self, reach: SignalScope, command: i32) -> Vec<Process> {
         let mut all = processes::below(self.supervisor);
         if !processes::are_visible() {
             all.push(Process::with_id(command));
         }
         match all.iter().find(|process| process.id == command && !process.is_zombie).map(|found| found.group)
         {
-            Some(_) if reach == Reach::Tenure => all.retain(|process| process.id == command),
+            Some(_) if reach == SignalScope::Tenure => all.retain(|process| process.id == command),
             // Without `tenure`, a command that makes its own group, such as `timeout`, would lead the group that was signalled.
             Some(group) => all.retain(|process| process.group == group),
             None => all.retain(|process| process.parent == self.supervisor),
@@ -156,7 +157,7 @@ impl Worker {
     }
 
     /// Remembers which processes got SIGTERM from someone else.
-    fn note_sigterm(&mut self, reach: Reach, received_at: Instant) {
+    fn note_sigterm(&mut self, reach: SignalScope, received_at: Instant) {
         for process in processes::below(self.supervisor).iter().filter(|process| reach.includes(process)) {
             let is_older = process.age() > received_at.elapsed() + DELAY;
             self.terminated.entry(process.birth()).or_insert(if is_older {

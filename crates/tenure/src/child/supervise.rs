@@ -97,7 +97,7 @@ impl Supervisor {
     }
 
     fn run(&mut self, command: Pid, args: &Supervise) -> ExitStatus {
-        let patience = args.kill_leftovers_after_ms.map(Duration::from_millis);
+        let grace_period = args.kill_leftovers_after_ms.map(Duration::from_millis);
         let (mut has_leftovers, mut leftovers_until) = (false, None);
         while self.reap(command) && !(args.keep_leftovers && self.status.is_some()) {
             if !self.may_run() {
@@ -106,14 +106,14 @@ impl Supervisor {
             }
             if self.status.is_some() && !has_leftovers {
                 has_leftovers = true;
-                leftovers_until = patience.map(|patience| Deadline::after(|| patience));
+                leftovers_until = grace_period.map(|grace_period| Deadline::after(|| grace_period));
                 Report::Leftovers.write(&self.control);
             }
             if leftovers_until.is_some_and(|until| until.remaining().is_zero()) {
-                if let Some(patience) = patience.filter(|patience| !patience.is_zero()) {
+                if let Some(grace_period) = grace_period.filter(|grace_period| !grace_period.is_zero()) {
                     print::warn(&format!(
                         "killing processes that still run {} after the command",
-                        show(patience)
+                        show(grace_period)
                     ));
                 }
                 self.kill_all(command);

@@ -1,4 +1,4 @@
-//! The few calls about signals and descriptors for which our libraries have no safe function.
+//! Wraps the system calls for signals and file descriptors that need `unsafe`, because our dependencies have no safe function for them.
 
 #![expect(unsafe_code, reason = "each call has its reason next to it")]
 

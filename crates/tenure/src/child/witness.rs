@@ -24,11 +24,11 @@ while :; do hit=; if read -r line; then echo; elif [ -z "$hit" ]; then exit; fi;
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// `tenure` notices a signal at most this much later than the witness's report.
-const MEMORY: Duration = Duration::from_millis(500);
+const REPORT_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// To whom a signal was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
+pub enum SignalScope {
     Tenure,
     /// The process group of `tenure`, which has this ID.
     Group(i32),
@@ -36,17 +36,17 @@ pub enum Reach {
     All,
 }
 
-impl Reach {
-    fn of(is_seen_inside: bool, is_seen_outside: bool) -> Reach {
+impl SignalScope {
+    fn of(is_seen_inside: bool, is_seen_outside: bool) -> SignalScope {
         match (is_seen_inside, is_seen_outside) {
-            (false, _) => Reach::Tenure,
-            (true, false) => Reach::Group(Process::own().group),
-            (true, true) => Reach::All,
+            (false, _) => SignalScope::Tenure,
+            (true, false) => SignalScope::Group(Process::own().group),
+            (true, true) => SignalScope::All,
         }
     }
 
     pub fn includes(self, process: &Process) -> bool {
-        self == Reach::All || self == Reach::Group(process.group)
+        self == SignalScope::All || self == SignalScope::Group(process.group)
     }
 }
 
@@ -74,17 +74,20 @@ impl Witnesses {
     }
 
     /// Who else got a signal that `tenure` has received at this time. Each report counts for one signal.
-    pub async fn take(&mut self, signal: Signal, received_at: Instant) -> Reach {
+    pub async fn take(&mut self, signal: Signal, received_at: Instant) -> SignalScope {
         self.catch_up().await;
         let is_guessed = self.inside.shell.is_none() && may_be_from_terminal(signal);
-        Reach::of(self.inside.take(signal, received_at) || is_guessed, self.outside.take(signal, received_at))
+        SignalScope::of(
+            self.inside.take(signal, received_at) || is_guessed,
+            self.outside.take(signal, received_at),
+        )
     }
 
     /// Who has just got a signal that `tenure` has not handled yet.
-    pub async fn peek(&mut self, signal: Signal) -> Reach {
+    pub async fn peek(&mut self, signal: Signal) -> SignalScope {
         let now = Instant::now();
         self.catch_up().await;
-        Reach::of(self.inside.find(signal, now).is_some(), self.outside.find(signal, now).is_some())
+        SignalScope::of(self.inside.find(signal, now).is_some(), self.outside.find(signal, now).is_some())
     }
 
     pub async fn stop(self) {
@@ -103,7 +106,7 @@ impl Witnesses {
 struct Witness {
     /// `None` if the system has no shell, or if it was killed.
     shell: Option<Shell>,
-    /// Limited by `MEMORY`.
+    /// Limited by `REPORT_AGE_MAX`.
     seen: Vec<(i32, Instant)>,
 }
 
@@ -146,7 +149,9 @@ impl Witness {
     }
 
     fn find(&self, signal: Signal, received_at: Instant) -> Option<usize> {
-        self.seen.iter().position(|(number, at)| *number == signal.as_raw() && *at + MEMORY >= received_at)
+        self.seen
+            .iter()
+            .position(|(number, at)| *number == signal.as_raw() && *at + REPORT_AGE_MAX >= received_at)
     }
 
     fn take(&mut self, signal: Signal, received_at: Instant) -> bool {
@@ -157,7 +162,7 @@ impl Witness {
         while let Some(shell) = &mut self.shell {
             let Ok(Some(line)) = shell.output.next_line().await else { break };
             let Ok(number) = line.parse() else { return };
-            self.seen.retain(|(_, at)| at.elapsed() <= MEMORY + ANSWER_MAX);
+            self.seen.retain(|(_, at)| at.elapsed() <= REPORT_AGE_MAX + ANSWER_MAX);
             self.seen.push((number, Instant::now()));
         }
         self.shell = None;

@@ -1,4 +1,4 @@
-//! The command line of `agent`.
+//! Defines the arguments and help texts of `agent`.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The command line of `user`, `role` and `auth`. The arguments are etcdctl's.
+//! Defines the arguments and help texts of `user`, `role` and `auth`. The arguments are etcdctl's.
 
 use std::{ffi::OsString, path::PathBuf};
 

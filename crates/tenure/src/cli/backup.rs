@@ -1,4 +1,4 @@
-//! The command line of `check`, `export`, `import` and `snapshot`.
+//! Defines the arguments and help texts of `check`, `export`, `import` and `snapshot`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The command line of `cache`.
+//! Defines the arguments and help texts of `cache`.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! Arguments of `cert`.
+//! Defines the arguments and help texts of `cert`.
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 

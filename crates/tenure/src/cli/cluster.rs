@@ -1,4 +1,4 @@
-//! The command line of the commands about members, endpoints and alarms.
+//! Defines the arguments and help texts of the commands about members, endpoints and alarms.
 
 use clap::{Args, Subcommand};
 

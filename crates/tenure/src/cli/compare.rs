@@ -1,4 +1,4 @@
-//! The command line of `compare`.
+//! Defines the arguments and help texts of `compare`.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! The command line of `config`.
+//! Defines the arguments and help texts of `config`.
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The command line of `console`.
+//! Defines the arguments and help texts of `console`.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! The command line of `cron`.
+//! Defines the arguments and help texts of `cron`.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! The command line of the commands about keys.
+//! Defines the arguments and help texts of the commands about keys.
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The command line of the commands about leases.
+//! Defines the arguments and help texts of the commands about leases.
 
 use std::{ffi::OsString, ops::RangeInclusive, time::Duration};
 
@@ -8,6 +8,7 @@ use clap::{
 };
 use tenure_agent::view::{LEASE_STATES, lease_state_of};
 use tenure_client::{LeaseId, leases::State};
+use tenure_proto::limits::TTL_MIN;
 
 use crate::{duration, lease_secret};
 
@@ -26,9 +27,6 @@ fn state() -> impl TypedValueParser<Value = State> {
 pub(super) fn holder() -> impl TypedValueParser<Value = String> {
     StringValueParser::new().try_map(|text| if text.is_empty() { Err(EMPTY) } else { Ok(text) })
 }
-
-/// The shortest TTL of a lease.
-const TTL_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub struct Secret {

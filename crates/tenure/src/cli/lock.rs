@@ -1,4 +1,4 @@
-//! The command line of `lock` and `elect`.
+//! Defines the arguments and help texts of `lock` and `elect`.
 
 use std::{ffi::OsString, ops::RangeInclusive, time::Duration};
 

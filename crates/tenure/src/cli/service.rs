@@ -1,4 +1,4 @@
-//! The command line of `service`.
+//! Defines the arguments and help texts of `service`.
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The command line of `session`.
+//! Defines the arguments and help texts of `session`.
 
 use std::time::Duration;
 

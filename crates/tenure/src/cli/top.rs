@@ -1,4 +1,4 @@
-//! The arguments of `top`.
+//! Defines the arguments and help texts of `top`.
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use tenure_server::{
 use crate::{agent::start, child::Signals, cli, exit::Failure, memory, notify};
 
 pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
-    crate::os::want_small_pages();
+    crate::os::disable_huge_pages();
     let mut signals = Signals::catch()?;
     let format = match args.log_format {
         cli::LogFormat::Text => LogFormat::Text,

@@ -1,4 +1,4 @@
-//! `alarm list | disarm`.
+//! `tenure alarm`: lists and clears the cluster's alarms, such as NOSPACE.
 
 use anyhow::Result;
 use tenure_client::{Client, ClientError, etcdserverpb as pb};

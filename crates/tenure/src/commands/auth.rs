@@ -1,4 +1,4 @@
-//! `auth enable | disable | status`.
+//! `tenure auth`: enables or disables authentication, and shows whether it is enabled.
 
 use anyhow::Result;
 use tenure_client::{Client, ClientError, Reason, etcdserverpb::ResponseHeader};

@@ -1,4 +1,5 @@
-//! `cache`: the prefixes that allow strict caches.
+//! `tenure cache`: manages the key prefixes that allow strict caches. A strict cache is a client's copy of these keys that is never
+//! stale, because writes wait for it.
 
 use anyhow::Result;
 use bytes::Bytes;

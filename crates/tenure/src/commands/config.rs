@@ -1,4 +1,5 @@
-//! `config`: configuration sets, as in [`tenure_agent::config`].
+//! `tenure config`: reads and changes configuration sets. A set is a named group of settings that is published in versions.
+//! [`tenure_agent::config`] implements them.
 
 mod history;
 mod import;
@@ -16,11 +17,12 @@ use tenure_agent::reports::config::leases_of_overrides;
 use tenure_client::{Client, leases::Lease};
 use tenure_text::show::rough;
 
-use super::{input, user_and_host, while_read};
+use super::{user_and_host, while_read};
 use crate::{
     cli::{self, By, Config, Which},
     duration::show,
     exit::Failure,
+    input,
     print::{self, Colour, Format, Out, shown},
     view,
 };

@@ -11,10 +11,10 @@ use anyhow::{Context, Result, bail};
 use serde::Serialize;
 use tenure_storage::backup::{self, Converted, Counts, Loss, Source};
 
-use super::{atomic_file::AtomicFile, interruptible, pipe::Pipe};
 use crate::{
     cli::Convert,
     exit::Failure,
+    files::{atomic_file::AtomicFile, interruptible, pipe::Pipe},
     print::{self, Format, Out, size},
 };
 

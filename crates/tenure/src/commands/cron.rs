@@ -1,4 +1,4 @@
-//! `cron`: scheduled jobs, as in [`tenure_agent::cron`].
+//! `tenure cron`: runs and manages scheduled jobs that several machines share. [`tenure_agent::cron`] implements them.
 
 mod run;
 

@@ -1,12 +1,12 @@
-//! `defrag`: one endpoint after the other, so that never more than one member is busy with it.
+//! `tenure defrag`: defragments the database of each endpoint. It handles one at a time, so that only one member is busy.
 
 use anyhow::Result;
 use tenure_agent::reports::members::{Around, is_answered, why};
 use tenure_client::{Client, ClientError};
 
-use super::answers;
 use crate::{
     cli::Defrag,
+    endpoint_results,
     exit::{self, Failure},
     print::{self, Format, Out, size},
     view,
@@ -53,7 +53,7 @@ pub async fn defrag(client: &Client, args: &Defrag, out: &mut Out) -> Result<()>
     }
     out.flush()?;
     unasked.iter().for_each(|why| print::warn(why));
-    answers::verdict(false, fine().count(), answered, all.len())?;
+    endpoint_results::verdict(false, fine().count(), answered, all.len())?;
     if unasked.is_empty() { Ok(()) } else { Err(Failure::Silent(exit::ERROR).into()) }
 }
 

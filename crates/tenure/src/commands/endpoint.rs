@@ -7,12 +7,10 @@ use anyhow::Result;
 use tenure_agent::reports::members::{Around, error_of, is_answered, why};
 use tenure_client::{Client, ClientError, Get, Reason, etcdserverpb as pb};
 
-use super::{
-    answers::{verdict, warn_of_mixed},
-    status,
-};
+use super::status;
 use crate::{
     cli::{Endpoint, EndpointHashKv, EndpointHealth, EndpointStatus},
+    endpoint_results::{verdict, warn_of_mixed},
     exit::{self, Failure},
     print::{self, Format, Out},
     view,

@@ -1,4 +1,4 @@
-//! `import`: creates a data directory from an export, and says what is left to do.
+//! `tenure import`: creates a data directory from the output of `tenure export`, and prints the operator's next steps.
 
 use std::{
     fs::File,
@@ -14,10 +14,10 @@ use tenure_storage::{
     import::{self, Imported, Report},
 };
 
-use super::{progress::Progress, restore::Plan};
+use super::restore::Plan;
 use crate::{
     cli::Import,
-    print::{self, Out},
+    print::{self, Out, progress::Progress},
 };
 
 /// How many gaps are shown. More would push the other messages off the screen.
@@ -53,12 +53,12 @@ struct Details<'a> {
 
 fn read(file: File, allow_incomplete: bool) -> Result<(Imported, Report)> {
     let total = Some(file.metadata()?.len()).filter(|bytes| *bytes > 0);
-    let watched = Watched { file, bytes: 0, total, progress: Progress::new("read") };
+    let watched = ProgressReader { file, bytes: 0, total, progress: Progress::new("read") };
     Ok(import::read(&mut BufReader::new(watched), allow_incomplete)?)
 }
 
 /// A file that shows how much of it was read.
-struct Watched {
+struct ProgressReader {
     file: File,
     bytes: u64,
     /// `None` for a pipe.
@@ -66,7 +66,7 @@ struct Watched {
     progress: Progress,
 }
 
-impl Read for Watched {
+impl Read for ProgressReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.file.read(buffer)?;
         self.bytes += len as u64;

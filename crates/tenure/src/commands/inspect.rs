@@ -12,10 +12,11 @@ use tenure_storage::{
     is_full,
 };
 
-use super::{atomic_file::AtomicFile, replay::first_bad_entry};
+use super::replay::first_bad_entry;
 use crate::{
     cli::{Check, Export},
     exit::{self, Failure},
+    files::atomic_file::AtomicFile,
     print::{self, Colour, Format, Out},
 };
 

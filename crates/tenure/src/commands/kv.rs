@@ -1,4 +1,4 @@
-//! `put`, `get`, `del`, `compact`.
+//! `tenure put`, `get`, `del` and `compact`: write, read and delete keys, and discard their old revisions.
 
 use std::{
     io::{self, IsTerminal},
@@ -14,11 +14,12 @@ use tenure_client::{
 use tokio::time;
 use tonic::Code;
 
-use super::{bytes, input, key_range, prefix_hint};
+use super::{bytes, key_range, prefix_hint};
 use crate::{
     cli,
     duration::{rounded_up, show},
     exit::Failure,
+    input,
     print::{self, Format, Out, shown},
     view,
 };

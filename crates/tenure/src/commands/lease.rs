@@ -1,4 +1,5 @@
-//! `lease`, with a file per command. The commands use `tenure.v1`. If a server has only etcd's API, those that it can serve use that.
+//! `tenure lease`, with a file for each subcommand. They use `tenure.v1`, Tenure's own API. If a server lacks it, they fall back to
+//! etcd's API where that is possible.
 
 mod explain;
 mod get;

@@ -2,6 +2,7 @@
 //!
 //! [`Session::lock`]: tenure_client::Session::lock
 
+mod break_lock;
 mod history;
 mod hold;
 mod nested;
@@ -9,7 +10,6 @@ mod observe;
 mod progress;
 mod run;
 mod show;
-mod take;
 mod wait;
 
 use anyhow::Result;
@@ -38,7 +38,7 @@ pub async fn lock(client: &Client, command: Lock, out: &mut Out) -> Result<()> {
         Lock::Ls(_) => show::ls(client, out).await,
         Lock::Who(args) => show::who(client, bytes(args.name).into(), out).await,
         Lock::History(args) => history::history(client, &bytes(args.name).into(), out).await,
-        Lock::Break(args) => take::take_away(client, args, out).await,
+        Lock::Break(args) => break_lock::run(client, args, out).await,
     }
 }
 

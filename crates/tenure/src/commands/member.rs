@@ -1,4 +1,4 @@
-//! `member list | add | remove | update | promote` and `move-leader`.
+//! `tenure member` and `move-leader`: list and change the members of a cluster, and transfer the leadership.
 
 use std::collections::BTreeSet;
 
@@ -135,7 +135,7 @@ fn members(header: Option<pb::ResponseHeader>, members: Vec<pb::Member>) -> view
 }
 
 /// The majority of two voters is two, and the second voter has not started yet.
-const ALONE: &str = "\
+const SINGLE_VOTER_ERROR: &str = "\
 the cluster has one voter. With a second one, it is unavailable until that member runs, and the change cannot be undone before
   add it as a learner, and start it:  tenure member add NAME --peer-urls URLS --learner
   promote it when it has caught up:   tenure member promote ID
@@ -147,7 +147,7 @@ fn why_not_added(args: &MemberAdd, members: &[pb::Member]) -> Option<String> {
         return Some(format!("{} is the name of member {:016x}; choose another name", args.name, other.id));
     }
     let voters = members.iter().filter(|member| !member.is_learner).count();
-    (voters == 1 && !args.learner && !args.yes).then(|| ALONE.to_owned())
+    (voters == 1 && !args.learner && !args.yes).then(|| SINGLE_VOTER_ERROR.to_owned())
 }
 
 async fn add(client: &Client, args: MemberAdd, out: &mut Out) -> Result<()> {
@@ -282,7 +282,7 @@ mod tests {
             assert_eq!(why, "n1 is the name of member 0000000000000001; choose another name");
             assert_eq!(why_not_added(&args("n2", learner, yes), &two), None);
         }
-        assert_eq!(why_not_added(&args("n2", false, false), &one).as_deref(), Some(ALONE));
+        assert_eq!(why_not_added(&args("n2", false, false), &one).as_deref(), Some(SINGLE_VOTER_ERROR));
         assert_eq!(why_not_added(&args("n2", false, true), &one), None);
         assert_eq!(why_not_added(&args("n2", true, false), &one), None);
     }

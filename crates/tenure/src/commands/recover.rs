@@ -11,12 +11,13 @@ use anyhow::{Context, Error, Result};
 use tenure_client::{Client, ClientError, Login, Reason};
 use tenure_storage::Layout;
 
-use super::{auth::changed, input::new_password};
+use super::auth::changed;
 use crate::{
     child::Signals,
     cli::AuthRecover,
     exit::Failure,
     global::Global,
+    input::new_password,
     print::{self, Out},
 };
 

@@ -13,11 +13,11 @@ use tenure_storage::{
     backup::{self, Advance, BackupError, Counts, Options, Restored, Source, Target},
 };
 
-use super::interruptible;
 use crate::{
     cli::{NewMember, Restore},
     duration,
     exit::Failure,
+    files::interruptible,
     print::{self, Format, Out, size},
 };
 

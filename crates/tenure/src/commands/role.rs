@@ -1,4 +1,4 @@
-//! `role`, and how permissions are shown.
+//! `tenure role`: manages roles and their permissions. Also formats permissions for other commands.
 
 mod allow;
 

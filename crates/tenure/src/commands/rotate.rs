@@ -24,14 +24,11 @@ use tenure_storage::{
 };
 
 use self::{folder::Folder, retention::Rules, stamp::Stamp};
-use super::{
-    download::{Download, Retries},
-    progress::Progress,
-};
 use crate::{
     cli::Rotate,
     exit::Failure,
-    print::{self, Format, Out, size},
+    files::download::{Download, Retries},
+    print::{self, Format, Out, progress::Progress, size},
 };
 
 pub async fn rotate(client: &Client, args: &Rotate, out: &mut Out) -> Result<()> {

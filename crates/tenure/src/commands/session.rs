@@ -1,4 +1,5 @@
-//! `session`: the sessions of a website.
+//! `tenure session`: manages web sessions, which hold the logins of a website's users. They are unrelated to the sessions that hold
+//! locks.
 
 use std::time::Duration;
 
@@ -9,11 +10,11 @@ use tenure_agent::{
 };
 use tenure_client::Client;
 
-use super::input;
 use crate::{
     cli::{self, Session, SessionEnd},
     duration::show,
     exit::Failure,
+    input,
     print::{self, Format, Out, shown},
     view,
 };

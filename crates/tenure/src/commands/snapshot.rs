@@ -1,4 +1,4 @@
-//! `snapshot save | status`.
+//! `tenure snapshot save` and `status`: download a backup from a member, and verify and describe a backup file.
 
 use std::{fs::File, io::Write, path::Path, sync::Arc};
 
@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 use tenure_client::Client;
 use tenure_storage::backup::{self, Counts, Source, Summary};
 
-use super::{
-    atomic_file::AtomicFile,
-    download::{Download, Retries},
-    interruptible,
-    pipe::Pipe,
-};
 use crate::{
     cli::{Save, SnapshotStatus},
+    files::{
+        atomic_file::AtomicFile,
+        download::{Download, Retries},
+        interruptible,
+        pipe::Pipe,
+    },
     print::{self, Format, Out, size},
 };
 

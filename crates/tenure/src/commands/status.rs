@@ -7,8 +7,8 @@ use tenure_agent::reports::{
 };
 use tenure_client::Client;
 
-use super::answers;
 use crate::{
+    endpoint_results,
     exit::{self, Failure},
     print::{self, Format, Out, size},
     view::{Cluster, MemberStatus, Status, Stranger},
@@ -20,11 +20,11 @@ pub async fn status(client: &Client, out: &mut Out) -> Result<()> {
     verdict(status::problem(&cluster), !cluster.strangers.is_empty())
 }
 
-fn verdict(problem: Option<Problem>, has_strangers: bool) -> Result<()> {
+fn verdict(problem: Option<Problem>, has_foreign_endpoints: bool) -> Result<()> {
     match problem {
         Some(problem) => Err(Failure::NoCluster(problem.to_string()).into()),
         // The shown cluster is healthy, but a given endpoint belongs to another one.
-        None if has_strangers => Err(Failure::Silent(exit::ERROR).into()),
+        None if has_foreign_endpoints => Err(Failure::Silent(exit::ERROR).into()),
         None => Ok(()),
     }
 }
@@ -150,9 +150,9 @@ pub async fn endpoints(client: &Client, out: &mut Out) -> Result<()> {
     out.flush()?;
     let heads =
         endpoints.iter().filter_map(|one| Some((one.endpoint.as_str(), &one.status.as_ref()?.header)));
-    let is_mixed = answers::warn_of_mixed(heads);
+    let is_mixed = endpoint_results::warn_of_mixed(heads);
     let fine = endpoints.iter().filter(|one| one.status.is_some()).count();
-    answers::verdict(is_mixed, fine, answered_count, endpoints.len())
+    endpoint_results::verdict(is_mixed, fine, answered_count, endpoints.len())
 }
 
 fn row(endpoint: &str, status: &Status) -> Vec<String> {
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn a_cluster_without_a_leader_is_worse_than_an_endpoint_of_another_cluster() {
-        let code = |problem, has_strangers| {
-            verdict(problem, has_strangers).map_or_else(|error| exit::code(&error), |()| 0)
+        let code = |problem, has_foreign_endpoints| {
+            verdict(problem, has_foreign_endpoints).map_or_else(|error| exit::code(&error), |()| 0)
         };
         assert_eq!(code(None, false), 0);
         assert_eq!(code(None, true), exit::ERROR);

@@ -1,4 +1,4 @@
-//! `top`: the clients of all members. On a terminal, each table replaces the last one.
+//! `tenure top`: shows which clients cause the load on the cluster. On a terminal, each table replaces the last one.
 
 use anyhow::Result;
 use tenure_agent::{

@@ -1,4 +1,6 @@
-//! `txn`: reads the transaction and prints the result. `txn_script.rs` parses it.
+//! `txn`: reads the transaction and prints the result. `txn/script.rs` parses it.
+
+pub mod script;
 
 use std::io::{self, BufRead, IsTerminal};
 
@@ -8,13 +10,12 @@ use tenure_client::{
     etcdserverpb::{TxnRequest, TxnResponse, request_op, response_op},
 };
 
-use super::{
-    input, kv,
-    txn_script::{self, Part, Script},
-};
+use self::script::{Part, Script};
+use super::kv;
 use crate::{
     cli,
     exit::Failure,
+    input,
     print::{self, Colour, Format, Out},
     view,
 };
@@ -43,7 +44,7 @@ fn read(args: &cli::Txn) -> Result<Script> {
         None if io::stdin().is_terminal() => return ask(),
         _ => input::read_all("no transaction given (to read it from a file, use -f)")?,
     };
-    Ok(tenure_text::decode(&bytes).and_then(|text| txn_script::parse(&text)).map_err(Failure::Usage)?)
+    Ok(tenure_text::decode(&bytes).and_then(|text| script::parse(&text)).map_err(Failure::Usage)?)
 }
 
 /// Asks for each part on a terminal. A line with a mistake can be corrected before anything is sent.

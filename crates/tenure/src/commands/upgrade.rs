@@ -1,4 +1,4 @@
-//! `upgrade finish`.
+//! `tenure upgrade finish`: lets the cluster switch to the newest data formats after all members were upgraded.
 
 use anyhow::Result;
 use tenure_agent::reports::members;

@@ -1,17 +1,17 @@
-//! `user`.
+//! `tenure user`: manages users, their passwords and their roles.
 
 use anyhow::{Context, Result};
 use tenure_client::{Client, etcdserverpb::ResponseHeader};
 
 use super::{
     auth::{ROOT, report},
-    input::new_password,
     role,
 };
 use crate::{
     cli::{User, UserAdd, UserGet, UserPasswd},
     exit::Failure,
     global::{Secret, split},
+    input::new_password,
     print::{Format, Out},
     view,
 };

@@ -1,4 +1,4 @@
-//! `watch`.
+//! `tenure watch`: prints changes of keys as they happen.
 
 use anyhow::Result;
 use tenure_client::{Client, Filter, Get, KeyRange, Notice, Watch};

@@ -1,7 +1,6 @@
-//! Linux has `/proc`, subreapers and descriptors for processes.
+//! The Linux implementation of `os`. It uses `/proc`, pidfds, and subreapers, which are processes that adopt their orphaned descendants.
 
 mod reservations;
-mod usage;
 
 use std::{
     env,
@@ -25,12 +24,11 @@ use rustix::{
         Pid, PidfdFlags, Signal, getpid, getppid, pidfd_open, pidfd_send_signal, set_child_subreaper,
         set_parent_process_death_signal,
     },
-    thread::{CpuSet, disable_transparent_huge_pages, sched_getaffinity, sched_setaffinity},
+    thread::disable_transparent_huge_pages,
     time::{ClockId, clock_gettime},
 };
 use tokio::process::Command;
 
-pub use self::usage::{listening, usage};
 use super::Process;
 
 /// The time since the machine has started, including the time in which it was suspended.
@@ -190,19 +188,9 @@ pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
 
 /// Turns off transparent huge pages. The allocator requests pages of 2 MiB, and the system clears a whole page on first use. On virtual
 /// machines, this blocked the replica's loop for up to 250 ms. Such pages also keep freed memory.
-pub fn want_small_pages() {
+pub fn disable_huge_pages() {
     // If it fails, the program works, but with such pauses.
     let _ = disable_transparent_huge_pages(true);
-}
-
-/// Keeps this thread on one of the cores that this process may use, if possible.
-pub fn stay_on(core: usize) {
-    let allowed = sched_getaffinity(None).unwrap_or_default();
-    if let Some(core) = (0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)).nth(core) {
-        let mut only = CpuSet::new();
-        only.set(core);
-        let _ = sched_setaffinity(None, &only);
-    }
 }
 
 #[cfg(test)]

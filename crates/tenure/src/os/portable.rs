@@ -1,4 +1,4 @@
-//! The same for any Unix, such as macOS, with POSIX and `sysinfo`. Comments say what differs from Linux.
+//! The implementation of `os` for other Unix systems, such as macOS, with POSIX and `sysinfo`. Comments say what differs from Linux.
 
 use std::{
     env,
@@ -22,7 +22,7 @@ use rustix::{
 use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 use tokio::process::Command;
 
-use super::{Process, Usage};
+use super::Process;
 
 /// On macOS, this clock includes the time in which the machine was suspended.
 pub fn uptime() -> Duration {
@@ -100,7 +100,7 @@ pub fn program(id: i32) -> Option<Vec<u8>> {
     Some(arguments(id).join(&0)).filter(|line| !line.is_empty())
 }
 
-/// Unknown, and unusual.
+/// These systems do not report ignored signals, so this assumes the usual case.
 pub fn ignores_hangup(_: i32) -> bool {
     false
 }
@@ -147,22 +147,4 @@ pub fn abstract_socket(_: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has abstract sockets"))
 }
 
-pub fn want_small_pages() {}
-
-pub fn stay_on(_: usize) {}
-
-/// Mapped files count as other memory.
-pub fn usage(id: u32) -> Option<Usage> {
-    read(id, basics().with_cpu().with_memory().with_disk_usage(), |found| Usage {
-        cpu: Duration::from_millis(found.accumulated_cpu_time()),
-        written_bytes: Some(found.disk_usage().total_written_bytes),
-        rss_bytes: found.memory(),
-        anon_bytes: found.memory(),
-        ..Usage::default()
-    })
-}
-
-/// Unknown. `tenure bench` then asks for `--pid`.
-pub fn listening(_: std::net::SocketAddr) -> Vec<u32> {
-    Vec::new()
-}
+pub fn disable_huge_pages() {}

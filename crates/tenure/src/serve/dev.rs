@@ -1,4 +1,4 @@
-//! What `tenure dev` adds to a server: its own flags and defaults, an agent, the demo, and a welcome.
+//! `tenure dev`: a server for local development. It adds its own flags and defaults, an agent, the optional demo, and a welcome message.
 
 mod cluster;
 mod directory;

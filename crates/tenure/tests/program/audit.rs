@@ -1,4 +1,4 @@
-//! Who did this: the audit log, the lines that are always logged, and the users in the history of a configuration set.
+//! Tests the records of who changed what: the audit log, the server's log, and the users in the history of a configuration set.
 
 use std::{fs, os::unix::fs::symlink, path::PathBuf};
 

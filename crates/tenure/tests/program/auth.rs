@@ -11,10 +11,10 @@ mod users;
 use crate::harness::{Endpoints, Server};
 
 /// Checking a password takes a millisecond instead of a tenth of a second.
-const CHEAP: &str = "--bcrypt-cost=4";
+const FAST_BCRYPT: &str = "--bcrypt-cost=4";
 
 fn start(flags: &[&str]) -> Server {
-    Server::start_with(&[&[CHEAP], flags].concat())
+    Server::start_with(&[&[FAST_BCRYPT], flags].concat())
 }
 
 /// A server with the users `root` and `ann`. `ann` may use the keys with these prefixes.

@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::harness::{
-    Endpoints, PATIENCE, Process, Signal, TENURE, done, free_address, output_of, program, require_programs,
-    skip, succeeds, tenure, wait_for, wait_within,
+    Endpoints, Process, Signal, TENURE, WAIT_TIMEOUT, done, free_address, output_of, program,
+    require_programs, skip, succeeds, tenure, wait_for, wait_within,
 };
 
 fn run(arguments: &[&str]) -> Output {
@@ -292,7 +292,7 @@ fn an_archive_contains_the_program_licences_and_protos() {
     let mut archive = Command::new(script);
     archive.arg("--out").arg(dir.path()).env("TENURE_BIN", TENURE);
     let mut archive = Process::start(archive.env("SOURCE_DATE_EPOCH", "0").env("GZIP_LEVEL", "1"));
-    wait_within(5 * PATIENCE, "the debug build is compressed", || !archive.is_running());
+    wait_within(5 * WAIT_TIMEOUT, "the debug build is compressed", || !archive.is_running());
     assert!(archive.wait().success());
     let text = archive.stdout.rest();
     let file = text.split(": ").next().expect("a path");

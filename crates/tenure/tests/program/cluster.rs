@@ -21,8 +21,8 @@ mod upgrades;
 
 use std::time::Instant;
 
-use history::{History, Told};
-use load::{Load, Wanted};
+use history::{History, Outcome};
+use load::{Load, LoadOptions};
 
 use crate::harness::{Cluster, QUICK, Version, Weight, reserve, say};
 
@@ -32,15 +32,15 @@ fn in_full() -> bool {
 }
 
 /// Runs clients on three members, calls `harm`, and checks the responses. After `harm`, all members must be server.
-fn check(wanted: Wanted, harm: impl FnOnce(&mut Cluster)) {
+fn check(wanted: LoadOptions, harm: impl FnOnce(&mut Cluster)) {
     check_with_load(wanted, |cluster, _| harm(cluster));
 }
 
-fn check_with_load(wanted: Wanted, harm: impl FnOnce(&mut Cluster, &Load)) {
+fn check_with_load(wanted: LoadOptions, harm: impl FnOnce(&mut Cluster, &Load)) {
     check_version(&Version::current(), wanted, harm);
 }
 
-fn check_version(version: &Version, wanted: Wanted, harm: impl FnOnce(&mut Cluster, &Load)) {
+fn check_version(version: &Version, wanted: LoadOptions, harm: impl FnOnce(&mut Cluster, &Load)) {
     reserve(Weight::Heavy);
     let began = Instant::now();
     let mut cluster = Cluster::start_as(version, 3, &QUICK);
@@ -56,7 +56,7 @@ fn check_version(version: &Version, wanted: Wanted, harm: impl FnOnce(&mut Clust
 fn judge(history: &History) -> Result<(), String> {
     let revisions = revisions::check(history);
     let leases = leases::check(history, &revisions.ends);
-    let unknown = history.calls.iter().filter(|call| matches!(call.told, Told::Unknown)).count();
+    let unknown = history.calls.iter().filter(|call| matches!(call.outcome, Outcome::Unknown)).count();
     say(&format!(
         "{} calls, {unknown} unknown, {} revisions, {} answers replayed, {} leases, {} ended; least slack: {:.2?} early, {:.2?} late",
         history.calls.len(),

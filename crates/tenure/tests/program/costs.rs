@@ -1,4 +1,4 @@
-//! Followers and commands with long lists. The tests count results and requests, not time.
+//! Tests how many requests the libraries and commands need to read or follow long lists. The tests count results and requests, not time.
 
 use std::time::Duration;
 

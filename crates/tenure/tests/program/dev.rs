@@ -1,4 +1,4 @@
-//! `tenure dev --demo` and `tenure dev --members`.
+//! Tests the development server with its demo (`tenure dev --demo`), and as a local cluster (`--members`).
 
 use std::{
     fs,

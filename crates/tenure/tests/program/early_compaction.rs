@@ -1,4 +1,4 @@
-//! `--compact-when-full`.
+//! Tests `--compact-when-full`, with which a server discards old revisions early when space runs out.
 
 use tenure_client::Put;
 use tokio::task::JoinSet;

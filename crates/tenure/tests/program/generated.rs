@@ -4,8 +4,8 @@
 //! A seed fixes the choices, but not the timing, nor the IDs that the server draws. So a failure also prints the last requests.
 
 mod call;
+mod fixture;
 mod generator;
-mod keeper;
 mod message;
 mod schema;
 
@@ -19,8 +19,8 @@ use tokio::task::JoinHandle;
 
 use self::{
     call::{Call, Tally},
+    fixture::Fixture,
     generator::{Generator, Style},
-    keeper::Keeper,
     schema::{Method, SCHEMA},
 };
 use crate::harness::{Random, Weight, block_on, in_time, reserve, say};
@@ -29,7 +29,7 @@ use crate::harness::{Random, Weight, block_on, in_time, reserve, say};
 const OPEN_CALLS_MAX: usize = 32;
 const SHOWN_CALLS_MAX: usize = 40;
 
-/// The number of calls after which the keeper looks at the cluster anyway. An alarm lasts until then.
+/// The number of calls after which the fixture checks the cluster anyway. An alarm lasts until then.
 const CALLS_PER_REPAIR: usize = 8;
 
 /// The rounds without authentication, and again with it. Each calls all methods through gRPC and JSON.
@@ -66,12 +66,12 @@ struct Seed {
 }
 
 /// Prints how a failure came about.
-struct Trail {
+struct FailureReport {
     seed: Seed,
     calls: VecDeque<String>,
 }
 
-impl Drop for Trail {
+impl Drop for FailureReport {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("the last requests:\n{}", self.calls.make_contiguous().join("\n"));
@@ -85,30 +85,36 @@ impl Drop for Trail {
 fn run(seed: Seed, size: usize, rounds: &[Style], tally: &Tally) {
     reserve(Weight::Heavy);
     let mut random = Random(seed.number);
-    let mut trail = Trail { seed, calls: VecDeque::new() };
-    let mut keeper = Keeper::start(size);
+    let mut failure_report = FailureReport { seed, calls: VecDeque::new() };
+    let mut fixture = Fixture::start(size);
     for has_auth in [false, true] {
-        keeper.wants_auth = has_auth;
+        fixture.wants_auth = has_auth;
         for style in rounds {
-            block_on(round(&mut keeper, *style, &mut random, &mut trail, tally));
+            block_on(round(&mut fixture, *style, &mut random, &mut failure_report, tally));
         }
     }
-    keeper.finish();
+    fixture.finish();
 }
 
-async fn round(keeper: &mut Keeper, style: Style, random: &mut Random, trail: &mut Trail, tally: &Tally) {
-    keeper.connect();
-    keeper.repair().await;
+async fn round(
+    fixture: &mut Fixture,
+    style: Style,
+    random: &mut Random,
+    failure_report: &mut FailureReport,
+    tally: &Tally,
+) {
+    fixture.connect();
+    fixture.repair().await;
     let mut open = VecDeque::<JoinHandle<()>>::new();
     let mut left: Vec<(&Method, bool)> = SCHEMA.ways().collect();
     while !left.is_empty() {
         let (method, is_json) = left.swap_remove(random.below(left.len() as u64) as usize);
         // Each call has its own numbers, so that a difference in the state does not change all later ones.
-        let generator = Generator::new(random.below(u64::MAX), style, &keeper.known);
-        let call = Call::new(method, is_json, generator, &keeper.known);
-        trail.calls.push_back(call.to_string());
-        if trail.calls.len() > SHOWN_CALLS_MAX {
-            trail.calls.pop_front();
+        let generator = Generator::new(random.below(u64::MAX), style, &fixture.known);
+        let call = Call::new(method, is_json, generator, &fixture.known);
+        failure_report.calls.push_back(call.to_string());
+        if failure_report.calls.len() > SHOWN_CALLS_MAX {
+            failure_report.calls.pop_front();
         }
         let mut task = tokio::spawn(call.send(tally.clone()));
         if method.can_lock_out() {
@@ -116,14 +122,14 @@ async fn round(keeper: &mut Keeper, style: Style, random: &mut Random, trail: &m
         } else {
             tokio::select! {
                 ended = &mut task => ended.expect("no panic"),
-                () = keeper.give_time() => open.push_back(task),
+                () = fixture.give_time() => open.push_back(task),
             }
         }
         if open.len() > OPEN_CALLS_MAX {
             open.pop_front().inspect(JoinHandle::abort);
         }
         if method.can_lock_out() || left.len().is_multiple_of(CALLS_PER_REPAIR) {
-            keeper.repair().await;
+            fixture.repair().await;
         }
     }
 }

@@ -61,5 +61,5 @@ pub use self::{
     server::Server,
     server_process::ServerProcess,
     small_disk::SmallDisk,
-    wait::{PATIENCE, block_on, eventually, eventually_within, in_time, runtime, wait_for, wait_within},
+    wait::{WAIT_TIMEOUT, block_on, eventually, eventually_within, in_time, runtime, wait_for, wait_within},
 };

@@ -1,4 +1,4 @@
-//! The client finds the reasons of a real server's errors. With `TENURE_TEST_ETCD`, these are etcd's errors.
+//! Tests that `ClientError::reason` classifies the errors of a real server. With `TENURE_TEST_ETCD`, that server is etcd.
 
 use std::{fmt::Debug, time::Duration};
 

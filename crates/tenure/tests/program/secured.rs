@@ -3,8 +3,8 @@
 use std::env;
 
 use crate::harness::{
-    Endpoints, PATIENCE, Process, SECURED, Server, Weight, is_secured, program, require_programs, reserve,
-    wait_within,
+    Endpoints, Process, SECURED, Server, WAIT_TIMEOUT, Weight, is_secured, program, require_programs,
+    reserve, wait_within,
 };
 
 /// Each is a part of the name of exactly one test.
@@ -30,7 +30,7 @@ fn a_sample_of_the_tests_passes_on_secured_clusters() {
     reserve(Weight::Heavy);
     let mut command = program(env::current_exe().expect("a path"), &SAMPLE);
     let mut tests = Process::start(command.arg("--test-threads=2").env(SECURED, "1"));
-    wait_within(10 * PATIENCE, "the tests end", || !tests.is_running());
+    wait_within(10 * WAIT_TIMEOUT, "the tests end", || !tests.is_running());
     let report = tests.stdout.rest();
     assert!(report.contains(&format!("ok. {} passed", SAMPLE.len())), "{report}");
 }

@@ -11,8 +11,8 @@ use std::{
 
 use crate::{
     harness::{
-        Endpoints, PATIENCE, Process, ServerProcess, Signal, TENURE, free_address, output_of, program, skip,
-        succeeds, tenure, wait_for,
+        Endpoints, Process, ServerProcess, Signal, TENURE, WAIT_TIMEOUT, free_address, output_of, program,
+        skip, succeeds, tenure, wait_for,
     },
     unoptimized,
 };
@@ -63,7 +63,7 @@ impl Dev {
 
     fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(&self.address).expect("it serves");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("a request");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("an answer");
@@ -185,7 +185,7 @@ fn the_service_manager_is_told_when_it_serves_and_when_it_stops() {
         managers.push((UnixDatagram::bind_addr(&address).expect("a socket"), format!("@{name}")));
     }
     for (manager, name) in managers {
-        manager.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        manager.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         let hears = || {
             let mut state = [0; 64];
             let length = manager.recv(&mut state).expect("it says something");
@@ -573,13 +573,13 @@ fn watches_and_renewals_exit_if_another_cluster_takes_the_address() {
     let address = free_address();
     let mut server = Dev::start_at(&address, &[]);
     let (_, id, _) = address.run(&["lease", "grant", "30", "-o", "name"]);
-    let [mut watch, mut keeper] =
+    let [mut watch, mut keepalive] =
         [&["watch", "-p", "", "--rev", "1"][..], &["lease", "keepalive", id.trim()]]
             .map(|arguments| address.spawn(arguments));
     assert_eq!(address.run(&["put", "k", "v"]).0, Some(0));
     // Wait until both commands have started.
     watch.stdout.line();
-    keeper.stdout.line();
+    keepalive.stdout.line();
     server.process.signal(Signal::TERM);
     server.process.wait();
     let other = Dev::start_at(&address, &["--initial-cluster-token=other"]);
@@ -593,8 +593,8 @@ fn watches_and_renewals_exit_if_another_cluster_takes_the_address() {
     assert!(!said.contains("reconnected"), "{said}");
     assert_eq!(watch.stdout.rest(), "", "nothing of the other cluster is shown");
 
-    assert_eq!(keeper.wait().code(), Some(75));
-    let said = keeper.stderr.rest();
+    assert_eq!(keepalive.wait().code(), Some(75));
+    let said = keepalive.stderr.rest();
     assert!(said.contains("lost: http://") && said.contains("belongs to another cluster now"), "{said}");
 }
 

@@ -1,4 +1,5 @@
-//! Runs every long-running command through every situation.
+//! Tests every long-running command in every *situation*, which is an event such as an outage or a signal. [`commands::COMMANDS`] lists
+//! the commands, and this file lists the situations.
 //!
 //! The commands are the rows of [`commands::COMMANDS`], and the situations are the rows below. In each situation, all
 //! commands share one cluster. They must work before it begins. The situation says which of them must exit, and how.

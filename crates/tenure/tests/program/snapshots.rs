@@ -9,12 +9,12 @@ mod pipes;
 mod rotate;
 mod steps;
 mod tokens;
-mod trouble;
+mod transfer_faults;
 
 use tenure_proto::etcdserverpb as pb;
 use tokio::sync::mpsc;
 
-use crate::harness::{Cluster, Endpoints, Member, PATIENCE, block_on};
+use crate::harness::{Cluster, Endpoints, Member, WAIT_TIMEOUT, block_on};
 
 /// Settings that keep the leader's log short.
 const SHORT_LOG: [&str; 3] =
@@ -23,7 +23,7 @@ const SHORT_LOG: [&str; 3] =
 const RECEIVED: &str = "etcd_network_snapshot_receive_success";
 
 /// Number of writes that exceed the 64 MiB that a leader keeps in memory for members that were briefly away.
-const MUCH: usize = 1_200;
+const OVERFLOW_WRITE_COUNT: usize = 1_200;
 const LARGE: usize = 64 << 10;
 
 #[test]
@@ -33,7 +33,7 @@ fn a_follower_that_was_away_for_long_is_sent_a_snapshot() {
         cluster.put_many("early", 200, 100).await;
         let away = cluster.follower();
         cluster.stop(away);
-        let revision = cluster.put_many("late", MUCH, LARGE).await;
+        let revision = cluster.put_many("late", OVERFLOW_WRITE_COUNT, LARGE).await;
         cluster.compact(Some(away), revision - 300).await;
         cluster.checkpoint(Some(away)).await;
         cluster.put_many("later", 10, 100).await;
@@ -57,7 +57,7 @@ fn a_member_catches_up_despite_crashes_while_it_receives_a_snapshot() {
         cluster.put_many("early", 200, 100).await;
         let away = cluster.follower();
         cluster.stop(away);
-        let last = cluster.put_many("late", MUCH, LARGE).await;
+        let last = cluster.put_many("late", OVERFLOW_WRITE_COUNT, LARGE).await;
         cluster.checkpoint(Some(away)).await;
         let crashed_at_the_start = cluster.crash_at(away, "receiving a snapshot", last).await;
         assert!(crashed_at_the_start, "it needs a snapshot");
@@ -100,7 +100,7 @@ struct Seen {
 async fn see(mut responses: mpsc::UnboundedReceiver<pb::WatchResponse>, until: i64) -> Seen {
     let mut seen = Seen { revisions: Vec::new(), compacted: None };
     while seen.revisions.last().is_none_or(|last| *last < until) {
-        let response = tokio::time::timeout(PATIENCE, responses.recv()).await;
+        let response = tokio::time::timeout(WAIT_TIMEOUT, responses.recv()).await;
         let response = response.expect("something comes").expect("the stream goes on");
         seen.revisions
             .extend(response.events.iter().filter_map(|event| Some(event.kv.as_ref()?.mod_revision)));
@@ -134,7 +134,7 @@ async fn watched_over_a_snapshot(compacts: bool) -> (i64, i64, Seen) {
     for round in 1.. {
         assert!(round <= 6, "it never needs a snapshot");
         cluster.pause(away);
-        last = cluster.put_elsewhere(away, "k", MUCH * round, LARGE).await;
+        last = cluster.put_elsewhere(away, "k", OVERFLOW_WRITE_COUNT * round, LARGE).await;
         if compacts {
             cluster.compact(Some(away), last).await;
         }
@@ -215,7 +215,7 @@ fn a_restored_cluster_has_the_saved_data_and_higher_revisions() {
         // M3: watchers from before the restore learn that they missed events.
         for start in [saved_at, lost + 1] {
             let (_ask, mut watch) = member.watch(start).await;
-            let told = tokio::time::timeout(PATIENCE, watch.message()).await.expect("in time");
+            let told = tokio::time::timeout(WAIT_TIMEOUT, watch.message()).await.expect("in time");
             let told = told.expect("an answer").expect("an answer");
             assert!(told.canceled && told.compact_revision >= saved_at + 1_000_000_000, "{told:?}");
         }

@@ -1,4 +1,4 @@
-//! Who causes the load: `top`, the agent's route for it, the rate limit, and the log line of a slow request.
+//! Tests the tools that find and limit busy clients: `tenure top`, its route in the agent, the rate limit, and the log of slow requests.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! A CA, and the contents of the certificates that it signs.
+//! The certificate authority (CA) of `tenure cert`. It defines the contents of new certificates, and signs them.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -37,12 +37,12 @@ pub struct Difference {
     /// Empty for the cluster.
     pub name: Text,
     #[serde(flatten)]
-    how: How,
+    how: Mismatch,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum How {
+enum Mismatch {
     OnlyIn(&'static str),
     Fields(Vec<Field>),
 }
@@ -57,8 +57,8 @@ impl Difference {
     ) -> Option<Difference> {
         match found {
             [None, None] => None,
-            [Some(_), None] => Some(Difference::new(kind, name, How::OnlyIn("a"))),
-            [None, Some(_)] => Some(Difference::new(kind, name, How::OnlyIn("b"))),
+            [Some(_), None] => Some(Difference::new(kind, name, Mismatch::OnlyIn("a"))),
+            [None, Some(_)] => Some(Difference::new(kind, name, Mismatch::OnlyIn("b"))),
             [Some(a), Some(b)] => Difference::in_fields(kind, name, fields(a, b)),
         }
     }
@@ -70,10 +70,10 @@ impl Difference {
         fields: impl IntoIterator<Item = Option<Field>>,
     ) -> Option<Difference> {
         let fields: Vec<_> = fields.into_iter().flatten().collect();
-        (!fields.is_empty()).then(|| Difference::new(kind, name, How::Fields(fields)))
+        (!fields.is_empty()).then(|| Difference::new(kind, name, Mismatch::Fields(fields)))
     }
 
-    fn new(kind: Kind, name: &[u8], how: How) -> Difference {
+    fn new(kind: Kind, name: &[u8], how: Mismatch) -> Difference {
         // A copy, because a key shares its memory with its whole page.
         Difference { kind, name: Text(Bytes::copy_from_slice(name)), how }
     }
@@ -86,8 +86,8 @@ impl fmt::Display for Difference {
             kind => write!(f, "{} {}: ", kind.word(), shown(&self.name.0))?,
         }
         match &self.how {
-            How::OnlyIn(side) => write!(f, "only in {}", side.to_uppercase()),
-            How::Fields(fields) => {
+            Mismatch::OnlyIn(side) => write!(f, "only in {}", side.to_uppercase()),
+            Mismatch::Fields(fields) => {
                 f.write_str(&Vec::from_iter(fields.iter().map(Field::to_string)).join("; "))
             }
         }

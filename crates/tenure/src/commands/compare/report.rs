@@ -12,9 +12,8 @@ use super::{
 };
 use crate::{
     cli::{Compare, Ignored},
-    commands::progress::Progress,
     exit::{DIFFERENT, Failure, INCOMPLETE},
-    print::{self, Colour, Format, Out, shown},
+    print::{self, Colour, Format, Out, progress::Progress, shown},
     view::Text,
 };
 

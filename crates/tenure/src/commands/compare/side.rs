@@ -1,4 +1,4 @@
-//! Reads from one of the two clusters. Errors name the cluster.
+//! Reads the data of one of the two clusters that `tenure compare` compares. Errors name the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 

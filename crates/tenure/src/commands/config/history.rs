@@ -1,4 +1,4 @@
-//! `config history` and `config diff`.
+//! `tenure config history` and `diff`: list the versions of a configuration set, and show what changed between them.
 
 use anyhow::{Error, Result};
 use tenure_agent::config::{

@@ -1,4 +1,4 @@
-//! `config import`.
+//! `tenure config import`: publishes the settings from a file or standard input as a new version of a configuration set.
 
 use std::{cell::Cell, fs, path::Path};
 
@@ -13,8 +13,8 @@ use tenure_client::Client;
 use super::{author, file_format, names, print_diff, published};
 use crate::{
     cli,
-    commands::input,
     exit::Failure,
+    input,
     print::{self, Out, shown},
 };
 

@@ -1,4 +1,4 @@
-//! `config watch`: keeps a file and an application up to date with a set, or prints its changes.
+//! `tenure config watch`: follows a configuration set. It prints the changes, or updates a file and runs a reload command.
 
 mod file;
 mod reload;
@@ -17,8 +17,8 @@ use self::{file::ConfigFile, reload::Reload};
 use super::{file_format, names, print_changes};
 use crate::{
     cli,
-    commands::problem::Problem,
     print::{self, Format, Out},
+    problem::Problem,
 };
 
 /// How often the file is compared with the set, and failed steps are retried.

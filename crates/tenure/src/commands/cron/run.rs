@@ -1,4 +1,4 @@
-//! `cron run`.
+//! `tenure cron run`: runs a user's command on a schedule. If several machines run the same job, only one of them starts each run.
 
 use std::{ffi::OsString, pin::pin};
 
@@ -14,7 +14,7 @@ use super::failure;
 use crate::{
     child::{Child, Leftovers, Signals},
     cli,
-    commands::{CLOSING_MAX, user_and_host, watch::Outages},
+    commands::{CLEANUP_TIMEOUT, user_and_host, watch::Outages},
     exit::{self, Failure},
     hint,
     print::{self, date, shown},
@@ -58,7 +58,7 @@ pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
         }
     }
     // Otherwise, its lease expires.
-    let _ = timeout(CLOSING_MAX, job.close()).await;
+    let _ = timeout(CLEANUP_TIMEOUT, job.close()).await;
     Ok(())
 }
 
@@ -100,7 +100,7 @@ impl Runner {
                 _ = self.signals.next() => self.is_stopping = true,
             }
         }
-        if timeout(CLOSING_MAX, recorded).await.is_err() {
+        if timeout(CLEANUP_TIMEOUT, recorded).await.is_err() {
             print::warn(&format!("{name}: exiting although the end of the run is not recorded"));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `lease explain`.
+//! `tenure lease explain`: describes the state of a lease, or why it has ended.
 
 use anyhow::Result;
 use bytes::Bytes;

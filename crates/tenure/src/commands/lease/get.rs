@@ -1,4 +1,4 @@
-//! `lease get`.
+//! `tenure lease get`: shows the details of one lease.
 
 use anyhow::Result;
 use tenure_agent::reports::{

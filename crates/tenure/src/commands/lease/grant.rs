@@ -1,9 +1,10 @@
-//! `lease grant`.
+//! `tenure lease grant`: creates a lease, and prints its ID.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use tenure_client::{AnyGrant, Client, LeaseId, leases::NewLease};
+use tenure_proto::limits::TTL_MS_MIN;
 
 use super::{in_ms, rows};
 use crate::{
@@ -15,9 +16,6 @@ use crate::{
     print::{self, Format, Out, shown},
     view,
 };
-
-/// Shorter TTLs are raised to this.
-const TTL_MIN_MS: u64 = 100;
 
 pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<()> {
     let cli::Grant { ttl, id, on, if_free, holder, parent, grace, lifetime, protection, secret } = args;
@@ -100,10 +98,10 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
 }
 
 fn at_least_the_minimum(ttl: Duration) -> u64 {
-    if in_ms(ttl) < TTL_MIN_MS {
-        print::note(&format!("note: raised from {} to {TTL_MIN_MS}ms, the minimum TTL", show(ttl)));
+    if in_ms(ttl) < TTL_MS_MIN {
+        print::note(&format!("note: raised from {} to {TTL_MS_MIN}ms, the minimum TTL", show(ttl)));
     }
-    in_ms(ttl).max(TTL_MIN_MS)
+    in_ms(ttl).max(TTL_MS_MIN)
 }
 
 /// etcd's API has only whole seconds.

@@ -1,4 +1,5 @@
-//! `lease keepalive`. A separate thread prints, so that a blocked pipe or terminal cannot delay the renewals.
+//! `tenure lease keepalive`: renews leases, and reports those that are lost. A separate thread prints, so that a blocked pipe or terminal
+//! cannot delay the renewals.
 
 use std::{collections::BTreeSet, thread, time::Duration};
 
@@ -29,7 +30,7 @@ use crate::{
 const BACKLOG_MAX: usize = 1000;
 
 /// How long to wait for the output after the last lease is lost.
-const OUTPUT_PATIENCE: Duration = Duration::from_secs(2);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 enum Report {
     Renewed { id: LeaseId, ttl: Duration },
@@ -38,7 +39,7 @@ enum Report {
 }
 
 /// How long to ask why a lease was lost.
-const PATIENCE: Duration = Duration::from_millis(500);
+const LOSS_REASON_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -> Result<()> {
@@ -168,7 +169,7 @@ async fn keep(client: &Client, ids: &[LeaseId], args: &cli::KeepAlive, out: &mut
     });
     let all_lost = async {
         renewing.join_all().await;
-        sleep(OUTPUT_PATIENCE).await;
+        sleep(OUTPUT_TIMEOUT).await;
     };
     tokio::select! {
         printed = printed => printed??,
@@ -252,7 +253,7 @@ fn show_reports(mut queue: mpsc::Receiver<Report>, out: &mut Out) -> Result<()> 
 /// If the lease has ended, the server may know why.
 async fn explained(client: &Client, loss: Loss) -> String {
     let (Loss::Gone { id } | Loss::Unanswered { id, .. }) = loss else { return loss.to_string() };
-    match timeout(PATIENCE, ended(client, id)).await {
+    match timeout(LOSS_REASON_TIMEOUT, ended(client, id)).await {
         Ok(Some(lease)) => format!("lease {id} lost: it {}", Cause::of(&lease, None).words(&lease)),
         _ => loss.to_string(),
     }

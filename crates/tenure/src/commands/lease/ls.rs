@@ -1,4 +1,4 @@
-//! `lease ls`.
+//! `tenure lease ls`: lists the leases that match the user's filters.
 
 use anyhow::Result;
 use tenure_agent::reports::leases;

@@ -1,4 +1,4 @@
-//! `lease revoke`.
+//! `tenure lease revoke`: ends leases before they expire, which deletes their keys.
 
 use std::collections::BTreeSet;
 

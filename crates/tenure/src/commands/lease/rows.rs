@@ -1,4 +1,4 @@
-//! Leases as rows of tables.
+//! Formats leases as table rows for the `lease` commands.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `lease tree`.
+//! `tenure lease tree`: shows leases with their children. A child lease ends when its parent ends.
 
 use std::collections::{BTreeMap, HashSet};
 

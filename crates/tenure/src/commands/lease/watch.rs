@@ -1,4 +1,4 @@
-//! `lease watch`.
+//! `tenure lease watch`: prints changes of leases as they happen.
 
 use std::{collections::BTreeSet, mem};
 
@@ -17,7 +17,7 @@ use crate::{
     view,
 };
 
-const BACK: &str =
+const RECONNECTED: &str =
     "reconnected; leases that ended in the meantime are printed next, but other changes may be missing";
 
 pub async fn watch(client: &Client, args: cli::LeaseWatch, out: &mut Out) -> Result<()> {
@@ -32,7 +32,7 @@ pub async fn watch(client: &Client, args: cli::LeaseWatch, out: &mut Out) -> Res
         after,
     };
     let mut watcher = client.watch_leases(request).await?;
-    let mut outages = Outages::new(watcher.outage(), BACK);
+    let mut outages = Outages::new(watcher.outage(), RECONNECTED);
     loop {
         let changes = tokio::select! {
             biased;

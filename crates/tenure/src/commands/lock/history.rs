@@ -1,4 +1,4 @@
-//! `lock history`.
+//! `tenure lock history`: lists the earlier holders of a lock, and how each of them released or lost it.
 
 use anyhow::Result;
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Runs a command while a lock is held, and stops it before the lock can pass on.
+//! Runs a user's command while a lock is held. If the lease cannot be renewed, it stops the command before another client can get the
+//! lock.
 
 use std::{ffi::OsString, pin::pin, time::Duration};
 
@@ -15,13 +16,13 @@ use crate::{
     print::{self, shown},
 };
 
-/// The command is killed when this part of the TTL is left.
-const KILL_PARTS: u32 = 10;
+/// The command is killed when only the TTL divided by this number is left.
+const KILL_TTL_DIVISOR: u32 = 10;
 
-/// The command is also killed if this process is paused for this part of the TTL, because nothing watches the lock meanwhile.
-const PAUSE_PARTS: u32 = 2;
+/// The command is also killed if this process is paused for the TTL divided by this number, because nothing watches the lock meanwhile.
+const PAUSE_TTL_DIVISOR: u32 = 2;
 
-const LOOK_FOR_RENEWAL_EVERY: Duration = Duration::from_millis(10);
+const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait for the reason of `lock break`. The command has ended by then.
 const REASON_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -89,7 +90,7 @@ async fn start(name: &Bytes, lock: &Lock, command: &[OsString]) -> Result<Child>
     let session = lock.session().clone();
     // While the lock is at risk, the command would be stopped at once.
     while !matches!(session.state(), SessionState::Held { .. }) {
-        sleep(LOOK_FOR_RENEWAL_EVERY).await;
+        sleep(RENEWAL_POLL_INTERVAL).await;
     }
     let mut options = Child::options(command, Leftovers::Await);
     for (variable, value) in nested::environment(name, lock) {
@@ -98,7 +99,7 @@ async fn start(name: &Bytes, lock: &Lock, command: &[OsString]) -> Result<Child>
     let time_left = move || {
         // It changes if it adapts.
         let ttl = session.ttl();
-        session.remaining().saturating_sub(ttl / KILL_PARTS).min(ttl / PAUSE_PARTS)
+        session.remaining().saturating_sub(ttl / KILL_TTL_DIVISOR).min(ttl / PAUSE_TTL_DIVISOR)
     };
     options.deadline(time_left).start().await
 }

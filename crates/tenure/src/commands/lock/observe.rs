@@ -1,4 +1,5 @@
-//! `elect --observe`. Once it has printed the first state, it outlasts outages and lost permissions.
+//! `tenure elect --observe`: prints the leader of an election whenever it changes. After the first output, it retries during outages and
+//! after permission errors.
 
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use tenure_client::{Client, mvccpb::KeyValue};
 use tokio::time::sleep;
 
 use crate::{
-    commands::problem::Problem,
     print::{Format, Out, shown},
+    problem::Problem,
     view,
 };
 

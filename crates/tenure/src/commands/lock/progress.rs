@@ -18,19 +18,19 @@ use tokio::time::{Instant, sleep};
 use crate::print::{self, shown};
 
 /// A wait that is shorter than this is not worth a message.
-const SILENCE: Duration = Duration::from_millis(200);
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// A pause is at least this many times as long as the last look took, so that a slow cluster gets fewer requests.
-const PAUSE_PER_LOOK: u32 = 5;
-/// A look can read the whole queue. With this pause for each place in it, a waiter's work per second does not grow with the queue.
-const PAUSE_PER_PLACE: Duration = Duration::from_millis(50);
+const FIRST_MESSAGE_DELAY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// A pause is at least this many times as long as the last poll took, so that a slow cluster gets fewer requests.
+const PAUSE_FACTOR: u32 = 5;
+/// A poll can read the whole queue. With this pause for each waiter in it, a waiter's work per second does not grow with the queue.
+const PAUSE_PER_WAITER: Duration = Duration::from_millis(50);
 
 /// Reports each new holder unless `is_quiet`, and when the waiting lease had to queue again.
 pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId, is_quiet: bool) -> Infallible {
     let own_key = claim_key(name, waiter);
     let (mut seen, mut token) = (None, None);
     let mut queue_len = 0;
-    sleep(SILENCE).await;
+    sleep(FIRST_MESSAGE_DELAY).await;
     loop {
         let began = Instant::now();
         if let Ok(own) = client.get(Get::key(own_key.clone())).await
@@ -55,7 +55,7 @@ pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId, is_quiet: bo
 
 fn pause(took: Duration, queue_len: usize) -> Duration {
     let queue_len = u32::try_from(queue_len).unwrap_or(u32::MAX);
-    LOOK_EVERY.max(took * PAUSE_PER_LOOK).max(PAUSE_PER_PLACE * queue_len)
+    POLL_INTERVAL.max(took * PAUSE_FACTOR).max(PAUSE_PER_WAITER * queue_len)
 }
 
 /// Who holds a lock that was not free.
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn a_waiter_reads_at_most_twenty_places_per_second() {
-        assert_eq!(pause(Duration::ZERO, 10), LOOK_EVERY);
+        assert_eq!(pause(Duration::ZERO, 10), POLL_INTERVAL);
         assert_eq!(pause(Duration::ZERO, 1000), Duration::from_secs(50));
     }
 }

@@ -1,4 +1,4 @@
-//! `lock who` and `lock ls`.
+//! `tenure lock who` and `ls`: show the holders and waiters of one lock, or list all locks.
 
 use anyhow::Result;
 use bytes::Bytes;

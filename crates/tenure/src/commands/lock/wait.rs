@@ -1,4 +1,5 @@
-//! Gets the lock for `lock run` and `elect`. Nothing depends on a session while it waits, so a lost one is replaced.
+//! Acquires the lock for `lock run` and `elect`. If the session's lease ends during the wait, this queues again with a new session. That
+//! is safe, because the user's command has not started yet.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::{nested, progress};
 use crate::{
     cli,
-    commands::{CLOSING_MAX, user_and_host},
+    commands::{CLEANUP_TIMEOUT, user_and_host},
     duration::show,
     exit::Failure,
     lease_secret,
@@ -44,9 +45,9 @@ pub struct Waiter<'a> {
     /// The last session that this process has opened. Never that of an outer `lock run`.
     session: Option<Session>,
     /// Why the last attempt failed, unless the next one is in the queue.
-    trouble: Option<String>,
+    last_error: Option<String>,
     /// Whether outages are waited out. Without `--wait`, the cluster must have answered once, so that a wrong endpoint is an error.
-    is_patient: bool,
+    retries_outages: bool,
 }
 
 impl<'a> Waiter<'a> {
@@ -73,8 +74,8 @@ impl<'a> Waiter<'a> {
             wait,
             is_quiet: quiet,
             session: None,
-            trouble: None,
-            is_patient: wait.is_some(),
+            last_error: None,
+            retries_outages: wait.is_some(),
         }
     }
 
@@ -97,7 +98,7 @@ impl<'a> Waiter<'a> {
     /// Releases the lock or the place in the queue. A re-entered lock stays held.
     pub async fn leave(self) {
         let Some(session) = self.session else { return };
-        let why = match timeout(session.remaining().min(CLOSING_MAX), session.clone().close()).await {
+        let why = match timeout(session.remaining().min(CLEANUP_TIMEOUT), session.clone().close()).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the server does not answer".to_owned(),
@@ -114,14 +115,14 @@ impl<'a> Waiter<'a> {
                 Err(error) if self.retries_after(&error) => error,
                 result => return result,
             };
-            self.is_patient = true;
-            let trouble = error.to_string();
+            self.retries_outages = true;
+            let message = error.to_string();
             if let LockError::Lost(loss) = error {
                 print::warn(&format!("lost the place in the queue, and queuing again: {loss}"));
-            } else if self.trouble.as_ref() != Some(&trouble) {
-                print::warn(&format!("cannot queue for {}, and trying again: {trouble}", shown(self.name)));
+            } else if self.last_error.as_ref() != Some(&message) {
+                print::warn(&format!("cannot queue for {}, and trying again: {message}", shown(self.name)));
             }
-            self.trouble = Some(trouble);
+            self.last_error = Some(message);
             sleep(rand::random_range(pause / 2..=pause)).await;
             pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
@@ -132,7 +133,7 @@ impl<'a> Waiter<'a> {
             LockError::Lost(_) => true,
             _ if self.is_try() => false,
             LockError::Client(ClientError::OtherCluster { .. }) => true,
-            LockError::Client(outage) if outage.is_transient() => self.is_patient,
+            LockError::Client(outage) if outage.is_transient() => self.retries_outages,
             error => error.is_transient(),
         }
     }
@@ -154,7 +155,7 @@ impl<'a> Waiter<'a> {
             }
         }
         let session = self.options.clone().open().await?;
-        (self.session, self.trouble, self.is_patient) = (Some(session.clone()), None, true);
+        (self.session, self.last_error, self.retries_outages) = (Some(session.clone()), None, true);
         if self.is_try() {
             return self.request(&session).try_acquire().await;
         }
@@ -201,13 +202,15 @@ impl<'a> Waiter<'a> {
         let name = shown(self.name);
         let text = match error {
             LockError::Held => format!("{name}: {}", progress::holder(self.client, self.name).await),
-            LockError::TimedOut(wait) => match (&self.trouble, self.session.as_ref().map(Session::state)) {
-                (Some(trouble), _) => format!("waited {} for {name}: {trouble}", show(wait)),
-                (None, Some(SessionState::Held { .. })) => {
-                    format!("waited {} for {name}, which is still held", show(wait))
+            LockError::TimedOut(wait) => {
+                match (&self.last_error, self.session.as_ref().map(Session::state)) {
+                    (Some(message), _) => format!("waited {} for {name}: {message}", show(wait)),
+                    (None, Some(SessionState::Held { .. })) => {
+                        format!("waited {} for {name}, which is still held", show(wait))
+                    }
+                    (None, _) => format!("waited {} for {name}: the cluster does not answer", show(wait)),
                 }
-                (None, _) => format!("waited {} for {name}: the cluster does not answer", show(wait)),
-            },
+            }
             LockError::Client(error) => return error.into(),
             error => return Failure::Conflict(error.to_string()).into(),
         };

@@ -1,4 +1,5 @@
-//! `role allow`. The libraries know the keys of each feature, and this file grants them.
+//! `tenure role allow`: grants a role the permissions that a feature needs, such as a lock or a service. The libraries define which keys
+//! each feature uses.
 
 use std::collections::BTreeMap;
 

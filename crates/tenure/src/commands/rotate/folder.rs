@@ -1,4 +1,5 @@
-//! The files of one name in a directory of backups: the backups, the list of the series, the new backup, and the lock.
+//! Manages the files of `snapshot rotate` that share a name in the backup directory: the backups, the list of those that rotation may
+//! delete, the unfinished backup, and the lock file.
 //!
 //! The lock and the temporary names are those of the shell script in earlier versions of the Helm chart, so both can share a volume.
 

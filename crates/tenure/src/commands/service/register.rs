@@ -1,4 +1,4 @@
-//! `service register`.
+//! `tenure service register`: registers an instance of a service, and keeps it registered. It can also run the service's command.
 
 use std::{convert::Infallible, future::pending, pin::pin, process::ExitStatus, time::Duration};
 
@@ -14,7 +14,7 @@ use super::failure;
 use crate::{
     child::{Child, Event, Leftovers, Signals, is_stop},
     cli,
-    commands::CLOSING_MAX,
+    commands::CLEANUP_TIMEOUT,
     exit::{self, Failure},
     hint,
     print::{self, shown},
@@ -70,7 +70,7 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         services = services.reserved();
     }
     let registration = services.register_with(service, check).map_err(failure)?;
-    let mut teller = Teller {
+    let mut teller = StatusReporter {
         name: shown(format!("{}/{}", registration.service(), registration.id()).as_bytes()),
         endpoint: port.map_or(address.clone(), |port| services::endpoint(&address, port)),
         status: registration.status(),
@@ -131,13 +131,13 @@ async fn close(registration: Registration, has_failed: bool) {
     let closed = async {
         if has_failed { registration.deregister_as_failed().await } else { registration.deregister().await }
     };
-    if timeout(CLOSING_MAX, closed).await.is_err() {
+    if timeout(CLEANUP_TIMEOUT, closed).await.is_err() {
         print::warn("the cluster does not answer; the instance leaves the list when its lease expires");
     }
 }
 
 /// Tells the user whether the instance is registered.
-struct Teller {
+struct StatusReporter {
     name: String,
     endpoint: String,
     status: watch::Receiver<Status>,
@@ -145,7 +145,7 @@ struct Teller {
     warned: Vec<String>,
 }
 
-impl Teller {
+impl StatusReporter {
     async fn keep_telling(&mut self) -> Infallible {
         loop {
             let why = self.tell().await;

@@ -1,4 +1,4 @@
-//! `service watch`.
+//! `tenure service watch`: follows the instances of a service, and prints their changes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
 
 /// The cluster confirms the list more often than this.
 const STALE_AFTER: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REASON_WAIT_MAX: Duration = Duration::from_secs(3);
 
 pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) -> Result<()> {
@@ -25,7 +25,7 @@ pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) 
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_stale = false;
     loop {
-        if let Ok(changes) = timeout(LOOK_EVERY, follower.changes()).await {
+        if let Ok(changes) = timeout(POLL_INTERVAL, follower.changes()).await {
             for Change { instance, is_removed, .. } in changes {
                 show_change(&instance, is_removed, out)?;
                 left -= 1;

@@ -1,4 +1,4 @@
-//! The configuration sets of the demo, with their history and an override that returns after it expires.
+//! Publishes the configuration sets of the demo, with several versions. It also sets a temporary override again whenever it has expired.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tenure_client::Client;
 
 use super::{
     pause,
-    program::{Crash, Life},
+    program::{Crash, ProgramRun},
 };
 
 /// The note of its first version distinguishes a set of the demo from one of the user.
@@ -21,7 +21,7 @@ const OVERRIDE_TIME: Duration = Duration::from_secs(60);
 /// The author, the note and the changed items.
 type Change = (&'static str, &'static str, Value);
 
-pub async fn run(Life { client, .. }: Life) -> Result<Crash> {
+pub async fn run(ProgramRun { client, .. }: ProgramRun) -> Result<Crash> {
     loop {
         let production = publish_missing_sets(&client).await?;
         let overrides = production.read().await?.layers.swap_remove(0).overrides;

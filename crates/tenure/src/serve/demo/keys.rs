@@ -1,4 +1,4 @@
-//! The plain keys of the demo, and its customers, who cause an uneven trickle of writes and short leases.
+//! Writes the plain keys of the demo, and simulates customers, who cause occasional writes and short leases.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tenure_client::{Client, Compare, Put, Session, Txn, leases::NewLease};
 
 use super::{
     pause,
-    program::{Crash, Life},
+    program::{Crash, ProgramRun},
 };
 
 pub const PREFIX: &str = "shop/";
@@ -26,7 +26,7 @@ const PRODUCTS: [(&str, &str, u32); 4] = [
 const PIXEL: &[u8] =
     b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff!\xf9\x04\x01\0\0\0,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
 
-pub async fn run(Life { client, .. }: Life) -> Result<Crash> {
+pub async fn run(ProgramRun { client, .. }: ProgramRun) -> Result<Crash> {
     create_catalog(&client).await?;
     let warehouse = client.session("warehouse@node-1").ttl(Duration::from_secs(30)).open().await?;
     for (product, ..) in PRODUCTS {

@@ -20,7 +20,7 @@ pub const RESTART_PAUSE: Duration = Duration::from_secs(2);
 const CLEANUP: Duration = Duration::from_millis(200);
 
 /// One run of a program, from its start to its crash or failure.
-pub struct Life {
+pub struct ProgramRun {
     pub client: Client,
     /// The first run has its incidents early, so that a new user sees them.
     pub is_first: bool,
@@ -46,7 +46,7 @@ impl Programs {
     pub fn start(
         &mut self,
         name: &'static str,
-        program: impl AsyncFn(Life) -> Result<Crash> + Send + 'static,
+        program: impl AsyncFn(ProgramRun) -> Result<Crash> + Send + 'static,
     ) -> io::Result<()> {
         // Spreads the programs over the members.
         self.endpoints.rotate_left(1);
@@ -73,22 +73,22 @@ fn keep_running(
     name: &str,
     endpoints: &[String],
     mut running: watch::Receiver<()>,
-    program: impl AsyncFn(Life) -> Result<Crash>,
+    program: impl AsyncFn(ProgramRun) -> Result<Crash>,
 ) -> io::Result<()> {
     let mut downtime = None;
     loop {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-        let life = async {
+        let program_run = async {
             sleep(downtime.unwrap_or_default()).await;
-            program(Life {
+            program(ProgramRun {
                 client: Client::new(endpoints, Options::default())?,
                 is_first: downtime.is_none(),
             })
             .await
         };
-        let life = async {
+        let program_run = async {
             let end = tokio::select! {
-                end = life => Some(end),
+                end = program_run => Some(end),
                 _ = running.changed() => None,
             };
             if !matches!(end, Some(Ok(Crash { .. }))) {
@@ -97,7 +97,7 @@ fn keep_running(
             end
         };
         // The libraries would warn about the incidents that the demo causes on purpose.
-        downtime = match with_default(NoSubscriber::new(), || runtime.block_on(life)) {
+        downtime = match with_default(NoSubscriber::new(), || runtime.block_on(program_run)) {
             None => return Ok(()),
             Some(Ok(crash)) => Some(crash.downtime),
             Some(Err(error)) => {

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{
     pause,
-    program::{Crash, Life, Programs, RESTART_PAUSE},
+    program::{Crash, ProgramRun, Programs, RESTART_PAUSE},
 };
 
 /// This metadata distinguishes the instances of the demo from those of the user.
@@ -36,11 +36,11 @@ struct Instance {
     version: &'static str,
     /// The first is the protocol, which is also that of the check.
     tags: &'static [&'static str],
-    fate: Fate,
+    behaviour: Behaviour,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Behaviour {
     Healthy,
     /// Its check fails from time to time.
     Flaky,
@@ -50,16 +50,16 @@ enum Fate {
 }
 
 const INSTANCES: [Instance; 10] = [
-    instance("storefront", 1, "4.12.0", &["http", "public"], Fate::Healthy),
-    instance("storefront", 2, "4.12.0", &["http", "public"], Fate::Healthy),
-    instance("storefront", 3, "4.13.0-rc.1", &["http", "public", "canary"], Fate::Healthy),
-    instance("orders", 1, "2.8.3", &["http", "v2"], Fate::Healthy),
-    instance("orders", 2, "2.8.3", &["http", "v2"], Fate::Healthy),
-    instance("orders", 3, "2.8.1", &["http", "v2"], Fate::Maintenance),
-    instance("payments", 1, "1.19.2", &["http", "pci"], Fate::Healthy),
-    instance("payments", 2, "1.19.2", &["http", "pci"], Fate::Flaky),
-    instance("search", 2, "8.4.0", &["tcp", "primary"], Fate::Healthy),
-    instance("search", 3, "8.4.0", &["tcp", "replica"], Fate::Crashing),
+    instance("storefront", 1, "4.12.0", &["http", "public"], Behaviour::Healthy),
+    instance("storefront", 2, "4.12.0", &["http", "public"], Behaviour::Healthy),
+    instance("storefront", 3, "4.13.0-rc.1", &["http", "public", "canary"], Behaviour::Healthy),
+    instance("orders", 1, "2.8.3", &["http", "v2"], Behaviour::Healthy),
+    instance("orders", 2, "2.8.3", &["http", "v2"], Behaviour::Healthy),
+    instance("orders", 3, "2.8.1", &["http", "v2"], Behaviour::Maintenance),
+    instance("payments", 1, "1.19.2", &["http", "pci"], Behaviour::Healthy),
+    instance("payments", 2, "1.19.2", &["http", "pci"], Behaviour::Flaky),
+    instance("search", 2, "8.4.0", &["tcp", "primary"], Behaviour::Healthy),
+    instance("search", 3, "8.4.0", &["tcp", "replica"], Behaviour::Crashing),
 ];
 
 const fn instance(
@@ -67,15 +67,15 @@ const fn instance(
     node: u8,
     version: &'static str,
     tags: &'static [&'static str],
-    fate: Fate,
+    behaviour: Behaviour,
 ) -> Instance {
-    Instance { service, node, version, tags, fate }
+    Instance { service, node, version, tags, behaviour }
 }
 
 pub fn start(programs: &mut Programs) -> Result<()> {
     programs.start("services", run_together)?;
-    for instance in INSTANCES.into_iter().filter(|instance| instance.fate == Fate::Crashing) {
-        programs.start(instance.service, async move |Life { client, is_first }| {
+    for instance in INSTANCES.into_iter().filter(|instance| instance.behaviour == Behaviour::Crashing) {
+        programs.start(instance.service, async move |ProgramRun { client, is_first }| {
             instance.run(&client, &Services::new(client.clone()), is_first).await
         })?;
     }
@@ -83,10 +83,10 @@ pub fn start(programs: &mut Programs) -> Result<()> {
 }
 
 /// The instances that never crash share their requests, as they do behind an agent. That saves most of their CPU time.
-async fn run_together(Life { client, is_first }: Life) -> Result<Crash> {
+async fn run_together(ProgramRun { client, is_first }: ProgramRun) -> Result<Crash> {
     let services = Services::new(client.clone());
     let mut tasks = JoinSet::new();
-    for instance in INSTANCES.into_iter().filter(|instance| instance.fate != Fate::Crashing) {
+    for instance in INSTANCES.into_iter().filter(|instance| instance.behaviour != Behaviour::Crashing) {
         let (client, services) = (client.clone(), services.clone());
         tasks.spawn(async move {
             while instance.run(&client, &services, is_first).await.is_err() {
@@ -106,30 +106,30 @@ impl Instance {
         self.check_that_the_id_is_free(client).await?;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let registration = services.register(self.describe(listener.local_addr()?.port(), is_first)?)?;
-        let is_failing = AtomicBool::new(self.fate == Fate::Flaky);
-        let fate = async {
+        let is_failing = AtomicBool::new(self.behaviour == Behaviour::Flaky);
+        let behaviour = async {
             registration.status().wait_for(|status| matches!(status, Status::Registered { .. })).await?;
-            match self.fate {
-                Fate::Healthy => pending().await,
-                Fate::Flaky => loop {
+            match self.behaviour {
+                Behaviour::Healthy => pending().await,
+                Behaviour::Flaky => loop {
                     pause(if is_failing.load(Relaxed) { 15.0..25.0 } else { 30.0..60.0 }).await;
                     is_failing.fetch_not(Relaxed);
                 },
-                Fate::Maintenance => {
+                Behaviour::Maintenance => {
                     let key = format!("/maintenance/{}/{}", self.service, self.id());
                     if client.get(Get::key(key)).await?.kvs.is_empty() {
                         services.start_maintenance(self.service, &self.id(), "kernel upgrade").await?;
                     }
                     pending().await
                 }
-                Fate::Crashing => {
+                Behaviour::Crashing => {
                     pause(if is_first { 0.2..0.3 } else { 20.0..40.0 }).await;
                     Ok(Crash { downtime: Duration::from_secs(40) })
                 }
             }
         };
         tokio::select! {
-            end = fate => end,
+            end = behaviour => end,
             end = serve(&listener, &is_failing) => end,
             end = deregistered(&registration) => end,
         }
@@ -149,10 +149,10 @@ impl Instance {
         let (node, zone) =
             (format!("node-{}", self.node), format!("zone-{}", char::from(b'a' + self.node - 1)));
         let meta = [MARK, ("version", self.version), ("node", &node), ("zone", &zone)];
-        let every_s = if self.fate == Fate::Flaky { 4 } else { 20 };
-        let ttl_s = match self.fate {
-            Fate::Crashing if is_first => 1,
-            Fate::Crashing => 10,
+        let every_s = if self.behaviour == Behaviour::Flaky { 4 } else { 20 };
+        let ttl_s = match self.behaviour {
+            Behaviour::Crashing if is_first => 1,
+            Behaviour::Crashing => 10,
             _ => 30,
         };
         Ok(Service {

@@ -8,7 +8,7 @@ use tenure_agent::web_session::{Content, WebSessions};
 
 use super::{
     pause,
-    program::{Crash, Life, Programs},
+    program::{Crash, ProgramRun, Programs},
 };
 
 const IDLE: Duration = Duration::from_secs(2 * 60);
@@ -20,13 +20,13 @@ pub fn start(programs: &mut Programs) -> Result<()> {
     for (user, device) in
         [("alice", "Firefox on Linux"), ("alice", "Safari on iPhone"), ("bob", "Chrome on Windows")]
     {
-        programs.start(user, async move |life| browse(life, user, device).await)?;
+        programs.start(user, async move |program_run| browse(program_run, user, device).await)?;
     }
     Ok(())
 }
 
-async fn browse(life: Life, user: &str, device: &str) -> Result<Crash> {
-    let sessions = WebSessions::new(life.client);
+async fn browse(program_run: ProgramRun, user: &str, device: &str) -> Result<Crash> {
+    let sessions = WebSessions::new(program_run.client);
     let data = Map::from_iter([("device".to_owned(), device.into()), ("page".to_owned(), PAGES[0].into())]);
     let (token, _) =
         sessions.create(Content { user: user.to_owned(), idle: IDLE, data }, Some(LIFETIME)).await?;

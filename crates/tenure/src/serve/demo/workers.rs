@@ -11,7 +11,7 @@ use tenure_client::{
 
 use super::{
     keys, pause,
-    program::{Crash, Life, Programs},
+    program::{Crash, ProgramRun, Programs},
 };
 
 const BILLING: &str = "locks/billing";
@@ -26,35 +26,41 @@ const BATCH_COUNT: usize = 3;
 
 pub fn start(programs: &mut Programs) -> Result<()> {
     for name in ["billing@node-1", "billing@node-2", "billing@node-3", "billing@node-4"] {
-        programs.start(name, async move |life| take_turns(life, name, BILLING, "", 4.0..9.0).await)?;
+        programs.start(name, async move |program_run| {
+            take_turns(program_run, name, BILLING, "", 4.0..9.0).await
+        })?;
     }
     for (name, node) in
         [("mailer@node-1", "node-1"), ("mailer@node-2", "node-2"), ("mailer@node-3", "node-3")]
     {
-        programs.start(name, async move |life| take_turns(life, name, MAILER, node, 40.0..90.0).await)?;
+        programs.start(name, async move |program_run| {
+            take_turns(program_run, name, MAILER, node, 40.0..90.0).await
+        })?;
     }
-    programs.start("indexer@node-3", async |life| crash_with_the_lock(life, "indexer@node-3").await)?;
-    programs.start("indexer@node-2", async |life| {
+    programs.start("indexer@node-3", async |program_run| {
+        crash_with_the_lock(program_run, "indexer@node-3").await
+    })?;
+    programs.start("indexer@node-2", async |program_run| {
         // The one that crashes gets the lock first.
         pause(0.4..0.5).await;
-        take_turns(life, "indexer@node-2", INDEX, "", 8.0..14.0).await
+        take_turns(program_run, "indexer@node-2", INDEX, "", 8.0..14.0).await
     })?;
-    programs.start("importer@node-1", async |life| import(life, "importer@node-1").await)?;
+    programs.start("importer@node-1", async |program_run| import(program_run, "importer@node-1").await)?;
     for name in ["inventory@node-1", "inventory@node-2"] {
-        programs.start(name, async move |life| run_job(life, name).await)?;
+        programs.start(name, async move |program_run| run_job(program_run, name).await)?;
     }
     Ok(())
 }
 
 /// Holds a lock for some seconds, and queues again. A lock with a value is an election.
 async fn take_turns(
-    life: Life,
+    program_run: ProgramRun,
     holder: &str,
     lock: &'static str,
     value: &'static str,
     seconds: Range<f64>,
 ) -> Result<Crash> {
-    let session = life.client.session(holder).ttl(Duration::from_secs(30)).open().await?;
+    let session = program_run.client.session(holder).ttl(Duration::from_secs(30)).open().await?;
     loop {
         work(session.lock(lock).value(value), seconds.clone()).await?;
         pause(0.5..2.0).await;
@@ -65,19 +71,19 @@ async fn work(lock: LockRequest, seconds: Range<f64>) -> Result<()> {
     Ok(lock.run(async |_| pause(seconds).await).await?)
 }
 
-async fn crash_with_the_lock(life: Life, holder: &str) -> Result<Crash> {
-    let ttl = Duration::from_secs(if life.is_first { 3 } else { 5 });
-    let session = life.client.session(holder).ttl(ttl).open().await?;
-    if !life.is_first {
+async fn crash_with_the_lock(program_run: ProgramRun, holder: &str) -> Result<Crash> {
+    let ttl = Duration::from_secs(if program_run.is_first { 3 } else { 5 });
+    let session = program_run.client.session(holder).ttl(ttl).open().await?;
+    if !program_run.is_first {
         work(session.lock(INDEX), 4.0..8.0).await?;
     }
     let _lock = session.lock(INDEX).acquire().await?;
-    pause(if life.is_first { 1.2..1.4 } else { 3.0..6.0 }).await;
+    pause(if program_run.is_first { 1.2..1.4 } else { 3.0..6.0 }).await;
     Ok(Crash { downtime: Duration::from_secs(25) })
 }
 
 /// Each batch has a lease that needs no renewals, and ends with that of the importer.
-async fn import(Life { client, .. }: Life, holder: &str) -> Result<Crash> {
+async fn import(ProgramRun { client, .. }: ProgramRun, holder: &str) -> Result<Crash> {
     let session = client.session(holder).ttl(Duration::from_secs(30)).open().await?;
     let mut batches = VecDeque::<LeaseId>::new();
     let mut number = 0_u64;
@@ -98,7 +104,7 @@ async fn import(Life { client, .. }: Life, holder: &str) -> Result<Crash> {
     }
 }
 
-async fn run_job(Life { client, .. }: Life, host: &str) -> Result<Crash> {
+async fn run_job(ProgramRun { client, .. }: ProgramRun, host: &str) -> Result<Crash> {
     let schedule = Schedule::parse(EVERY, "UTC")?;
     // A runner replaces the schedule of its job.
     if let Some(found) = client.get(Get::key(format!("/cron-jobs/{JOB}"))).await?.kvs.pop() {

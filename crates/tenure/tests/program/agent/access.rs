@@ -1,4 +1,4 @@
-//! Tokens, other websites, TLS and the Unix socket.
+//! Tests access control of the agent: tokens, cross-origin requests, TLS and the Unix socket.
 
 use std::{
     fs,

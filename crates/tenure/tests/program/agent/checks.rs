@@ -1,4 +1,4 @@
-//! Checks that arrive over HTTP. A unit test covers where they may connect.
+//! Tests health checks that are registered through the agent's HTTP API. A unit test covers which addresses they may connect to.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -10,7 +10,7 @@ use std::{
 use serde_json::json;
 
 use super::{ids, register, wait_for_ids};
-use crate::harness::{Agent, PATIENCE, Server, wait_for};
+use crate::harness::{Agent, Server, WAIT_TIMEOUT, wait_for};
 
 /// Answers each request with this text. Returns its address, and the headers of the requests.
 fn serve(response: &'static str) -> (String, mpsc::Receiver<String>) {
@@ -39,7 +39,7 @@ fn an_http_check_sends_its_headers_and_neither_follows_redirects_nor_stores_bodi
     let check = json!({"HTTP": format!("http://{address}/health"), "Method": "POST", "Header": headers, "Interval": "100ms"});
     register(&agent, json!({"Name": "web", "Check": check}));
     for _ in 0..2 {
-        let head = heads.recv_timeout(PATIENCE).expect("a check");
+        let head = heads.recv_timeout(WAIT_TIMEOUT).expect("a check");
         assert!(head.starts_with("POST /health ") && head.contains("x-probe: 1"), "{head}");
         assert!(head.contains("host: shop.example") && !head.contains(&address), "{head}");
     }

@@ -1,4 +1,4 @@
-//! Configuration sets, through Tenure's routes.
+//! Tests the agent's own HTTP routes for configuration sets.
 
 use serde_json::{Value, json};
 

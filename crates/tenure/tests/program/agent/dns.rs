@@ -22,7 +22,7 @@ use hickory_proto::{
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Endpoints, PATIENCE, Process, Server, wait_for, without_ipv6};
+use crate::harness::{Agent, Endpoints, Process, Server, WAIT_TIMEOUT, wait_for, without_ipv6};
 
 fn query(name: &str, kind: RecordType) -> Message {
     let mut message = Message::query();
@@ -33,7 +33,7 @@ fn query(name: &str, kind: RecordType) -> Message {
 /// Returns the answer and its size.
 fn over_udp(agent: &Agent, query: &[u8]) -> (Message, usize) {
     let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").expect("a free port"), vec![0; 65_536]);
-    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     socket.send_to(query, &agent.dns).expect("it is sent");
     let length = socket.recv(&mut buffer).expect("an answer");
     (Message::from_vec(&buffer[..length]).expect("a message"), length)
@@ -49,7 +49,7 @@ fn data(records: &[Record]) -> Vec<String> {
 
 fn connect(agent: &Agent) -> TcpStream {
     let stream = TcpStream::connect(&agent.dns).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     stream
 }
 
@@ -440,7 +440,7 @@ fn a_silent_resolver_delays_no_other_query() {
     stream.write_all(&queries.each_ref().map(framed).concat()).expect("it reads");
     stream.shutdown(Shutdown::Write).expect("it is open");
     let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").expect("a free port"), [0; 512]);
-    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     for query in &queries {
         socket.send_to(&query.to_vec().expect("a query"), &agent.dns).expect("it is sent");
     }
@@ -459,7 +459,7 @@ fn many_queries_for_a_silent_host_leave_room_for_other_lookups() {
     register_all(&agent, &[("slow", "slow.test"), ("db", "shop_db_1")]);
     wait_for("the last query is answered first", || {
         let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").expect("a free port"), [0; 512]);
-        socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         for name in ["slow.service.consul"; 100].into_iter().chain(["db.service.consul"]) {
             socket.send_to(&query(name, A).to_vec().expect("a query"), &agent.dns).expect("it is sent");
         }
@@ -566,7 +566,7 @@ fn a_reply_comes_from_the_address_that_was_asked() {
         let port = line.rsplit_once(':').expect("a port").1.trim_matches('"');
         for address in ["127.0.0.1", "127.0.0.2"] {
             let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-            socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+            socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
             socket
                 .send_to(&with_edns(query("consul", SOA)), format!("{address}:{port}"))
                 .expect("it is sent");

@@ -1,4 +1,4 @@
-//! Restarts after signals, and limited users. The table of situations and the tests of `tenure-testkit` have further faults.
+//! Tests agents that restart after signals, or whose user has few permissions. `situations.rs` and `tenure-testkit` test further faults.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Configuration sets as Consul's keys.
+//! Tests access to configuration sets through the agent's implementation of Consul's KV API.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The list of nodes.
+//! Tests the list of agents, which Consul's API calls nodes.
 
 use serde_json::{Value, json};
 

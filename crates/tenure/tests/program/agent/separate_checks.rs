@@ -1,4 +1,5 @@
-//! Checks that are added and removed by themselves, those of the node, and the routes for the health of an agent's own instances.
+//! Tests health checks that are registered separately from a service, checks of a node, and the health routes for an agent's own
+//! instances.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! Reserved and hidden leases in the commands of `lease`.
+//! Tests the `lease` commands on leases that a user may not change or see.
 
 use super::{refused, start, start_with_users};
 use crate::harness::Endpoints;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    history::{Ask, Call, Change, Held, History, Keys, Told},
+    history::{Call, Change, Held, History, Keys, Operation, Outcome},
     judge, leases, revisions,
 };
 
@@ -15,25 +15,25 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn call(sent: u64, received: u64, ask: Ask, told: Told) -> Call {
-    Call { sent: ms(sent), received: ms(received), term: 1, ask, told }
+fn call(sent: u64, received: u64, operation: Operation, outcome: Outcome) -> Call {
+    Call { sent: ms(sent), received: ms(received), term: 1, operation, outcome }
 }
 
-fn put(key: &str, value: &str, lease: i64) -> Ask {
-    Ask::Put { key: key.to_owned(), value: value.to_owned(), lease }
+fn put(key: &str, value: &str, lease: i64) -> Operation {
+    Operation::Put { key: key.to_owned(), value: value.to_owned(), lease }
 }
 
-fn read(key: &str) -> Ask {
-    Ask::Read { keys: Keys::One(key.to_owned()), serializable: false }
+fn read(key: &str) -> Operation {
+    Operation::Read { keys: Keys::One(key.to_owned()), serializable: false }
 }
 
-fn done(revision: i64) -> Told {
-    Told::Done { revision, done: true }
+fn done(revision: i64) -> Outcome {
+    Outcome::Done { revision, done: true }
 }
 
-fn found(revision: i64, held: &[(&str, Held)]) -> Told {
+fn found(revision: i64, held: &[(&str, Held)]) -> Outcome {
     let found: BTreeMap<_, _> = held.iter().map(|(key, held)| ((*key).to_owned(), held.clone())).collect();
-    Told::Read { revision, found }
+    Outcome::Read { revision, found }
 }
 
 fn held(value: &str, created: i64, modified: i64, version: i64, lease: i64) -> Held {
@@ -48,29 +48,29 @@ fn change(revision: i64, keys: &[(&str, Option<Held>)]) -> Change {
 /// Two writes to one key, a lease with two keys that is renewed once and expires, a swap, and a write without a
 /// response.
 fn sound() -> History {
-    let alive = Told::Lives { ttl: TTL };
+    let alive = Outcome::Lives { ttl: TTL };
     let mut calls = vec![
         call(0, 10, put("a", "1", 0), done(2)),
-        call(20, 30, Ask::Grant { lease: LEASE, ttl: TTL }, alive.clone()),
+        call(20, 30, Operation::Grant { lease: LEASE, ttl: TTL }, alive.clone()),
         call(40, 50, put("l/1", "2", LEASE), done(3)),
         call(60, 70, put("l/2", "3", LEASE), done(4)),
         call(80, 90, read("a"), found(4, &[("a", held("1", 2, 2, 1, 0))])),
-        call(100, 110, Ask::Renew { lease: LEASE }, alive),
-        call(120, 130, Ask::Swap { key: "a".to_owned(), seen: 2, value: "4".to_owned() }, done(5)),
-        call(140, 150, put("a", "5", 0), Told::Unknown),
+        call(100, 110, Operation::Renew { lease: LEASE }, alive),
+        call(120, 130, Operation::Swap { key: "a".to_owned(), seen: 2, value: "4".to_owned() }, done(5)),
+        call(140, 150, put("a", "5", 0), Outcome::Unknown),
         call(160, 170, read("a"), found(6, &[("a", held("5", 2, 6, 3, 0))])),
         call(2_000, 2_010, read("l/1"), found(6, &[("l/1", held("2", 3, 3, 1, LEASE))])),
         call(2_300, 2_310, read("l/1"), found(7, &[])),
-        call(2_320, 2_330, Ask::Renew { lease: LEASE }, Told::Gone),
-        call(2_340, 2_350, Ask::Delete { key: "a".to_owned() }, done(8)),
+        call(2_320, 2_330, Operation::Renew { lease: LEASE }, Outcome::Gone),
+        call(2_340, 2_350, Operation::Delete { key: "a".to_owned() }, done(8)),
     ];
     // A write every 40 ms, so that the checker sees no stall.
     calls.extend((0..250).map(|nth| {
         call(
             nth * 40,
             nth * 40 + 5,
-            Ask::Grant { lease: 100 + nth as i64, ttl: TTL },
-            Told::Lives { ttl: TTL },
+            Operation::Grant { lease: 100 + nth as i64, ttl: TTL },
+            Outcome::Lives { ttl: TTL },
         )
     }));
     let log = vec![
@@ -153,11 +153,11 @@ fn broken_promises_about_revisions_are_found() {
         history.calls.push(call(180, 190, read("a"), found(6, &[("a", held("4", 2, 5, 2, 0))])));
     });
     finds("but this was told", |history| {
-        let told = Told::Done { revision: 6, done: false };
-        history.calls.push(call(180, 190, Ask::Delete { key: "a".to_owned() }, told));
+        let outcome = Outcome::Done { revision: 6, done: false };
+        history.calls.push(call(180, 190, Operation::Delete { key: "a".to_owned() }, outcome));
     });
     finds("was swapped for 3", |history| {
-        history.calls[6].ask = Ask::Swap { key: "a".to_owned(), seen: 3, value: "4".to_owned() };
+        history.calls[6].operation = Operation::Swap { key: "a".to_owned(), seen: 3, value: "4".to_owned() };
     });
     // K1: a stale read.
     finds("6 had been told before this was asked", |history| {
@@ -177,7 +177,7 @@ fn broken_promises_about_revisions_are_found() {
     });
     // L12: the lease was revoked, but its keys still exist.
     finds("but this was told", |history| {
-        history.calls.push(call(180, 190, Ask::Revoke { lease: LEASE }, done(6)));
+        history.calls.push(call(180, 190, Operation::Revoke { lease: LEASE }, done(6)));
     });
 }
 
@@ -186,7 +186,7 @@ fn broken_promises_about_leases_are_found() {
     // L1: a watcher or a response reports the end too early.
     finds("but promised until", |history| history.watched[0][5].0 = ms(2_000));
     finds("but promised until", |history| {
-        history.calls.push(call(1_500, 1_510, Ask::Renew { lease: LEASE }, Told::Gone));
+        history.calls.push(call(1_500, 1_510, Operation::Renew { lease: LEASE }, Outcome::Gone));
     });
     // L2: a read finds the key too late.
     finds("but was to end until", |history| {
@@ -194,15 +194,21 @@ fn broken_promises_about_leases_are_found() {
     });
     // L4, L9: a renewal succeeds after the keys were deleted, and after a response said that the lease does not exist.
     finds("but acknowledged what was sent at 2.25", |history| {
-        history.calls[11] = call(2_250, 2_260, Ask::Renew { lease: LEASE }, Told::Lives { ttl: TTL });
+        history.calls[11] =
+            call(2_250, 2_260, Operation::Renew { lease: LEASE }, Outcome::Lives { ttl: TTL });
     });
     finds("but acknowledged what was sent at 2.5", |history| {
-        history.calls.push(call(2_500, 2_510, Ask::Renew { lease: LEASE }, Told::Lives { ttl: TTL }));
+        history.calls.push(call(
+            2_500,
+            2_510,
+            Operation::Renew { lease: LEASE },
+            Outcome::Lives { ttl: TTL },
+        ));
     });
     // L12: a renewal succeeds after a revoke.
     finds("but acknowledged what was sent at 4.5", |history| {
-        history.calls.push(call(4_000, 4_010, Ask::Revoke { lease: 130 }, done(8)));
-        history.calls.push(call(4_500, 4_510, Ask::Renew { lease: 130 }, Told::Lives { ttl: TTL }));
+        history.calls.push(call(4_000, 4_010, Operation::Revoke { lease: 130 }, done(8)));
+        history.calls.push(call(4_500, 4_510, Operation::Renew { lease: 130 }, Outcome::Lives { ttl: TTL }));
     });
     // L13: a lease was lost although it was renewed all the time.
     finds("it was renewed all the time and is gone", |history| history.kept.push(LEASE));

@@ -115,18 +115,18 @@ fn a_first_endpoint_that_hangs_makes_no_command_fail() {
     let file = dir.path().join("backup");
     let file = file.to_str().expect("text");
     // A command that waits for the paused member does not exit before the deadline of the test.
-    let patiently = |words: &[&str]| all.done(&[words, &["--command-timeout=1h"]].concat());
-    patiently(&["put", "k", "w"]);
-    assert_eq!(patiently(&["get", "k", "--value-only"]), "w\n");
-    patiently(&["member", "list"]);
-    patiently(&["alarm", "list"]);
-    let lease = patiently(&["lease", "grant", "60s", "-o", "name"]);
-    patiently(&["lease", "keepalive", "--once", lease.trim()]);
-    patiently(&["lease", "ls", "-o", "name"]);
-    patiently(&["put", "k2", "v", "--ttl=60s"]);
-    patiently(&["snapshot", "save", file]);
-    patiently(&["del", "k"]);
-    patiently(&["move-leader", &second]);
+    let with_long_timeout = |words: &[&str]| all.done(&[words, &["--command-timeout=1h"]].concat());
+    with_long_timeout(&["put", "k", "w"]);
+    assert_eq!(with_long_timeout(&["get", "k", "--value-only"]), "w\n");
+    with_long_timeout(&["member", "list"]);
+    with_long_timeout(&["alarm", "list"]);
+    let lease = with_long_timeout(&["lease", "grant", "60s", "-o", "name"]);
+    with_long_timeout(&["lease", "keepalive", "--once", lease.trim()]);
+    with_long_timeout(&["lease", "ls", "-o", "name"]);
+    with_long_timeout(&["put", "k2", "v", "--ttl=60s"]);
+    with_long_timeout(&["snapshot", "save", file]);
+    with_long_timeout(&["del", "k"]);
+    with_long_timeout(&["move-leader", &second]);
 
     // Commands that ask every member wait for the paused one, and name it.
     let output = run(&all, &["status"]);

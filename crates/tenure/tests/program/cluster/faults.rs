@@ -5,10 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{check, check_with_load, in_full, load::Wanted};
+use super::{check, check_with_load, in_full, load::LoadOptions};
 use crate::harness::{Cluster, Endpoints, Random, say, wait_for, without_strace_attach};
 
-const BETWEEN: Duration = Duration::from_secs(1);
+const STEP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Number of entries: more than a leader keeps in its log for a member that does not receive them.
 const MISSED: i64 = 12_000;
@@ -18,12 +18,12 @@ const SHORT: Duration = Duration::from_secs(3);
 
 #[test]
 fn a_leader_that_is_killed() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         for _ in 0..2 {
             let leader = cluster.leader();
             cluster.kill(leader);
             cluster.leader();
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
             cluster.restart(leader);
         }
     });
@@ -32,11 +32,11 @@ fn a_leader_that_is_killed() {
 #[test]
 #[ignore = "`just long cluster` runs it"]
 fn a_follower_that_is_killed() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         let leader = cluster.leader();
         for at in (0..3).filter(|at| *at != leader) {
             cluster.kill(at);
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
             cluster.restart(at);
         }
     });
@@ -44,38 +44,38 @@ fn a_follower_that_is_killed() {
 
 #[test]
 fn all_members_killed_at_once() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         for _ in 0..2 {
             (0..3).for_each(|at| cluster.kill(at));
             cluster.restart_all();
             cluster.leader();
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
         }
     });
 }
 
 #[test]
 fn a_leader_that_is_paused() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         for pause in [1_500, 6_000] {
             let leader = cluster.leader();
             cluster.pause(leader);
             cluster.leader_but(leader);
             sleep(Duration::from_millis(pause));
             cluster.resume(leader);
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
         }
     });
 }
 
 #[test]
 fn all_members_paused_for_three_times_a_ttl() {
-    let wanted = Wanted { kept_ttl: SHORT, ..Wanted::default() };
+    let wanted = LoadOptions { kept_ttl: SHORT, ..LoadOptions::default() };
     check(wanted, |cluster| {
         (0..3).for_each(|at| cluster.pause(at));
         sleep(3 * SHORT);
         (0..3).for_each(|at| cluster.resume(at));
-        sleep(BETWEEN);
+        sleep(STEP_PAUSE);
     });
 }
 
@@ -84,15 +84,15 @@ fn a_leader_whose_disk_stalls() {
     if without_strace_attach() {
         return;
     }
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         // Several times the TTL of the leases.
         let delay = Duration::from_secs(if in_full() { 20 } else { 5 });
         let leader = cluster.leader();
         let stall = cluster.stall(leader, delay);
         cluster.leader_but(leader);
-        sleep(delay + BETWEEN);
+        sleep(delay + STEP_PAUSE);
         drop(stall);
-        sleep(BETWEEN);
+        sleep(STEP_PAUSE);
     });
 }
 
@@ -102,23 +102,23 @@ fn a_follower_whose_disk_stalls() {
     if without_strace_attach() {
         return;
     }
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         let follower = cluster.follower();
         let stall = cluster.stall(follower, Duration::from_secs(5));
         sleep(Duration::from_secs(6));
         drop(stall);
-        sleep(BETWEEN);
+        sleep(STEP_PAUSE);
     });
 }
 
 #[test]
 #[ignore = "`just long cluster` runs it"]
 fn members_restarted_one_after_the_other() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         for _ in 0..2 {
             for at in 0..3 {
                 cluster.stop(at);
-                sleep(BETWEEN / 2);
+                sleep(STEP_PAUSE / 2);
                 cluster.restart(at);
             }
         }
@@ -128,15 +128,15 @@ fn members_restarted_one_after_the_other() {
 #[test]
 #[ignore = "`just long cluster` runs it"]
 fn members_added_and_removed() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         for _ in 0..2 {
             cluster.add();
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
             // Removes the leader first, then the next leader.
             let leader = cluster.leader();
             cluster.remove(leader);
             cluster.leader();
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
         }
     });
 }
@@ -145,7 +145,7 @@ fn members_added_and_removed() {
 #[test]
 #[ignore = "`just long cluster` runs it"]
 fn a_follower_that_missed_more_than_the_log_keeps() {
-    check_with_load(Wanted::default(), |cluster, load| {
+    check_with_load(LoadOptions::default(), |cluster, load| {
         let follower = cluster.follower();
         cluster.pause(follower);
         load.fill(cluster, MISSED);
@@ -172,12 +172,12 @@ fn wait_for_checkpoints(cluster: &Cluster, absent: usize) {
 
 #[test]
 fn three_changes_of_leader_in_a_ttl() {
-    let wanted = Wanted { kept_ttl: Duration::from_secs(6), ..Wanted::default() };
+    let wanted = LoadOptions { kept_ttl: Duration::from_secs(6), ..LoadOptions::default() };
     check(wanted, |cluster| {
         for _ in 0..3 {
             let leader = cluster.leader();
             cluster.move_leader(leader, (leader + 1) % 3);
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
         }
     });
 }
@@ -185,7 +185,7 @@ fn three_changes_of_leader_in_a_ttl() {
 #[test]
 #[ignore = "`just long cluster` runs it"]
 fn leadership_that_moves_every_300_ms() {
-    check(Wanted::default(), |cluster| {
+    check(LoadOptions::default(), |cluster| {
         let began = Instant::now();
         let mut moves = 0;
         while began.elapsed() < Duration::from_secs(60) {
@@ -207,7 +207,7 @@ fn overlapping_faults_in_random_order() {
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     say(&format!("TENURE_SEED={seed}"));
     let strace = !without_strace_attach();
-    let wanted = Wanted { kept_ttl: Duration::from_secs(6), ..Wanted::default() };
+    let wanted = LoadOptions { kept_ttl: Duration::from_secs(6), ..LoadOptions::default() };
     check(wanted, |cluster| {
         let mut random = Random(seed);
         let began = Instant::now();

@@ -9,7 +9,7 @@ use std::{
 use tenure_client::{LeaseId, Put};
 use tokio::task::JoinSet;
 
-use crate::harness::{Cluster, Endpoints, PATIENCE, block_on};
+use crate::harness::{Cluster, Endpoints, WAIT_TIMEOUT, block_on};
 
 /// With an election timeout of 1 s, this is enough for a new leader to take over and for the old one to return.
 const SETTLED: Duration = Duration::from_secs(2);
@@ -43,14 +43,14 @@ fn recovery(
             let writer = client.clone();
             writes.spawn(async move {
                 while writer.put(Put::new("after", "v")).await.is_err() {
-                    assert!(began.elapsed() < PATIENCE, "nobody takes over");
+                    assert!(began.elapsed() < WAIT_TIMEOUT, "nobody takes over");
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 began.elapsed()
             });
             renewals.spawn(async move {
                 while client.keep_alive_once(LeaseId(lease)).await.is_err() {
-                    assert!(began.elapsed() < PATIENCE, "nobody takes over");
+                    assert!(began.elapsed() < WAIT_TIMEOUT, "nobody takes over");
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 began.elapsed()

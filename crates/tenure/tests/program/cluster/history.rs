@@ -8,15 +8,15 @@ use std::{
 };
 
 /// Time since the first call of [`now`].
-pub type At = Duration;
+pub type Timestamp = Duration;
 
-pub fn now() -> At {
+pub fn now() -> Timestamp {
     static BEGAN: OnceLock<Instant> = OnceLock::new();
     BEGAN.get_or_init(Instant::now).elapsed()
 }
 
 #[derive(Clone, Debug)]
-pub enum Ask {
+pub enum Operation {
     /// Values are unique, so each value identifies the write that sent it.
     Put {
         key: String,
@@ -64,7 +64,7 @@ impl Keys {
 }
 
 #[derive(Clone, Debug)]
-pub enum Told {
+pub enum Outcome {
     /// The response to a put, swap, delete or revoke. `done` says whether a swap changed the key or a delete found one.
     Done {
         revision: i64,
@@ -95,11 +95,11 @@ pub struct Held {
 
 #[derive(Clone, Debug)]
 pub struct Call {
-    pub sent: At,
-    pub received: At,
+    pub sent: Timestamp,
+    pub received: Timestamp,
     pub term: u64,
-    pub ask: Ask,
-    pub told: Told,
+    pub operation: Operation,
+    pub outcome: Outcome,
 }
 
 /// All events of one revision: each key with its new value, or `None` if it was deleted.
@@ -116,7 +116,7 @@ pub struct History {
     /// All changes since the first revision, as each member reports them at the end.
     pub logs: Vec<Vec<Change>>,
     /// The events that watchers received from each member during the run.
-    pub watched: Vec<Vec<(At, Change)>>,
+    pub watched: Vec<Vec<(Timestamp, Change)>>,
     /// The hash of each member at the last revision.
     pub hashes: Vec<u32>,
     /// Leases that must not expire, because they were renewed all the time.

@@ -1,13 +1,15 @@
 //! The lease checker. It checks L1, L2 (with L14), L4, L9, L12 and L13 from the responses that clients received. All
 //! tolerances favour the server, so each complaint is a bug. The checker also reports the remaining slack, which shows
 //! whether it could still find errors.
+//!
+//! Labels such as L12 name the guarantees in docs/reference/guarantees.md.
 
 use std::{
     collections::{BTreeMap, HashMap},
     time::Duration,
 };
 
-use super::history::{Ask, At, Call, History, Told};
+use super::history::{Call, History, Operation, Outcome, Timestamp};
 
 /// The allowed difference between two clocks. Rounding adds nothing, because TTLs in responses are rounded down.
 const RATE_PPM: u32 = 500;
@@ -40,19 +42,19 @@ pub struct Checked {
 #[derive(Debug, Default)]
 struct Lease<'a> {
     /// Successful grants and renewals: when they were sent and answered, and the TTL.
-    acks: Vec<(At, At, Duration)>,
+    acks: Vec<(Timestamp, Timestamp, Duration)>,
     /// When the last grant or renewal with an unknown outcome was sent.
-    unknown: Option<At>,
+    unknown: Option<Timestamp>,
     revokes: Vec<&'a Call>,
     /// The first response that said that the lease does not exist.
-    gone: Option<At>,
+    gone: Option<Timestamp>,
     /// When a watcher first saw that its keys were deleted.
-    ended: Option<At>,
+    ended: Option<Timestamp>,
 }
 
 impl Lease<'_> {
     /// When the lease was first known to be gone. `None` if a client may have revoked it before.
-    fn over_unasked(&self) -> Option<At> {
+    fn over_unasked(&self) -> Option<Timestamp> {
         let revoke = self.revokes.iter().map(|call| call.sent).min();
         let end = self.ended.into_iter().chain(self.gone).min()?;
         revoke.is_none_or(|revoke| end < revoke).then_some(end)
@@ -88,19 +90,19 @@ pub fn check(history: &History, ends: &HashMap<i64, i64>) -> Checked {
 fn gather<'a>(history: &'a History, ends: &HashMap<i64, i64>) -> BTreeMap<i64, Lease<'a>> {
     let mut leases: BTreeMap<i64, Lease<'a>> = BTreeMap::new();
     for call in &history.calls {
-        let (Ask::Grant { lease: id, .. }
-        | Ask::Renew { lease: id }
-        | Ask::Revoke { lease: id }
-        | Ask::Put { lease: id @ 1.., .. }) = call.ask
+        let (Operation::Grant { lease: id, .. }
+        | Operation::Renew { lease: id }
+        | Operation::Revoke { lease: id }
+        | Operation::Put { lease: id @ 1.., .. }) = call.operation
         else {
             continue;
         };
         let lease = leases.entry(id).or_default();
-        match (&call.ask, &call.told) {
-            (Ask::Revoke { .. }, _) => lease.revokes.push(call),
-            (_, Told::Lives { ttl }) => lease.acks.push((call.sent, call.received, *ttl)),
-            (_, Told::Gone) => lease.gone = lease.gone.into_iter().chain([call.received]).min(),
-            (Ask::Grant { .. } | Ask::Renew { .. }, Told::Unknown) => {
+        match (&call.operation, &call.outcome) {
+            (Operation::Revoke { .. }, _) => lease.revokes.push(call),
+            (_, Outcome::Lives { ttl }) => lease.acks.push((call.sent, call.received, *ttl)),
+            (_, Outcome::Gone) => lease.gone = lease.gone.into_iter().chain([call.received]).min(),
+            (Operation::Grant { .. } | Operation::Renew { .. }, Outcome::Unknown) => {
                 lease.unknown = lease.unknown.max(Some(call.received));
             }
             _ => {}
@@ -136,7 +138,7 @@ fn never_early(lease: &Lease<'_>) -> (Vec<String>, Option<Duration>) {
 
 /// L4, L9, L12: a lease that is gone cannot be renewed.
 fn stays_gone(lease: &Lease<'_>) -> Vec<String> {
-    let revoked = lease.revokes.iter().filter(|call| !matches!(call.told, Told::Unknown));
+    let revoked = lease.revokes.iter().filter(|call| !matches!(call.outcome, Outcome::Unknown));
     let gone = lease.ended.into_iter().chain(lease.gone).chain(revoked.map(|call| call.received)).min();
     let Some(gone) = gone else { return Vec::new() };
     let zombies = lease.acks.iter().filter(|(sent, ..)| *sent > gone);
@@ -159,8 +161,8 @@ fn not_late(
     }
     // Responses round the TTL down by less than a second. The first one is exact: it returns the requested TTL.
     let rounded = if lease.acks.len() > 1 { Duration::from_secs(1) } else { Duration::ZERO };
-    let seen = history.calls.iter().filter(|call| match (&call.ask, &call.told) {
-        (Ask::Read { serializable: false, .. }, Told::Read { found, .. }) => {
+    let seen = history.calls.iter().filter(|call| match (&call.operation, &call.outcome) {
+        (Operation::Read { serializable: false, .. }, Outcome::Read { found, .. }) => {
             found.values().any(|held| held.lease == id)
         }
         _ => false,
@@ -179,23 +181,23 @@ fn not_late(
 /// When entries were committed, as far as clients can know, and in which terms.
 struct Commits {
     /// Periods without a commit that were longer than [`GAP`].
-    gaps: Vec<(At, At)>,
+    gaps: Vec<(Timestamp, Timestamp)>,
     /// When clients first and last saw each term.
-    terms: BTreeMap<u64, (At, At)>,
+    terms: BTreeMap<u64, (Timestamp, Timestamp)>,
 }
 
 impl Commits {
     fn of(calls: &[Call]) -> Commits {
-        let writes = |call: &&Call| match call.told {
-            Told::Done { done, .. } => done,
-            Told::Lives { .. } => true,
+        let writes = |call: &&Call| match call.outcome {
+            Outcome::Done { done, .. } => done,
+            Outcome::Lives { .. } => true,
             _ => false,
         };
-        let mut committed: Vec<(At, At)> =
+        let mut committed: Vec<(Timestamp, Timestamp)> =
             calls.iter().filter(writes).map(|call| (call.received, call.sent)).collect();
         committed.sort();
         let mut gaps = Vec::new();
-        let mut last_sent = At::ZERO;
+        let mut last_sent = Timestamp::ZERO;
         // One commit happened after `last_sent`, and the next before `received`.
         for (received, sent) in committed {
             if received.saturating_sub(last_sent) > GAP {
@@ -203,8 +205,8 @@ impl Commits {
             }
             last_sent = last_sent.max(sent);
         }
-        gaps.push((last_sent, At::MAX));
-        let mut terms: BTreeMap<u64, (At, At)> = BTreeMap::new();
+        gaps.push((last_sent, Timestamp::MAX));
+        let mut terms: BTreeMap<u64, (Timestamp, Timestamp)> = BTreeMap::new();
         for call in calls.iter().filter(|call| call.term > 0) {
             let (first, last) = terms.entry(call.term).or_insert((call.sent, call.received));
             *first = (*first).min(call.sent);
@@ -214,13 +216,14 @@ impl Commits {
     }
 
     /// U: the longest time in which nothing may have been committed.
-    fn outage(&self, from: At, to: At) -> Duration {
-        let within = |(begin, end): &(At, At)| (*end).min(to).saturating_sub((*begin).max(from));
+    fn outage(&self, from: Timestamp, to: Timestamp) -> Duration {
+        let within =
+            |(begin, end): &(Timestamp, Timestamp)| (*end).min(to).saturating_sub((*begin).max(from));
         self.gaps.iter().map(within).sum()
     }
 
     /// The largest possible number of leader changes.
-    fn take_overs(&self, from: At, to: At) -> u32 {
+    fn take_overs(&self, from: Timestamp, to: Timestamp) -> u32 {
         let low = self.terms.iter().filter(|(_, (_, last))| *last >= from).map(|(term, _)| *term).min();
         let high = self.terms.iter().filter(|(_, (first, _))| *first <= to).map(|(term, _)| *term).max();
         // A change may have begun before clients saw its term.

@@ -18,11 +18,11 @@ use tenure_client::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
-use super::history::{Ask, At, Call, Change, Held, History, Keys, Recorder, Told, now};
-use crate::harness::{Cluster, Endpoints, PATIENCE, Random, block_on, eventually, wait_for};
+use super::history::{Call, Change, Held, History, Keys, Operation, Outcome, Recorder, Timestamp, now};
+use crate::harness::{Cluster, Endpoints, Random, WAIT_TIMEOUT, block_on, eventually, wait_for};
 
 #[derive(Clone, Copy)]
-pub struct Wanted {
+pub struct LoadOptions {
     pub writers: u64,
     /// Number of leases that are renewed all the time and must not expire.
     pub kept: u64,
@@ -31,9 +31,9 @@ pub struct Wanted {
     pub leavers: u64,
 }
 
-impl Default for Wanted {
-    fn default() -> Wanted {
-        Wanted { writers: 4, kept: 8, kept_ttl: Duration::from_secs(4), leavers: 4 }
+impl Default for LoadOptions {
+    fn default() -> LoadOptions {
+        LoadOptions { writers: 4, kept: 8, kept_ttl: Duration::from_secs(4), leavers: 4 }
     }
 }
 
@@ -47,7 +47,7 @@ pub struct Load {
     thread: JoinHandle<()>,
 }
 
-type Watched = Arc<Mutex<Vec<(At, Change)>>>;
+type Watched = Arc<Mutex<Vec<(Timestamp, Change)>>>;
 
 #[derive(Clone)]
 struct Shared {
@@ -65,7 +65,7 @@ struct Shared {
 
 impl Load {
     /// Starts the load. Returns when there are enough requests for a fault to affect.
-    pub fn start(cluster: &Cluster, wanted: Wanted) -> Load {
+    pub fn start(cluster: &Cluster, wanted: LoadOptions) -> Load {
         now();
         let shared = Shared {
             recorder: Recorder::default(),
@@ -120,7 +120,7 @@ impl Load {
             let mut caller = Caller { shared: self.shared.clone(), at: 0 };
             caller.shared.clients = vec![member.client_with_timeout(Duration::from_secs(2))];
             block_on(eventually(&format!("{} accepts a write", member.name), async || {
-                matches!(caller.put(format!("live/{}", member.name), 0).await, Told::Done { .. })
+                matches!(caller.put(format!("live/{}", member.name), 0).await, Outcome::Done { .. })
             }));
         }
         self.shared.stop.store(true, Ordering::Relaxed);
@@ -160,7 +160,7 @@ async fn whole_log(client: &Client, last: i64) -> Vec<Change> {
     let mut watcher = client.watch(Watch::new(KeyRange::all()).start_revision(1)).await.expect("it is live");
     let mut log: Vec<Change> = Vec::new();
     while log.last().map_or(1, |change| change.revision) < last {
-        let next = tokio::time::timeout(PATIENCE, watcher.next()).await.expect("all of it is there");
+        let next = tokio::time::timeout(WAIT_TIMEOUT, watcher.next()).await.expect("all of it is there");
         if let Notice::Events { events, .. } = next.expect("nothing was compacted") {
             log.extend(changes(events));
         }
@@ -195,7 +195,7 @@ fn held(kv: KeyValue) -> (String, Held) {
 }
 
 impl Shared {
-    async fn work(self, wanted: Wanted, watched: Vec<Watched>) {
+    async fn work(self, wanted: LoadOptions, watched: Vec<Watched>) {
         let mut tasks = Vec::new();
         for (client, seen) in self.clients.iter().zip(watched) {
             tasks.push(tokio::spawn(watch(client.clone(), seen, Arc::clone(&self.end))));
@@ -246,23 +246,24 @@ impl Caller {
         self.shared.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    async fn call(&mut self, ask: Ask) -> Told {
+    async fn call(&mut self, operation: Operation) -> Outcome {
         let client = &self.shared.clients[self.at % self.shared.clients.len()];
         let sent = now();
-        let answer = perform(client, &ask).await;
+        let answer = perform(client, &operation).await;
         let received = now();
-        let (term, told) = answer
-            .unwrap_or_else(|error| (0, if error.is_lease_not_found() { Told::Gone } else { Told::Unknown }));
-        if matches!(told, Told::Unknown) {
+        let (term, outcome) = answer.unwrap_or_else(|error| {
+            (0, if error.is_lease_not_found() { Outcome::Gone } else { Outcome::Unknown })
+        });
+        if matches!(outcome, Outcome::Unknown) {
             self.move_on();
         }
-        self.shared.recorder.add(Call { sent, received, term, ask, told: told.clone() });
-        told
+        self.shared.recorder.add(Call { sent, received, term, operation, outcome: outcome.clone() });
+        outcome
     }
 
-    async fn put(&mut self, key: String, lease: i64) -> Told {
+    async fn put(&mut self, key: String, lease: i64) -> Outcome {
         let value = self.unique().to_string();
-        self.call(Ask::Put { key, value, lease }).await
+        self.call(Operation::Put { key, value, lease }).await
     }
 
     /// Puts, deletes, swaps and reads a few keys, which other clients change too.
@@ -271,18 +272,18 @@ impl Caller {
             let key = format!("key/{}", random.below(KEYS));
             match random.below(10) {
                 0..4 => drop(self.put(key, 0).await),
-                4 => drop(self.call(Ask::Delete { key }).await),
+                4 => drop(self.call(Operation::Delete { key }).await),
                 5 | 6 => {
                     let keys = Keys::One(key.clone());
-                    let read = self.call(Ask::Read { keys, serializable: false }).await;
-                    let Told::Read { found, .. } = read else { continue };
+                    let read = self.call(Operation::Read { keys, serializable: false }).await;
+                    let Outcome::Read { found, .. } = read else { continue };
                     let seen = found.get(&key).map_or(0, |held| held.modified);
                     let value = self.unique().to_string();
-                    self.call(Ask::Swap { key, seen, value }).await;
+                    self.call(Operation::Swap { key, seen, value }).await;
                 }
                 nth => {
                     let keys = if nth == 7 { Keys::Prefix("key/".to_owned()) } else { Keys::One(key) };
-                    self.call(Ask::Read { keys, serializable: nth == 9 }).await;
+                    self.call(Operation::Read { keys, serializable: nth == 9 }).await;
                 }
             }
             if random.below(8) == 0 {
@@ -295,13 +296,13 @@ impl Caller {
     /// Renews one lease with one key until the end of the run, and then revokes it.
     async fn keep(mut self, ttl: Duration) {
         let (mut lease, mut renewed) = (self.unique(), Instant::now());
-        while !matches!(self.call(Ask::Grant { lease, ttl }).await, Told::Lives { .. }) {
+        while !matches!(self.call(Operation::Grant { lease, ttl }).await, Outcome::Lives { .. }) {
             // The failed attempt may still create its lease, and the checker expects one life per ID.
             lease = self.unique();
             sleep(TRY_AGAIN).await;
         }
-        while !matches!(self.put(format!("lease/kept/{lease}"), lease).await, Told::Done { .. }) {
-            self.call(Ask::Renew { lease }).await;
+        while !matches!(self.put(format!("lease/kept/{lease}"), lease).await, Outcome::Done { .. }) {
+            self.call(Operation::Renew { lease }).await;
             sleep(TRY_AGAIN).await;
         }
         self.shared.kept.lock().expect("no panics").push(lease);
@@ -311,13 +312,13 @@ impl Caller {
                 continue;
             }
             let sent = Instant::now();
-            match self.call(Ask::Renew { lease }).await {
-                Told::Lives { .. } => renewed = sent,
-                Told::Gone => return,
+            match self.call(Operation::Renew { lease }).await {
+                Outcome::Lives { .. } => renewed = sent,
+                Outcome::Gone => return,
                 _ => sleep(TRY_AGAIN).await,
             }
         }
-        while matches!(self.call(Ask::Revoke { lease }).await, Told::Unknown) {
+        while matches!(self.call(Operation::Revoke { lease }).await, Outcome::Unknown) {
             sleep(TRY_AGAIN).await;
         }
     }
@@ -327,7 +328,7 @@ impl Caller {
         while !self.shared.is_over() {
             let lease = self.unique();
             let ttl = Duration::from_secs(1 + random.below(2));
-            if let Told::Lives { .. } = self.call(Ask::Grant { lease, ttl }).await {
+            if let Outcome::Lives { .. } = self.call(Operation::Grant { lease, ttl }).await {
                 for nth in 0..=random.below(2) {
                     self.put(format!("lease/left/{lease}/{nth}"), lease).await;
                 }
@@ -337,10 +338,10 @@ impl Caller {
                 // Some renewals come so late that the lease depends on them.
                 for _ in 0..random.below(3) {
                     sleep(ttl * random.below(80) as u32 / 100).await;
-                    self.call(Ask::Renew { lease }).await;
+                    self.call(Operation::Renew { lease }).await;
                 }
                 if random.below(4) == 0 {
-                    self.call(Ask::Revoke { lease }).await;
+                    self.call(Operation::Revoke { lease }).await;
                 }
             }
             sleep(Duration::from_millis(100 + random.below(200))).await;
@@ -355,7 +356,7 @@ impl Caller {
             }
             self.put("probe".to_owned(), 0).await;
             let keys = Keys::Prefix("lease/".to_owned());
-            self.call(Ask::Read { keys, serializable: false }).await;
+            self.call(Operation::Read { keys, serializable: false }).await;
             if round % 16 == 0 {
                 self.move_on();
             }
@@ -365,28 +366,28 @@ impl Caller {
 }
 
 /// Sends the request once. Also returns the term in the response.
-async fn perform(client: &Client, ask: &Ask) -> Result<(u64, Told), ClientError> {
-    let (header, told): (_, Box<dyn FnOnce(i64) -> Told + Send>) = match ask {
-        Ask::Put { key, value, lease } => {
+async fn perform(client: &Client, operation: &Operation) -> Result<(u64, Outcome), ClientError> {
+    let (header, outcome): (_, Box<dyn FnOnce(i64) -> Outcome + Send>) = match operation {
+        Operation::Put { key, value, lease } => {
             let mut put = Put::new(key.clone(), value.clone());
             if *lease != 0 {
                 put = put.lease(LeaseId(*lease));
             }
-            (client.put(put).await?.header, Box::new(|revision| Told::Done { revision, done: true }))
+            (client.put(put).await?.header, Box::new(|revision| Outcome::Done { revision, done: true }))
         }
-        Ask::Swap { key, seen, value } => {
+        Operation::Swap { key, seen, value } => {
             let condition = Compare::mod_revision(key.clone()).equal(*seen);
             let txn = Txn::new().when(condition).then(Put::new(key.clone(), value.clone()));
             let answer = client.txn(txn).await?;
             let done = answer.succeeded;
-            (answer.header, Box::new(move |revision| Told::Done { revision, done }))
+            (answer.header, Box::new(move |revision| Outcome::Done { revision, done }))
         }
-        Ask::Delete { key } => {
+        Operation::Delete { key } => {
             let answer = client.delete(Delete::key(key.clone())).await?;
             let done = answer.deleted > 0;
-            (answer.header, Box::new(move |revision| Told::Done { revision, done }))
+            (answer.header, Box::new(move |revision| Outcome::Done { revision, done }))
         }
-        Ask::Read { keys, serializable } => {
+        Operation::Read { keys, serializable } => {
             let mut get = match keys {
                 Keys::One(key) => Get::key(key.clone()),
                 Keys::Prefix(prefix) => Get::prefix(prefix.clone()),
@@ -396,21 +397,21 @@ async fn perform(client: &Client, ask: &Ask) -> Result<(u64, Told), ClientError>
             }
             let answer = client.get(get).await?;
             let found: BTreeMap<_, _> = answer.kvs.into_iter().map(held).collect();
-            (answer.header, Box::new(move |revision| Told::Read { revision, found }))
+            (answer.header, Box::new(move |revision| Outcome::Read { revision, found }))
         }
-        Ask::Grant { lease, ttl } => {
+        Operation::Grant { lease, ttl } => {
             let grant = client.grant_as(LeaseId(*lease), *ttl).await?;
-            (Some(grant.header), Box::new(move |_| Told::Lives { ttl: grant.ttl }))
+            (Some(grant.header), Box::new(move |_| Outcome::Lives { ttl: grant.ttl }))
         }
-        Ask::Renew { lease } => {
+        Operation::Renew { lease } => {
             let renewed = client.keep_alive_once(LeaseId(*lease)).await?;
-            (Some(renewed.header), Box::new(move |_| Told::Lives { ttl: renewed.ttl }))
+            (Some(renewed.header), Box::new(move |_| Outcome::Lives { ttl: renewed.ttl }))
         }
-        Ask::Revoke { lease } => {
+        Operation::Revoke { lease } => {
             let answer = client.revoke(LeaseId(*lease)).await?;
-            (answer.header, Box::new(|revision| Told::Done { revision, done: true }))
+            (answer.header, Box::new(|revision| Outcome::Done { revision, done: true }))
         }
     };
     let header = header.expect("every answer has one");
-    Ok((header.raft_term, told(header.revision)))
+    Ok((header.raft_term, outcome(header.revision)))
 }

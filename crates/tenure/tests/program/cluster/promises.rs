@@ -1,4 +1,4 @@
-//! Guarantees of leases that need a test without other load.
+//! Tests the lease guarantees that can only be checked on a cluster without other load.
 
 use std::{
     pin::pin,
@@ -11,8 +11,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::in_full;
 use crate::harness::{
-    Cluster, Endpoints, PATIENCE, QUICK, Weight, block_on, eventually, eventually_within, put_when_possible,
-    reserve, say, without_strace_attach,
+    Cluster, Endpoints, QUICK, WAIT_TIMEOUT, Weight, block_on, eventually, eventually_within,
+    put_when_possible, reserve, say, without_strace_attach,
 };
 
 const AT_ONCE: i64 = 64;
@@ -77,7 +77,7 @@ fn leases_that_expire_together_do_not_delay_renewals() {
         let renewing = sent.elapsed();
         let due = sent + ttl;
         let mut first_gone = None;
-        let last_gone = eventually_within(ttl + PATIENCE, "all leases expire", async || {
+        let last_gone = eventually_within(ttl + WAIT_TIMEOUT, "all leases expire", async || {
             let left = clients[follower].get(Get::prefix("many/").count_only()).await.expect("it is live");
             if left.count < renewed && first_gone.is_none() {
                 first_gone = Some(Instant::now());

@@ -2,10 +2,12 @@
 //! server that applied the changes in this order, and the order must agree with real time. It checks K1, K2, K3, K7,
 //! L3, L10, L11, L12 (for leases with keys) and W1 to W5. It also finds the revisions at which leases ended, for the
 //! lease checker.
+//!
+//! Labels such as L12 name the guarantees in docs/reference/guarantees.md.
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::history::{Ask, At, Call, Change, Held, History, Keys, Told};
+use super::history::{Call, Change, Held, History, Keys, Operation, Outcome, Timestamp};
 
 #[derive(Debug, Default)]
 pub struct Replayed {
@@ -94,23 +96,28 @@ impl<'a> Replay<'a> {
 
     fn sort(&mut self, calls: &'a [Call]) {
         for call in calls {
-            if let Ask::Put { value, .. } | Ask::Swap { value, .. } = &call.ask
+            if let Operation::Put { value, .. } | Operation::Swap { value, .. } = &call.operation
                 && self.values.insert(value, call).is_some()
             {
                 self.complain(format!("the test sent {value} twice"));
             }
-            match (&call.ask, &call.told) {
-                (Ask::Delete { key }, Told::Unknown) => *self.perhaps_deleted.entry(key).or_default() += 1,
-                (Ask::Revoke { .. }, Told::Done { revision, .. }) => {
+            match (&call.operation, &call.outcome) {
+                (Operation::Delete { key }, Outcome::Unknown) => {
+                    *self.perhaps_deleted.entry(key).or_default() += 1
+                }
+                (Operation::Revoke { .. }, Outcome::Done { revision, .. }) => {
                     // The revoke has deleted the keys, so check it like a read that finds none.
                     self.reads.entry(*revision).or_default().push(call);
                 }
                 (
-                    Ask::Put { .. } | Ask::Swap { .. } | Ask::Delete { .. },
-                    Told::Done { revision, done: true },
+                    Operation::Put { .. } | Operation::Swap { .. } | Operation::Delete { .. },
+                    Outcome::Done { revision, done: true },
                 ) => self.acknowledged.entry(*revision).or_default().push(call),
-                (Ask::Swap { .. } | Ask::Delete { .. }, Told::Done { revision, done: false })
-                | (Ask::Read { .. }, Told::Read { revision, .. }) => {
+                (
+                    Operation::Swap { .. } | Operation::Delete { .. },
+                    Outcome::Done { revision, done: false },
+                )
+                | (Operation::Read { .. }, Outcome::Read { revision, .. }) => {
                     self.reads.entry(*revision).or_default().push(call);
                 }
                 _ => {}
@@ -129,12 +136,14 @@ impl<'a> Replay<'a> {
             let [(key, held)] = &keys[..] else {
                 return self.complain(format!("{call:?} was acknowledged, {change:?} was done"));
             };
-            let is_it = match (&call.ask, held) {
-                (Ask::Put { key: asked, value, lease }, Some(held)) => {
+            let is_it = match (&call.operation, held) {
+                (Operation::Put { key: asked, value, lease }, Some(held)) => {
                     asked == key && *value == held.value && *lease == held.lease
                 }
-                (Ask::Swap { key: asked, value, .. }, Some(held)) => asked == key && *value == held.value,
-                (Ask::Delete { key: asked }, None) => asked == key,
+                (Operation::Swap { key: asked, value, .. }, Some(held)) => {
+                    asked == key && *value == held.value
+                }
+                (Operation::Delete { key: asked }, None) => asked == key,
                 _ => false,
             };
             if !is_it {
@@ -166,9 +175,9 @@ impl<'a> Replay<'a> {
         if let Some(end) = self.out.ends.get(&held.lease) {
             self.complain(format!("{key} was put at {revision} on a lease that ended at {end}"));
         }
-        match self.values.remove(held.value.as_str()).map(|call| &call.ask) {
-            Some(Ask::Put { key: asked, .. }) if asked == key => {}
-            Some(Ask::Swap { key: asked, seen, .. }) if asked == key => {
+        match self.values.remove(held.value.as_str()).map(|call| &call.operation) {
+            Some(Operation::Put { key: asked, .. }) if asked == key => {}
+            Some(Operation::Swap { key: asked, seen, .. }) if asked == key => {
                 if before.as_ref().map_or(0, |old| old.modified) != *seen {
                     self.complain(format!("{key} was swapped for {seen} at {revision}, but was {before:?}"));
                 }
@@ -201,23 +210,25 @@ impl<'a> Replay<'a> {
 
     fn read(&mut self, revision: i64, call: &Call) {
         self.out.checked += 1;
-        let is_so = match (&call.ask, &call.told) {
-            (Ask::Read { keys, .. }, Told::Read { found, .. }) => {
+        let is_so = match (&call.operation, &call.outcome) {
+            (Operation::Read { keys, .. }, Outcome::Read { found, .. }) => {
                 let wanted = |(key, _): &(&String, &Held)| keys.contain(key);
                 self.state.iter().filter(wanted).eq(found.iter())
             }
-            (Ask::Delete { key }, _) => !self.state.contains_key(key),
-            (Ask::Swap { key, seen, .. }, _) => self.state.get(key).map_or(0, |held| held.modified) != *seen,
-            (Ask::Revoke { lease }, _) => self.state.values().all(|held| held.lease != *lease),
+            (Operation::Delete { key }, _) => !self.state.contains_key(key),
+            (Operation::Swap { key, seen, .. }, _) => {
+                self.state.get(key).map_or(0, |held| held.modified) != *seen
+            }
+            (Operation::Revoke { lease }, _) => self.state.values().all(|held| held.lease != *lease),
             _ => true,
         };
         if !is_so {
             let about = |keys: &Keys| -> Vec<_> {
                 self.state.iter().filter(|(key, _)| keys.contain(key)).map(|(_, held)| held).collect()
             };
-            let state = match &call.ask {
-                Ask::Read { keys, .. } => about(keys),
-                Ask::Delete { key } | Ask::Swap { key, .. } => about(&Keys::One(key.clone())),
+            let state = match &call.operation {
+                Operation::Read { keys, .. } => about(keys),
+                Operation::Delete { key } | Operation::Swap { key, .. } => about(&Keys::One(key.clone())),
                 _ => Vec::new(),
             };
             self.complain(format!("at {revision} there is {state:?}, but this was told: {call:?}"));
@@ -233,12 +244,12 @@ impl<'a> Replay<'a> {
 /// change that was requested only later.
 fn real_time(log: &[Change], calls: &[Call]) -> Vec<String> {
     let mut complaints = Vec::new();
-    let revision = |call: &Call| match (&call.ask, &call.told) {
-        (Ask::Read { serializable: true, .. }, _) => None,
-        (_, Told::Done { revision, .. } | Told::Read { revision, .. }) => Some(*revision),
+    let revision = |call: &Call| match (&call.operation, &call.outcome) {
+        (Operation::Read { serializable: true, .. }, _) => None,
+        (_, Outcome::Done { revision, .. } | Outcome::Read { revision, .. }) => Some(*revision),
         _ => None,
     };
-    let mut answered: Vec<(At, i64)> =
+    let mut answered: Vec<(Timestamp, i64)> =
         calls.iter().filter_map(|call| Some((call.received, revision(call)?))).collect();
     answered.sort();
     let mut asked: Vec<(&Call, i64)> =
@@ -246,21 +257,21 @@ fn real_time(log: &[Change], calls: &[Call]) -> Vec<String> {
     asked.sort_by_key(|(call, _)| call.sent);
     let (mut newest, mut answers) = (0, answered.iter().peekable());
     for (call, revision) in &asked {
-        while let Some((_, told)) = answers.next_if(|(received, _)| *received < call.sent) {
-            newest = newest.max(*told);
+        while let Some((_, answered_revision)) = answers.next_if(|(received, _)| *received < call.sent) {
+            newest = newest.max(*answered_revision);
         }
         if *revision < newest {
             complaints.push(format!("{newest} had been told before this was asked: {call:?}"));
         }
     }
-    let sent: HashMap<&str, At> = calls
+    let sent: HashMap<&str, Timestamp> = calls
         .iter()
-        .filter_map(|call| match &call.ask {
-            Ask::Put { value, .. } | Ask::Swap { value, .. } => Some((value.as_str(), call.sent)),
+        .filter_map(|call| match &call.operation {
+            Operation::Put { value, .. } | Operation::Swap { value, .. } => Some((value.as_str(), call.sent)),
             _ => None,
         })
         .collect();
-    let mut begun: BTreeMap<i64, At> = BTreeMap::new();
+    let mut begun: BTreeMap<i64, Timestamp> = BTreeMap::new();
     for Change { revision, keys } in log {
         if let [(_, Some(held))] = &keys[..]
             && let Some(at) = sent.get(held.value.as_str())

@@ -2,10 +2,10 @@
 
 use std::{thread::sleep, time::Duration};
 
-use super::{check_version, load::Wanted};
+use super::{check_version, load::LoadOptions};
 use crate::harness::{Cluster, Endpoints, QUICK, Server, Version, done, program, wait_for};
 
-const BETWEEN: Duration = Duration::from_millis(500);
+const STEP_PAUSE: Duration = Duration::from_millis(500);
 
 /// The program that `TENURE_OLD` names. Without it, the current program, which announces the first version of log
 /// entries.
@@ -19,13 +19,13 @@ fn old() -> Version {
 #[test]
 fn members_that_are_upgraded_and_downgraded() {
     let (old, new) = (old(), Version::current());
-    check_version(&old, Wanted::default(), |cluster, _| {
+    check_version(&old, LoadOptions::default(), |cluster, _| {
         let upgrade_and_back = [(0, &new), (1, &new), (1, &old), (0, &old)];
         let upgrade = [(2, &new), (0, &new), (1, &new)];
         for (at, version) in upgrade_and_back.into_iter().chain(upgrade) {
             cluster.change(at, version);
             cluster.leader();
-            sleep(BETWEEN);
+            sleep(STEP_PAUSE);
         }
     });
 }
@@ -75,7 +75,7 @@ fn finish(cluster: &Cluster) {
 #[test]
 fn a_whole_cluster_goes_back_until_the_upgrade_is_finished() {
     let (old, new) = (old(), holding());
-    check_version(&old, Wanted::default(), |cluster, _| {
+    check_version(&old, LoadOptions::default(), |cluster, _| {
         let assert_held = check_of_hold(cluster);
         change_all(cluster, &new);
         assert_held(cluster);

@@ -1,4 +1,4 @@
-//! Scheduled jobs: each time has one run, on any machine.
+//! Tests scheduled jobs: only one machine runs a job at each scheduled time.
 
 mod repairs;
 

@@ -1,4 +1,4 @@
-//! Sets as files: the commands, and random sets that we and other programs must read back unchanged.
+//! Tests the import and export of configuration sets as files. Tenure and other programs must read random sets back unchanged.
 
 use std::{fs, process::Command};
 

@@ -1,14 +1,14 @@
-//! Programs that follow a set: they always have a complete one.
+//! Tests that programs which follow a configuration set always see a complete version of it.
 
 use std::time::Duration;
 
 use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
 use tokio::time::timeout;
 
-use crate::harness::{Endpoints, PATIENCE, Server, block_on};
+use crate::harness::{Endpoints, Server, WAIT_TIMEOUT, block_on};
 
 async fn wait(reader: &mut Reader, is_it: impl Fn(&Latest) -> bool) -> Latest {
-    timeout(PATIENCE, async {
+    timeout(WAIT_TIMEOUT, async {
         while !is_it(&reader.latest()) {
             reader.changed().await;
         }

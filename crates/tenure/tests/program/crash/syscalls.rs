@@ -123,25 +123,25 @@ fn a_failed_sync_ends_the_process_and_loses_nothing_that_was_acknowledged() {
     // The first syncs belong to the start, the others to the log.
     let all: Vec<u64> = if in_full() { (1..=50).collect() } else { vec![2, 7, 16, 30] };
     let next = AtomicU64::new(0);
-    let last_words = std::sync::Mutex::new(Vec::new());
+    let exit_messages = std::sync::Mutex::new(Vec::new());
     std::thread::scope(|threads| {
         for _ in 0..2 {
             threads.spawn(|| {
                 while let Some(nth) = all.get(next.fetch_add(1, Ordering::Relaxed) as usize) {
                     let said = fails(&Fault { calls: SYNCS, nth: *nth, file: None });
-                    last_words.lock().expect("no panics").push(said);
+                    exit_messages.lock().expect("no panics").push(said);
                 }
             });
         }
     });
-    let last_words = last_words.into_inner().expect("no panics");
-    let of = |what: &str| last_words.iter().filter(|said| said.contains(what)).count();
+    let exit_messages = exit_messages.into_inner().expect("no panics");
+    let of = |what: &str| exit_messages.iter().filter(|said| said.contains(what)).count();
     println!(
         "{} at the start, {} of the log",
         all.len() - of("cannot sync the log"),
         of("cannot sync the log")
     );
-    assert!(of("cannot sync the log") >= all.len() / 2, "{last_words:#?}");
+    assert!(of("cannot sync the log") >= all.len() / 2, "{exit_messages:#?}");
 }
 
 #[test]

@@ -19,8 +19,8 @@ use tokio::{net::TcpStream, task::JoinSet};
 use tokio_stream::StreamExt as _;
 
 use super::{
+    fixture::Known,
     generator::Generator,
-    keeper::Known,
     message::Message,
     schema::{Method, SCHEMA},
 };
@@ -43,7 +43,7 @@ impl Call {
         let is_odd = generator.is_extreme() && generator.chance(20);
         let count = if is_odd { generator.pick(&[0, 2]) } else { count };
         let timeout = generator.pick(&["0n", "1m", "99999999H", "-1S"]);
-        // The keeper must know that a change of users or members is over.
+        // The fixture must know that a change of users or members is over.
         let is_timed = !method.can_lock_out() && generator.is_extreme() && generator.chance(20);
         Call {
             method,

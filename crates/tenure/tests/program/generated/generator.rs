@@ -8,7 +8,7 @@ use prost_types::{
 use tenure_client::{LeaseId, mvccpb::KeyValue};
 
 use super::{
-    keeper::Known,
+    fixture::Known,
     message::{Message, Value},
     schema::SCHEMA,
 };

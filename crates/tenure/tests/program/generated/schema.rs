@@ -1,4 +1,4 @@
-//! The methods, messages and enums in the descriptors.
+//! Reads the methods, messages and enums of the API from its protobuf descriptors, for the request generator.
 
 use std::{collections::HashMap, sync::LazyLock};
 

@@ -21,7 +21,7 @@ use super::{
     secured::{free_url, is_secured, tls_flags},
     server_process::{LIGHT, ServerProcess},
     stall::Stall,
-    wait::{PATIENCE, block_aside, eventually},
+    wait::{WAIT_TIMEOUT, block_aside, eventually},
 };
 
 /// Heartbeat interval and election timeout in milliseconds. A leader must not lose its role because a disk takes 70 ms
@@ -231,7 +231,7 @@ impl Cluster {
 
     /// Keeps a member's first runtime from serving its clients until the returned value is dropped.
     pub fn stall_runtime(&self, at: usize) -> Stall {
-        Stall::runtime(self.members[at].process().id(), PATIENCE)
+        Stall::runtime(self.members[at].process().id(), WAIT_TIMEOUT)
     }
 
     /// Adds a voter and waits until it serves.

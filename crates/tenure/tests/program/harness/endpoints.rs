@@ -1,4 +1,4 @@
-//! The program and the library as clients of a server, a cluster, a proxy or a URL.
+//! Runs commands and creates clients for a server, a cluster, a proxy or a URL.
 
 use std::{
     io::{Read, Write},
@@ -14,7 +14,7 @@ use super::{
     process::Process,
     program::{done, run, run_with_input, tenure},
     secured::{ALLOWED, DIAL_TIMEOUT, PLAIN_KEYS, is_secured, needs_root},
-    wait::{PATIENCE, wait_for},
+    wait::{WAIT_TIMEOUT, wait_for},
 };
 
 pub trait Endpoints {
@@ -23,7 +23,7 @@ pub trait Endpoints {
 
     /// A client with a long timeout. Use it in only one runtime, because its connections end with that runtime.
     fn client(&self) -> Client {
-        self.client_with(Options { request_timeout: PATIENCE, ..Options::default() })
+        self.client_with(Options { request_timeout: WAIT_TIMEOUT, ..Options::default() })
     }
 
     fn client_with(&self, options: Options) -> Client {

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::wait::PATIENCE;
+use super::wait::WAIT_TIMEOUT;
 
 #[must_use]
 pub struct Request {
@@ -57,7 +57,7 @@ impl Request {
 
     pub fn try_start(self) -> io::Result<Pending> {
         let mut stream = TcpStream::connect(&self.address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
         stream.write_all(&self.bytes())?;
         Ok(Pending(BufReader::new(stream)))
     }

@@ -1,4 +1,4 @@
-//! A slow disk or a busy thread: strace delays system calls.
+//! Simulates a slow disk or a busy thread, by delaying system calls with strace.
 
 use std::{fs, thread, time::Duration};
 

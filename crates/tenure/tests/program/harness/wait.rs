@@ -11,7 +11,7 @@ use tenure_testenv::Checked;
 use tokio::{runtime::Runtime, time::timeout};
 
 /// The deadline of one wait. Only failing tests reach it, so it is long enough for a very busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The deadline of all async code of a test. It covers the futures that have no deadline of their own.
 const TEST_TIME_MAX: Duration = Duration::from_secs(600);
@@ -22,14 +22,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Checks a condition until it holds. `what` completes the sentence "timed out waiting until …".
 #[track_caller]
 pub fn wait_for<C: Checked>(what: &str, check: impl FnMut() -> C) -> C::Value {
-    wait_within(PATIENCE, what, check)
+    wait_within(WAIT_TIMEOUT, what, check)
 }
 
 /// Like [`wait_for`], for a condition that takes long even on an idle machine.
 #[track_caller]
-pub fn wait_within<C: Checked>(patience: Duration, what: &str, mut check: impl FnMut() -> C) -> C::Value {
+pub fn wait_within<C: Checked>(time_limit: Duration, what: &str, mut check: impl FnMut() -> C) -> C::Value {
     let start = Instant::now();
-    let deadline = start + patience;
+    let deadline = start + time_limit;
     loop {
         match next_step(what, deadline, Instant::now(), check()) {
             ControlFlow::Break(value) => return value,
@@ -45,16 +45,16 @@ fn backoff(waited: Duration) -> Duration {
 
 /// Like [`wait_for`], but other tasks run meanwhile.
 pub async fn eventually<C: Checked>(what: &str, check: impl AsyncFnMut() -> C) -> C::Value {
-    eventually_within(PATIENCE, what, check).await
+    eventually_within(WAIT_TIMEOUT, what, check).await
 }
 
 /// Like [`eventually`], for a condition that takes long even on an idle machine.
 pub async fn eventually_within<C: Checked>(
-    patience: Duration,
+    time_limit: Duration,
     what: &str,
     mut check: impl AsyncFnMut() -> C,
 ) -> C::Value {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_limit;
     loop {
         match next_step(what, deadline, Instant::now(), in_time(what, check()).await) {
             ControlFlow::Break(value) => return value,
@@ -80,7 +80,7 @@ fn next_step<C: Checked>(
 
 /// Awaits a future with a deadline.
 pub async fn in_time<F: Future>(what: &str, future: F) -> F::Output {
-    timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+    timeout(WAIT_TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
 }
 
 /// Runs a future on this thread. Its tasks and connections end with it.

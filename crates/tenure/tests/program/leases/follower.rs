@@ -1,4 +1,4 @@
-//! The library's readers of the lease table.
+//! Tests the parts of the Rust client that list leases and follow their changes.
 
 use tenure_client::{LeaseId, leases::ListRequest};
 

@@ -1,4 +1,4 @@
-//! Commands that go on: the live list, watches and renewals.
+//! Tests the long-running commands `lease ls --watch`, `lease watch` and `lease keepalive`.
 
 use serde_json::Value;
 
@@ -77,16 +77,16 @@ fn a_watch_prints_each_change_of_a_lease() {
 fn a_keepalive_renews_in_milliseconds_and_says_why_the_lease_was_lost() {
     let server = Server::start();
     let id = grant(&server, &["8500ms"]);
-    let mut keeper = server.spawn(&["lease", "keepalive", &id]);
+    let mut keepalive = server.spawn(&["lease", "keepalive", &id]);
     // Longer than the TTL.
     for _ in 0..6 {
-        assert_eq!(keeper.stdout.line(), format!("lease {id} kept alive, 8s500ms left"));
+        assert_eq!(keepalive.stdout.line(), format!("lease {id} kept alive, 8s500ms left"));
     }
     server.done(&["lease", "revoke", &id, "--reason", "for a test"]);
-    assert_eq!(keeper.wait().code(), Some(75));
+    assert_eq!(keepalive.wait().code(), Some(75));
     let expected =
         format!("lease {id} lost: it was revoked by {} with the reason \"for a test\"\n", revoker());
-    assert_eq!(keeper.stderr.rest(), expected);
+    assert_eq!(keepalive.stderr.rest(), expected);
     let (code, why) = server.fails(&["lease", "keepalive", &id]);
     assert!(code == 3 && why.contains("not found"), "{why}");
 }
@@ -109,10 +109,10 @@ fn a_watch_of_given_leases_begins_with_their_state_and_ends_with_them() {
 fn a_keepalive_says_that_the_lifetime_was_over() {
     let server = Server::start();
     let id = grant(&server, &["8s", "--lifetime", "8500ms"]);
-    let mut keeper = server.spawn(&["lease", "keepalive", &id]);
-    assert_eq!(keeper.wait().code(), Some(75));
+    let mut keepalive = server.spawn(&["lease", "keepalive", &id]);
+    assert_eq!(keepalive.wait().code(), Some(75));
     assert_eq!(
-        keeper.stderr.rest(),
+        keepalive.stderr.rest(),
         format!("lease {id} lost: it expired, because its lifetime of 8s500ms was over\n")
     );
 }

@@ -20,7 +20,8 @@ fn keepalive_renews_and_exits_while_its_output_is_blocked() {
     let server = Server::start();
     let id = grant(&server, &["8s"]);
     let mut command = server.command(&["lease", "keepalive", &id]);
-    let mut keeper = Process::start_redirected(command.stdout(OwnedFd::from(output)).stderr(Stdio::piped()));
+    let mut keepalive =
+        Process::start_redirected(command.stdout(OwnedFd::from(output)).stderr(Stdio::piped()));
     let request =
         ListRequest { ids: vec![id.parse::<LeaseId>().expect("an ID").0], ..ListRequest::default() };
     let (client, mut before, mut renewals) = (server.client(), u64::MAX, 0);
@@ -32,8 +33,8 @@ fn keepalive_renews_and_exits_while_its_output_is_blocked() {
         renewals == 2
     }));
     server.done(&["lease", "revoke", &id]);
-    keeper.stderr.wait_for("lost");
-    assert_eq!(keeper.wait().code(), Some(75));
+    keepalive.stderr.wait_for("lost");
+    assert_eq!(keepalive.wait().code(), Some(75));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tables and documents about leases that exist.
+//! Tests the tables and the structured output that the `lease` commands print for live leases.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Caches, with Tenure and etcd.
+//! Tests the Rust client's caches of key prefixes, against Tenure and etcd.
 
 use std::{
     future::pending,
@@ -12,7 +12,7 @@ use std::{
 use tenure_client::{Cache, Client, ClientError, Delete, Get, KeyRange, Options, Put};
 use tokio::{sync::oneshot, task::JoinSet, time::timeout};
 
-use crate::harness::{Endpoints, PATIENCE, Proxy, Server, block_on, eventually, in_time, runtime};
+use crate::harness::{Endpoints, Proxy, Server, WAIT_TIMEOUT, block_on, eventually, in_time, runtime};
 
 const LONG: Duration = Duration::from_secs(3600);
 
@@ -52,12 +52,12 @@ fn a_cache_follows_all_changes_and_says_as_of_which_revision_it_answers() {
         assert_eq!(text(&cache, "a/2").await, None);
 
         let changed = put(&client, "a/2", "two").await;
-        timeout(PATIENCE, cache.changed(loaded)).await.expect("it hears of the change");
+        timeout(WAIT_TIMEOUT, cache.changed(loaded)).await.expect("it hears of the change");
         let answer = cache.list("a/").await.expect("an answer");
         assert!(answer.revision >= changed && answer.value.len() == 2, "{answer:?}");
         assert_eq!(keys(&cache, "a/2").await, ["a/2"]);
         client.delete(Delete::new(KeyRange::prefix("a/"))).await.expect("deleted");
-        timeout(PATIENCE, cache.changed(changed)).await.expect("it hears of the deletion");
+        timeout(WAIT_TIMEOUT, cache.changed(changed)).await.expect("it hears of the deletion");
         assert!(keys(&cache, "a/").await.is_empty());
     });
 }
@@ -87,13 +87,13 @@ fn a_cache_answers_without_the_server_until_its_copy_is_too_old() {
         let options = Options { request_timeout: Duration::from_secs(2), ..Options::default() };
         let client = server.client_with(options);
         put(&client, "a/1", "one").await;
-        let patient = client.cache("a/").max_stale(LONG).open().await.expect("opened");
+        let stale_tolerant = client.cache("a/").max_stale(LONG).open().await.expect("opened");
         let strict = client.cache("a/").max_stale(Duration::from_millis(500)).open().await.expect("opened");
         drop(server);
         let error = eventually("the copy is too old", async || strict.get("a/1").await.err()).await;
         assert!(error.is_unavailable() || matches!(error, ClientError::Timeout { .. }), "{error}");
         for _ in 0..1000 {
-            assert_eq!(text(&patient, "a/1").await.as_deref(), Some("one"));
+            assert_eq!(text(&stale_tolerant, "a/1").await.as_deref(), Some("one"));
         }
     });
 }
@@ -105,7 +105,7 @@ async fn fill(cache: &Cache, calls: &AtomicUsize) -> String {
         tokio::time::sleep(Duration::from_millis(20)).await;
         Ok::<_, ClientError>(number.to_string())
     });
-    let answer = timeout(PATIENCE, filled).await.expect("in time").expect("filled");
+    let answer = timeout(WAIT_TIMEOUT, filled).await.expect("in time").expect("filled");
     String::from_utf8(answer.value.into()).expect("text")
 }
 

@@ -1,4 +1,4 @@
-//! Tasks that share a session. They need children, which etcd does not have.
+//! Tests locks of tasks that share a session. They need child leases, which etcd does not have.
 
 use tenure_client::{Client, LeaseId, LockError, Txn, leases::ListRequest};
 

@@ -9,7 +9,7 @@ use tenure_client::{Delete, Lock, LockError, Loss, claim_key};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{open, queued};
-use crate::harness::{Endpoints, PATIENCE, Server, block_on, in_time};
+use crate::harness::{Endpoints, Server, WAIT_TIMEOUT, block_on, in_time};
 
 #[test]
 fn the_value_of_a_lock_says_who_leads() {
@@ -66,7 +66,7 @@ fn the_work_of_a_leader_stops_before_the_next_one_leads() {
             queued(&client, 1).await;
             two.lock("a").run(async |_| assert!(is_stopped.load(Ordering::Relaxed))).await
         };
-        let (led, next) = timeout(PATIENCE, async { tokio::join!(leads, next) }).await.expect("in time");
+        let (led, next) = timeout(WAIT_TIMEOUT, async { tokio::join!(leads, next) }).await.expect("in time");
         assert!(matches!(led, Err(LockError::Lost(Loss::Unanswered { .. }))), "{led:?}");
         next.expect("it leads");
 
@@ -75,7 +75,7 @@ fn the_work_of_a_leader_stops_before_the_next_one_leads() {
             client.delete(Delete::key(key)).await.expect("deleted");
             std::future::pending::<()>().await;
         });
-        let led = timeout(PATIENCE, led).await.expect("it is told");
+        let led = timeout(WAIT_TIMEOUT, led).await.expect("it is told");
         assert!(matches!(led, Err(LockError::Lost(Loss::Unclaimed { .. }))), "{led:?}");
     });
 }
@@ -138,7 +138,7 @@ fn a_leader_can_choose_the_next_one() {
         assert_eq!(leaders.next().await.expect("an answer").expect("a leader").value, "0");
         let nobody = leader.choose_next("9").await;
         assert!(matches!(nobody, Err(LockError::NoCandidate)), "{nobody:?}");
-        timeout(PATIENCE, leader.choose_next("3")).await.expect("in time").expect("it waits");
+        timeout(WAIT_TIMEOUT, leader.choose_next("3")).await.expect("in time").expect("it waits");
         let unchanged = timeout(Duration::from_millis(100), leaders.next()).await;
         assert!(unchanged.is_err(), "{unchanged:?}");
         leader.release().await.expect("released");

@@ -147,15 +147,16 @@ fn a_claim_that_arrives_after_its_release_is_deleted() {
     let server = Server::start_any();
     let proxy = Proxy::to(&server.endpoints());
     block_on(async {
-        let (client, impatient) =
+        let (client, short_timeout_client) =
             (server.client(), proxy.client().with_request_timeout(Duration::from_secs(2)));
-        let open = async || impatient.session("tester").ttl(Duration::from_secs(3600)).open().await.ok();
+        let open =
+            async || short_timeout_client.session("tester").ttl(Duration::from_secs(3600)).open().await.ok();
         let session = eventually("a session", open).await;
         proxy.set_paused(true);
         let acquired = tokio::spawn(session.lock("a").acquire());
         // When two successive requests have timed out, so has the first one for the claim.
         for _ in 0..2 {
-            impatient.status().await.expect_err("nothing passes the proxy");
+            short_timeout_client.status().await.expect_err("nothing passes the proxy");
         }
         proxy.set_paused(false);
         drop(in_time("it has the lock", acquired).await.expect("no panic").expect("the lock"));

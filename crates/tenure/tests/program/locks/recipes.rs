@@ -12,7 +12,7 @@ use tenure_client::{ClientError, Delete, Get, LockError, Loss, Put, SessionState
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{open, queued};
-use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually};
+use crate::harness::{Endpoints, Server, WAIT_TIMEOUT, block_on, eventually};
 
 #[test]
 fn no_increment_is_lost_and_tokens_grow_from_holder_to_holder() {
@@ -86,7 +86,7 @@ fn a_lease_that_has_ended_never_gets_the_lock() {
         let waiting = tokio::spawn(second.lock("a").acquire());
         queued(&client, 2).await;
         client.revoke(second.id()).await.expect("it lived");
-        let why = timeout(PATIENCE, waiting).await.expect("it is told").expect("no panic");
+        let why = timeout(WAIT_TIMEOUT, waiting).await.expect("it is told").expect("no panic");
         assert!(matches!(why, Err(LockError::Lost(_))), "{why:?}");
         lock.release().await.expect("released");
     });
@@ -100,7 +100,7 @@ fn a_holder_learns_that_its_lock_was_taken_away() {
         let session = open(&client).await;
         let lock = session.lock("a").acquire().await.expect("it is free");
         client.delete(Delete::key(format!("a/{:x}", session.id().0))).await.expect("deleted");
-        let loss = timeout(PATIENCE, lock.lost()).await.expect("it is told");
+        let loss = timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
         assert_eq!(loss, Loss::Unclaimed { id: session.id() });
         let txn = Txn::new().held(&lock).then(Put::new("k", "late"));
         assert!(!client.txn(txn).await.expect("a txn").succeeded);
@@ -121,8 +121,8 @@ fn a_process_that_hangs_loses_its_session() {
         let kept = timeout(Duration::from_millis(1500), watched.lost()).await;
         assert!(kept.is_err(), "{kept:?}");
         healthy.store(false, Ordering::Relaxed);
-        timeout(PATIENCE, watched.at_risk()).await.expect("it is told");
-        let loss = timeout(PATIENCE, watched.lost()).await.expect("it is told");
+        timeout(WAIT_TIMEOUT, watched.at_risk()).await.expect("it is told");
+        let loss = timeout(WAIT_TIMEOUT, watched.lost()).await.expect("it is told");
         assert!(loss.to_string().ends_with("(the process is not healthy)"), "{loss}");
     });
 }
@@ -178,7 +178,7 @@ fn a_semaphore_has_as_many_holders_as_permits() {
                 lock.release().await.expect("released");
             });
         }
-        timeout(PATIENCE, holders.join_all()).await.expect("three can hold it at once");
+        timeout(WAIT_TIMEOUT, holders.join_all()).await.expect("three can hold it at once");
         assert_eq!(most.load(Ordering::Relaxed), 3);
 
         let (one, two) = (open(&client).await, open(&client).await);
@@ -222,9 +222,9 @@ fn without_renewals_a_lock_has_a_fixed_duration() {
         session.stop_renewing();
         eventually("the last renewal is answered", async || lock.deadline() != before).await;
         let last = lock.deadline();
-        let loss = timeout(PATIENCE, lock.lost()).await.expect("it is told");
+        let loss = timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
         assert!(matches!(loss, Loss::Stopped { .. }) && last.has_passed(), "{loss}");
-        drop(timeout(PATIENCE, other.lock("a").acquire()).await.expect("in time").expect("it is free"));
+        drop(timeout(WAIT_TIMEOUT, other.lock("a").acquire()).await.expect("in time").expect("it is free"));
     });
 }
 
@@ -247,7 +247,7 @@ fn several_locks_are_held_together_or_not_at_all() {
         assert!(matches!(two.lock("a").try_acquire().await, Err(LockError::Held)));
         assert!(client.txn(Txn::new().held(&lock)).await.expect("a txn").succeeded);
         client.delete(Delete::key(format!("b/{:x}", one.id().0))).await.expect("deleted");
-        let loss = timeout(PATIENCE, lock.lost()).await.expect("it is told");
+        let loss = timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
         assert_eq!(loss, Loss::Unclaimed { id: one.id() });
         assert!(!client.txn(Txn::new().held(&lock)).await.expect("a txn").succeeded);
         drop(lock);
@@ -276,7 +276,7 @@ fn several_locks_are_held_together_or_not_at_all() {
                 });
             }
         }
-        timeout(PATIENCE, holders.join_all()).await.expect("no deadlock");
+        timeout(WAIT_TIMEOUT, holders.join_all()).await.expect("no deadlock");
     });
 }
 

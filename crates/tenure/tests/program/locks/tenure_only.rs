@@ -1,4 +1,4 @@
-//! What needs a process of Tenure: a restart on the same socket file, and a limit of streams.
+//! Tests of the Rust client that cannot run against etcd: a restart on the same socket file, and the server's limit of streams.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tenure_client::{Client, Options, Put, Watch};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::open;
-use crate::harness::{Endpoints, PATIENCE, Server, ServerProcess, block_on, in_time};
+use crate::harness::{Endpoints, Server, ServerProcess, WAIT_TIMEOUT, block_on, in_time};
 
 #[test]
 fn a_cache_answers_while_the_server_is_down_and_follows_it_again_afterwards() {
@@ -22,7 +22,7 @@ fn a_cache_answers_while_the_server_is_down_and_follows_it_again_afterwards() {
     let server = start();
     block_on(async {
         let connect = || {
-            let options = Options { request_timeout: PATIENCE, ..Options::default() };
+            let options = Options { request_timeout: WAIT_TIMEOUT, ..Options::default() };
             Client::new([format!("unix:{}", socket.display())], options).expect("an endpoint")
         };
         let client = connect();
@@ -39,7 +39,7 @@ fn a_cache_answers_while_the_server_is_down_and_follows_it_again_afterwards() {
             other.put(Put::new("a", "new")).await.expect("put").header.expect("it has one").revision;
         // If this is faster than the watch, the cache must read all keys again.
         other.compact(revision, false).await.expect("compacted");
-        timeout(PATIENCE, cache.changed(revision - 1)).await.expect("it hears of the change");
+        timeout(WAIT_TIMEOUT, cache.changed(revision - 1)).await.expect("it hears of the change");
         assert_eq!(cache.get("a").await.expect("an answer").value.expect("it is there").value, "new");
     });
 }

@@ -15,10 +15,10 @@ use std::{
 use tenure_agent::services::{Check, CheckSpec, Level, Registration, Service, Services, State};
 
 use super::listed;
-use crate::harness::{Endpoints, PATIENCE, Server, block_on, eventually, free_port, is_alive, wait_for};
+use crate::harness::{Endpoints, Server, WAIT_TIMEOUT, block_on, eventually, free_port, is_alive, wait_for};
 
 fn quick(check: Check) -> Check {
-    Check { every: Duration::from_millis(50), timeout: PATIENCE, fail: 1, ..check }
+    Check { every: Duration::from_millis(50), timeout: WAIT_TIMEOUT, fail: 1, ..check }
 }
 
 fn register(services: &Services, checks: Vec<Check>, port: u16) -> Registration {
@@ -66,11 +66,12 @@ fn built_checks_send_their_request_and_reports_have_three_levels() {
     });
     block_on(async {
         let services = Services::new(server.client());
-        let http = CheckSpec::http("/health").expect("valid").timeout(PATIENCE).fail(u32::MAX).body("ping\n");
+        let http =
+            CheckSpec::http("/health").expect("valid").timeout(WAIT_TIMEOUT).fail(u32::MAX).body("ping\n");
         let http = http.method("POST".parse().unwrap()).header("x-a".parse().unwrap(), "1".parse().unwrap());
-        let checks = vec![Check::reports(10 * PATIENCE)];
+        let checks = vec![Check::reports(10 * WAIT_TIMEOUT)];
         let web = Service { port: Some(port), checks, ..Service::new("web", "127.0.0.1") };
-        assert!(services.register_with(web.clone(), [CheckSpec::reports(PATIENCE)]).is_err());
+        assert!(services.register_with(web.clone(), [CheckSpec::reports(WAIT_TIMEOUT)]).is_err());
         let registration = services.register_with(web, [http]).expect("valid");
         let shows = async |outcome: (Level, &str)| {
             eventually(&format!("it shows {outcome:?}"), async || {
@@ -180,7 +181,7 @@ fn a_check_that_hangs_has_failed_and_leaves_nothing_running() {
     silent.set_nonblocking(true).expect("a socket");
     while let Ok((mut connection, _)) = silent.accept() {
         connection.set_nonblocking(false).expect("a socket");
-        connection.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        connection.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
         if let Err(error) = connection.read_to_end(&mut Vec::new()) {
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset, "it is still open");
         }

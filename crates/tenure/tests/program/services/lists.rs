@@ -1,4 +1,4 @@
-//! Lists and maintenance. These tests also run against etcd.
+//! Tests lists of service instances, and maintenance mode. These tests also run against etcd.
 
 use tenure_agent::services::{Service, ServiceError, Services, State};
 use tenure_client::{Delete, Put};

@@ -6,7 +6,7 @@ use std::{
     net::TcpListener,
 };
 
-use crate::harness::{Endpoints, PATIENCE, Server, ServerProcess, free_port, tenure, wait_for};
+use crate::harness::{Endpoints, Server, ServerProcess, WAIT_TIMEOUT, free_port, tenure, wait_for};
 
 #[test]
 fn a_check_sends_the_path_query_and_password_of_its_url() {
@@ -17,7 +17,7 @@ fn a_check_sends_the_path_query_and_password_of_its_url() {
     let check = format!("http://me:p%40ss@{address}/ä,b?of=db,c=http://d#top,timeout=1m");
     let _web = server.spawn(&["service", "register", "web", "--check", &check]);
     let (stream, _) = wait_for("the check connects", || listener.accept());
-    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
     let lines = BufReader::new(stream).lines().map_while(Result::ok);
     let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
     assert_eq!(head[0], "GET /%C3%A4,b?of=db,c=http://d HTTP/1.1");

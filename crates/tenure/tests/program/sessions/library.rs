@@ -1,4 +1,4 @@
-//! The library.
+//! Tests the Rust API for web sessions against a real server.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! One command in one situation, and the checks that apply to all commands.
+//! One cell of the test matrix: a long-running command in one situation, such as an outage. Has the checks that apply to all commands.
 
 use std::{
     os::unix::process::{CommandExt, ExitStatusExt},

@@ -18,7 +18,7 @@ use super::{
     },
     script::EXIT_CODE,
 };
-use crate::harness::{PATIENCE, Request, wait_for};
+use crate::harness::{Request, WAIT_TIMEOUT, wait_for};
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Row] = &[
@@ -109,7 +109,7 @@ fn serves_list(cell: &Cell) -> bool {
 fn ask_agent(cell: &Cell, request: Request) -> io::Result<String> {
     let token = fs::read_to_string(cell.file("agent.tenure/tokens/app"))?;
     let (mut stream, mut response) = (UnixStream::connect(cell.file("agent.sock"))?, String::new());
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
     stream.write_all(&request.header("Tenure-Token", token.trim()).bytes())?;
     stream.read_to_string(&mut response).map(|_| response)
 }

@@ -1,4 +1,4 @@
-//! All commands on one cluster. A command that fails a check is reported, and the others continue.
+//! Runs all long-running commands on one cluster. If a command fails a check, this reports it, and the others continue.
 
 use std::{mem, thread};
 

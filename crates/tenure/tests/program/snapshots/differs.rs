@@ -1,4 +1,4 @@
-//! S5: a member whose state differs from that of the others.
+//! Tests that the cluster detects a member whose state differs from that of the others (S5 in docs/reference/guarantees.md).
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,5 @@
-//! The history ID of a cluster and its backups, and the mark of a backup without a quorum.
+//! Tests the history ID, which tells whether backups come from the same cluster history. Also tests that a backup is marked if it was
+//! taken without a quorum.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! No process of a command runs once its lock can pass on.
+//! Tests that all processes of a user's command have ended before another client can get its lock.
 
 use std::{io, process::Stdio};
 

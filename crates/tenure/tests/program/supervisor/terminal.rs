@@ -1,4 +1,4 @@
-//! Commands in a terminal.
+//! Tests commands that `tenure` runs for a user in an interactive terminal.
 
 use std::process::Stdio;
 

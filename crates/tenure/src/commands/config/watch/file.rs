@@ -1,4 +1,4 @@
-//! The file that `config watch` keeps equal to the last good version of a set.
+//! Keeps the output file of `config watch` equal to the last valid version of a configuration set.
 
 use std::{
     fs::{self, Metadata, OpenOptions},
@@ -11,10 +11,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tenure_agent::config::{files::FileFormat, items::Items};
 
-use crate::{
-    commands::{atomic_file::AtomicFile, problem::Problem},
-    print,
-};
+use crate::{files::atomic_file::AtomicFile, print, problem::Problem};
 
 /// How many links are followed, as in Linux. They can form a cycle.
 const LINK_COUNT_MAX: usize = 40;

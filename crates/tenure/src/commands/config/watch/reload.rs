@@ -1,4 +1,5 @@
-//! The command of `config watch`. After a change, it is repeated until it succeeds, also by the next process that watches the same file.
+//! Runs the user's reload command after `config watch` has seen a change. It retries the command until it succeeds. If `config watch`
+//! exits before that, the next process that watches the same file continues the retries.
 
 use std::{
     ffi::OsString,

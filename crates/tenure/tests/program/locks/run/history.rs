@@ -1,4 +1,4 @@
-//! Finding out what has happened to a lock.
+//! Tests the commands that show who held a lock earlier, and why they no longer do.
 
 use super::holding;
 use crate::harness::{Endpoints, Server};

@@ -5,7 +5,8 @@ use std::time::Duration;
 use tenure_client::{LockError, Options};
 
 use crate::harness::{
-    Endpoints, PATIENCE, Proxy, SMALL_QUOTA, Server, block_on, eventually, fill_store, free_store, in_time,
+    Endpoints, Proxy, SMALL_QUOTA, Server, WAIT_TIMEOUT, block_on, eventually, fill_store, free_store,
+    in_time,
 };
 use crate::locks::{open, queued};
 
@@ -51,7 +52,7 @@ fn permits_pass_on_while_the_store_is_full_and_new_requests_wait() {
     block_on(async {
         let client = server.client();
         // Nothing is renewed while this thread fills the store.
-        let options = client.session("tester").ttl(10 * PATIENCE);
+        let options = client.session("tester").ttl(10 * WAIT_TIMEOUT);
         let late = options.clone().open().await.expect("a session").lock("b");
         let mut requests = Vec::new();
         for count in 1..=5 {
@@ -64,10 +65,10 @@ fn permits_pass_on_while_the_store_is_full_and_new_requests_wait() {
         for at in [0, 0, 1, 1] {
             drop(in_time("it has a permit", requests.remove(at)).await.expect("no panic").expect("a permit"));
         }
-        let patient = tokio::spawn(late.clone().wait(10 * PATIENCE).acquire());
+        let long_waiter = tokio::spawn(late.clone().wait(10 * WAIT_TIMEOUT).acquire());
         assert!(matches!(late.wait(Duration::from_secs(1)).acquire().await, Err(LockError::TimedOut(_))));
         free_store(&server);
-        drop(in_time("there is room", patient).await.expect("no panic").expect("the lock"));
+        drop(in_time("there is room", long_waiter).await.expect("no panic").expect("the lock"));
     });
 }
 

@@ -1,0 +1,292 @@
+//! `bench clients`: the everyday load of a cluster. Many clients each renew their own lease after a third of its TTL, and wait for the
+//! response. If the load is light, both servers are measured at the same time.
+
+use std::{
+    cell::{Cell, RefCell},
+    ops::Range,
+    rc::Rc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use tenure_client::{ClientChannel, whole_seconds};
+use tenure_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, lease_client::LeaseClient,
+};
+use tokio::{sync::Semaphore, task::JoinSet};
+
+use crate::{
+    args, clock,
+    gateway::Gateway,
+    keepalive::Stream,
+    progress::Progress,
+    report::Figures,
+    rounds::{Tally, together},
+    target::Target,
+    unary::scattered,
+};
+
+/// For the runtime, the standard streams and the files that show what servers use.
+const DESCRIPTORS_RESERVED: u64 = 64;
+
+/// With more clients, the servers are measured one after the other. They would compete for the CPU, and this process would need a file
+/// descriptor for each client of both.
+const CLIENTS_TOGETHER_MAX: u32 = 5_000;
+
+/// A server that is thousands of writes behind refuses further ones.
+const GRANTS_IN_FLIGHT_MAX: usize = 1_000;
+
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+
+/// What the clients of one server have seen.
+struct Seen {
+    tally: RefCell<Tally>,
+    lost: Cell<u64>,
+    progress: Rc<Progress>,
+}
+
+struct Client {
+    lease: LeaseClient<ClientChannel>,
+    ids: Range<i64>,
+    ttl: Duration,
+    stream: Option<Stream>,
+    stream_per_renewal: bool,
+    /// It takes the place of the stream.
+    gateway: Option<Gateway>,
+    seen: Rc<Seen>,
+}
+
+pub async fn run(
+    bench: &args::Clients,
+    targets: &[Rc<Target>],
+    progress: &Rc<Progress>,
+) -> Result<Vec<Figures>> {
+    let mut all = Vec::new();
+    for group in groups(targets, bench.clients) {
+        all.extend(run_together(bench, group, progress).await?);
+    }
+    Ok(all)
+}
+
+/// The servers of each group are measured at the same time.
+fn groups<T>(servers: &[T], client_count: u32) -> impl Iterator<Item = &[T]> {
+    servers.chunks(if client_count > CLIENTS_TOGETHER_MAX { 1 } else { servers.len() })
+}
+
+async fn run_together(
+    bench: &args::Clients,
+    targets: &[Rc<Target>],
+    progress: &Rc<Progress>,
+) -> Result<Vec<Figures>> {
+    if !bench.share_connections {
+        allow_connections(
+            (u64::from(bench.clients) + u64::from(bench.shared.connections)) * targets.len() as u64,
+        )?;
+    }
+    let usages = || targets.iter().map(|target| target.usage()).collect::<Result<Vec<_>>>();
+    let without_clients = usages()?;
+    let (mut clients, mut seen) = (Vec::new(), Vec::new());
+    for target in targets {
+        progress.say(format!("connecting {} clients to {}", bench.clients, target.name));
+        let (tally, progress) = (RefCell::new(Tally::new()), Rc::clone(progress));
+        let of_target = Rc::new(Seen { tally, lost: Cell::new(0), progress });
+        for number in 0..bench.clients {
+            clients.push(Client::connect(bench, target, number, &of_target).await?);
+        }
+        seen.push(of_target);
+    }
+    let granted: Vec<_> = clients.iter().map(|client| (client.lease.clone(), client.ids.clone())).collect();
+
+    let (begun, period_ns) = (clock::now_ns(), clock::nanos(bench.ttl / 3).max(1));
+    let (mut running, mut dues_ns) = (JoinSet::new(), Vec::new());
+    let grants = Rc::new(Semaphore::new(GRANTS_IN_FLIGHT_MAX));
+    for (number, client) in clients.into_iter().enumerate() {
+        let due_ns = Rc::new(Cell::new(begun + scattered(number as u64) % period_ns));
+        dues_ns.push(Rc::clone(&due_ns));
+        running.spawn_local(client.hold(due_ns, period_ns, Rc::clone(&grants)));
+    }
+    let mut observe = async |duration: Duration| {
+        let end = period(duration, &dues_ns, bench.ttl);
+        tokio::pin!(end);
+        loop {
+            tokio::select! {
+                () = &mut end => break,
+                Some(ended) = running.join_next() => ended??,
+            }
+        }
+        anyhow::Ok(seen.iter().map(|seen| seen.tally.replace(Tally::new())).collect::<Vec<Tally>>())
+    };
+    progress.say("warming up".to_owned());
+    let warm_up = observe(bench.ttl).await?;
+    targets.iter().zip(&warm_up).try_for_each(|(target, tally)| tally.ensure_answered(target))?;
+    progress.say(format!("renewing for {} s", bench.duration.as_secs()));
+    let measured = together(targets, observe(bench.duration)).await?;
+    let with_clients = usages()?;
+    running.shutdown().await;
+
+    let mut all = Vec::new();
+    for (side, (target, measured)) in targets.iter().zip(&measured).enumerate() {
+        measured.tally.warn_of_errors(target);
+        let mut figures = measured.figures(target)?;
+        figures.set("leases", f64::from(bench.clients) * f64::from(bench.leases_per_client));
+        figures.set("lost", seen[side].lost.get() as f64);
+        if target.has_processes() {
+            let grown_bytes = with_clients[side].rss_bytes.saturating_sub(without_clients[side].rss_bytes);
+            figures.set("kib_per_client", grown_bytes as f64 / 1024.0 / f64::from(bench.clients));
+        }
+        all.push(figures);
+    }
+    if !bench.shared.keep {
+        progress.say("revoking the leases".to_owned());
+        revoke(granted).await;
+    }
+    Ok(all)
+}
+
+/// Lasts until the renewals that are due within `duration` have ended, but at most `ttl` longer. Otherwise, the figures would not show a
+/// stall at the end.
+async fn period(duration: Duration, dues_ns: &[Rc<Cell<u64>>], ttl: Duration) {
+    let end_ns = clock::now_ns().saturating_add(clock::nanos(duration));
+    tokio::time::sleep(duration).await;
+    let caught_up = async {
+        while dues_ns.iter().any(|due_ns| due_ns.get() < end_ns) {
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+    };
+    let _ = tokio::time::timeout(ttl, caught_up).await;
+}
+
+/// Raises the limit of open files, which is often 1,024.
+pub fn allow_connections(count: u64) -> Result<()> {
+    let allowed = rlimit::increase_nofile_limit(u64::MAX)
+        .or_else(|_| rlimit::Resource::NOFILE.get_soft())
+        .unwrap_or(u64::MAX);
+    let needed = count + DESCRIPTORS_RESERVED;
+    ensure!(
+        allowed >= needed,
+        "this process may open only {allowed} files, but needs {needed}; raise the limit with `ulimit -n`, or use \
+         --share-connections"
+    );
+    Ok(())
+}
+
+async fn revoke(granted: Vec<(LeaseClient<ClientChannel>, Range<i64>)>) {
+    let mut revoking = JoinSet::new();
+    for (mut lease, ids) in granted {
+        revoking.spawn_local(async move {
+            for id in ids {
+                // If this fails, the lease has expired, or will expire within its TTL.
+                let _ = lease.lease_revoke(LeaseRevokeRequest { id }).await;
+            }
+        });
+    }
+    revoking.join_all().await;
+}
+
+impl Client {
+    async fn connect(bench: &args::Clients, target: &Target, number: u32, seen: &Rc<Seen>) -> Result<Client> {
+        let lease = if bench.share_connections || bench.http {
+            target.lease(number as usize)
+        } else {
+            target.connect_lease(number as usize).await?
+        };
+        let server = bench.http.then(|| target.gateway(number as usize)).transpose()?;
+        let first = target.first_lease + i64::from(number) * i64::from(bench.leases_per_client);
+        Ok(Client {
+            lease,
+            ids: first..first + i64::from(bench.leases_per_client),
+            ttl: bench.ttl,
+            stream: None,
+            stream_per_renewal: bench.stream_per_renewal,
+            gateway: server.map(|server| Gateway::new(server, number, !bench.connection_per_renewal)),
+            seen: Rc::clone(seen),
+        })
+    }
+
+    /// Grants the leases at `due_ns`, and renews them until all are lost. Like etcd's client, it sends the first renewal at once.
+    async fn hold(mut self, due_ns: Rc<Cell<u64>>, period_ns: u64, grants: Rc<Semaphore>) -> Result<()> {
+        clock::sleep_until(due_ns.get()).await;
+        let mut held: Vec<i64> = self.ids.clone().collect();
+        for &id in &held {
+            let _permit = grants.acquire().await?;
+            let request = LeaseGrantRequest { ttl: whole_seconds(self.ttl), id };
+            self.lease.lease_grant(request).await.context("cannot grant a lease")?;
+        }
+        while !held.is_empty() {
+            for id in std::mem::take(&mut held) {
+                if self.keep(id).await {
+                    held.push(id);
+                }
+            }
+            // The times do not depend on the responses. Otherwise, clients that are answered together would stay together.
+            due_ns.set(due_ns.get() + period_ns);
+            clock::sleep_until(due_ns.get()).await;
+        }
+        due_ns.set(u64::MAX);
+        Ok(())
+    }
+
+    /// Renews a lease and counts the result. Returns whether the lease may still exist.
+    async fn keep(&mut self, id: i64) -> bool {
+        let sent = clock::now_ns();
+        let renewed = tokio::time::timeout(self.ttl, self.renew(id)).await;
+        let mut tally = self.seen.tally.borrow_mut();
+        match renewed.unwrap_or_else(|_| Err(anyhow!("a renewal was not answered within the TTL"))) {
+            Ok(true) => tally.done(clock::now_ns() - sent),
+            Ok(false) => {
+                self.seen.lost.set(self.seen.lost.get() + 1);
+                return false;
+            }
+            Err(error) => tally.failed(format!("{error:#}")),
+        }
+        self.seen.progress.add(1);
+        true
+    }
+
+    /// Returns whether the lease exists. After an error, the next renewal opens a new stream.
+    async fn renew(&mut self, id: i64) -> Result<bool> {
+        if let Some(gateway) = &mut self.gateway {
+            return gateway.renew(id).await;
+        }
+        let mut stream = match self.stream.take() {
+            Some(stream) => {
+                stream.requests.send(LeaseKeepAliveRequest { id }).await?;
+                stream
+            }
+            None => Stream::open(&mut self.lease, id, 1).await?,
+        };
+        let answer = stream.answers.message().await?.context("the server ended a stream")?;
+        ensure!(answer.id == id, "unexpected answer for lease {:x}", answer.id);
+        self.stream = (!self.stream_per_renewal).then_some(stream);
+        Ok(answer.ttl > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[test]
+    fn servers_with_many_clients_are_measured_one_after_the_other() {
+        assert_eq!(groups(&["tenure", "etcd"], 1_000).count(), 1);
+        assert_eq!(groups(&["tenure", "etcd"], 15_000).count(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_period_waits_up_to_one_ttl_for_renewals_that_are_due() {
+        for (answered_s, expected_s) in [(1, 2), (4, 4), (60, 12)] {
+            let (dues_ns, begun) = ([Rc::new(Cell::new(0))], Instant::now());
+            let client = async {
+                sleep(Duration::from_secs(answered_s)).await;
+                dues_ns[0].set(u64::MAX);
+            };
+            let measured = async {
+                period(Duration::from_secs(2), &dues_ns, Duration::from_secs(10)).await;
+                begun.elapsed().as_secs()
+            };
+            assert_eq!(tokio::join!(client, measured).1, expected_s);
+        }
+    }
+}
