@@ -7,6 +7,8 @@
 //! - A sender can [do the work itself](Sender::offer) instead of waking the receiver.
 //!
 //! A mailbox has no bound of its own. The code that creates one says what bounds it.
+//!
+//! The receiver can run a *loop*. A *turn* is one pass of this loop, which handles the waiting messages.
 
 #[cfg(feature = "simulation")]
 mod task;
@@ -19,7 +21,7 @@ use std::time::{Duration, Instant};
 use self::turns::Loop;
 pub use self::turns::{Pause, Turns};
 
-/// Nobody will ever receive it.
+/// The message was not sent, because the receiver was dropped.
 #[derive(Debug)]
 pub struct Gone;
 
@@ -27,7 +29,7 @@ pub struct Gone;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nothing {
     Yet,
-    /// Nobody is left who could send.
+    /// All senders were dropped.
     Ever,
 }
 
@@ -68,14 +70,14 @@ struct Letters<T> {
     idle: Option<Loop<T>>,
     /// When the receiver of a loop wakes up by itself.
     alarm: Option<Instant>,
-    /// One of the messages was not offered, so only the receiver may take them.
+    /// A waiting message did not come from [`Sender::offer`], so the next turn must run on the receiver's thread.
     needs_receiver: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sleep {
     Awake,
-    /// A message that is left now is delayed by at most this time.
+    /// A message that does not wake the receiver is delayed by at most this time.
     Asleep(Duration),
 }
 
@@ -102,7 +104,7 @@ impl<T> Shared<T> {
 
 pub struct Sender<T>(Arc<Senders<T>>);
 
-/// What all senders have in common. It goes with the last of them.
+/// Shared by all clones of a sender. When the last one is dropped, this wakes the receiver.
 struct Senders<T>(Arc<Shared<T>>);
 
 impl<T> Sender<T> {
@@ -129,7 +131,7 @@ impl<T> Sender<T> {
         letters.needs_receiver = true;
         let wakes = letters.sleep.is_longer(delay_max);
         if wakes {
-            // Once is enough.
+            // Later senders need not wake the receiver again.
             letters.sleep = Sleep::Awake;
         }
         drop(letters);
@@ -155,27 +157,27 @@ impl<T> Drop for Senders<T> {
 
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
-    /// Taken out and not handed on yet.
+    /// Messages that were taken from the shared queue, but not returned to the caller yet.
     taken: VecDeque<T>,
 }
 
 impl<T> Receiver<T> {
-    /// Waits until something comes, at most so long.
+    /// Waits up to `timeout` for a message.
     pub fn recv_timeout(&mut self, timeout: Duration) -> Result<T, Nothing> {
         self.wait(Some(timeout), Sleep::Asleep(Duration::MAX))
     }
 
-    /// Waits until something is sent, at most so long. What is left meanwhile is taken then.
+    /// Like [`Receiver::recv_timeout`], but messages from [`Sender::leave`] do not wake this thread. It gets them when it wakes up.
     pub fn doze(&mut self, timeout: Duration) -> Result<T, Nothing> {
         self.wait(Some(timeout), Sleep::Asleep(Duration::ZERO))
     }
 
-    /// Waits until something comes; `None` if nothing ever will.
+    /// Waits for a message. Returns `None` if the queue is empty and all senders were dropped.
     pub fn recv(&mut self) -> Option<T> {
         self.wait(None, Sleep::Asleep(Duration::MAX)).ok()
     }
 
-    /// What is there already.
+    /// Returns the next message if there is one, without waiting.
     pub fn try_recv(&mut self) -> Option<T> {
         self.recv_timeout(Duration::ZERO).ok()
     }
@@ -219,7 +221,7 @@ impl<T> Drop for Receiver<T> {
         letters.has_receiver = false;
         let unread = std::mem::take(&mut letters.messages);
         drop(letters);
-        // Not under the lock: what a message does when it is dropped is its own business.
+        // Dropped outside the lock, because the destructor of a message can run any code.
         drop(unread);
     }
 }

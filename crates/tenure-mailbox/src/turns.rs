@@ -1,4 +1,4 @@
-//! A loop whose turns can run on the threads that have messages for it. Waking a thread costs more than a short turn.
+//! An event loop whose passes (*turns*) can run on the threads that send it messages. Waking a thread costs more than a short turn.
 //!
 //! Before the receiver sleeps, it puts the loop into the mailbox. A sender that finds it there takes it out, runs a turn, and puts it back.
 //! So the loop always has one owner, and no thread waits for the turn of another. The receiver keeps the timer, and takes over when there

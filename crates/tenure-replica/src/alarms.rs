@@ -9,7 +9,7 @@ use tenure_state::command::{Alarm, AlarmAction, BOUNDED_FORMAT, Write};
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::ids::Ticket;
-use crate::room::Room;
+use crate::space_limit::SpaceLimit;
 
 /// The quota's alarm stays at least this long, even if only a write that can never fit has raised it.
 const QUOTA_ALARM_MIN: Nanos = Nanos::from_secs(3);
@@ -68,9 +68,14 @@ impl Alarms {
     }
 
     /// The change that the leader proposes if the quota's alarm is on although there is room.
-    pub(crate) fn quota_over(&mut self, state: &State, room: &Room, now: Nanos) -> Option<Write> {
+    pub(crate) fn quota_over(
+        &mut self,
+        state: &State,
+        space_limit: &SpaceLimit,
+        now: Nanos,
+    ) -> Option<Write> {
         let member = state.alarmed_member(Alarm::Quota)?;
-        if now < self.quota_kept_until || !room.is_back(state, self.refused_bytes) {
+        if now < self.quota_kept_until || !space_limit.has_room_again(state, self.refused_bytes) {
             return None;
         }
         self.quota_kept_until = now + QUOTA_ALARM_MIN;

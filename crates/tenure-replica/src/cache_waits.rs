@@ -323,7 +323,7 @@ impl CacheWaits {
             return None;
         }
         let Waiting { response, late, .. } = self.responses.remove(&place.ticket)?;
-        Some((response, CacheWait { took: now.saturating_sub(place.since), late }))
+        Some((response, CacheWait { ticket: place.ticket, took: now.saturating_sub(place.since), late }))
     }
 }
 

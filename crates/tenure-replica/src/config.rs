@@ -21,7 +21,7 @@ pub struct Config {
     pub strict_reconfig: bool,
     /// How long a request waits for its response. etcd uses 5 s and two election timeouts.
     pub request_timeout: Nanos,
-    /// The time that a new leader adds to every lease, so that clients can find it.
+    /// The failover allowance: a new leader extends leases that have less time left, so that their holders can find it.
     pub grace: Nanos,
     /// 0 means no limit.
     pub quota_bytes: u64,

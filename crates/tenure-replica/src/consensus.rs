@@ -24,7 +24,7 @@ use crate::effect::{Append, HardState, PeerProgress};
 use crate::entry::{LogEntry, Reconfig};
 use crate::membership::Membership;
 use crate::message::{Raft, RaftKind};
-use crate::room::share;
+use crate::space_limit::share;
 
 /// The number of Raft ticks in an election timeout.
 pub(crate) const TICKS_PER_ELECTION: usize = 50;

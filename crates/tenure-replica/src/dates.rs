@@ -1,10 +1,11 @@
-//! The wall clock of this machine. People see it as the date of an entry. It decides only where the revision jumps after a restore.
+//! Converts monotonic time to *dates*: Unix times by this machine's wall clock. Dates are shown to users, and decide how far the revision
+//! jumps after a restore. Expiry never depends on them.
 
 use tenure_state::ids::Nanos;
 
 #[derive(Debug, Default)]
 pub(crate) struct Dates {
-    /// The wall clock when the monotonic clock was 0. `None` if nobody has told it.
+    /// The wall clock when the monotonic clock was 0. `None` until the first `Input::Date`.
     start_ms: Option<u64>,
 }
 

@@ -23,7 +23,7 @@ use crate::input::LeaseCursor;
 pub use crate::listed::Listed;
 use crate::membership::Membership;
 use crate::message::{self, Why};
-use crate::room::Fit;
+use crate::space_limit::Fit;
 
 #[derive(Debug)]
 pub enum Effect {
@@ -80,7 +80,7 @@ pub enum Effect {
     Denied(Denial, Option<Ticket>),
     /// These leases ended. Only for information.
     LeasesEnded(Vec<Arc<EndedLease>>),
-    /// A response has waited for strict caches. Only for information.
+    /// A response has waited for strict caches. Only for information. It comes right before the answer to this request.
     CachesAwaited(CacheWait),
     /// This member must exit and report the reason.
     Halt(Halt),
@@ -88,6 +88,8 @@ pub enum Effect {
 
 #[derive(Clone, Debug)]
 pub struct CacheWait {
+    /// The request whose response has waited.
+    pub ticket: Ticket,
     pub took: Nanos,
     /// The lease of a cache that did not confirm the write.
     pub late: Option<LeaseTerms>,
@@ -413,7 +415,7 @@ impl Status {
 
     /// The alarms that make this member unhealthy: its own, and those for which all members refuse writes. If one of three members has a
     /// full disk, or differs and exits, the other two are healthy.
-    pub fn troubles(&self) -> impl Iterator<Item = (MemberId, Alarm)> {
+    pub fn health_alarms(&self) -> impl Iterator<Item = (MemberId, Alarm)> {
         self.alarms.iter().copied().filter(|(member, alarm)| {
             let refuses = match alarm {
                 Alarm::NoSpace | Alarm::DiskFull | Alarm::Quota => self.is_out_of_space,

@@ -38,9 +38,9 @@ const DATED: u8 = 2;
 const NAMED: u8 = 3;
 /// The same header as [`NAMED`]. It stops older versions at entries that they could decode, but would apply differently.
 const RESERVING: u8 = 4;
-/// The same again, for [`BOUNDED_FORMAT`].
+/// The same header and purpose as [`RESERVING`], for [`BOUNDED_FORMAT`].
 const BOUNDING: u8 = 5;
-/// And for [`STRICT_FORMAT`].
+/// The same header and purpose as [`RESERVING`], for [`STRICT_FORMAT`].
 const STRICT: u8 = 6;
 const IDENTIFIED: u8 = 7;
 /// The same header as [`IDENTIFIED`], for [`HISTORY_FORMAT`].
@@ -154,7 +154,7 @@ pub struct FromLeader {
 }
 
 impl Kind {
-    /// Each kind at the place that its byte says.
+    /// All kinds, indexed by the byte that encodes them.
     const ALL: [Kind; 21] = [
         Kind::Nothing,
         Kind::Put,

@@ -1,5 +1,5 @@
-//! Which log entries each member can apply. A leader may log a newer format of entries only once every member has announced
-//! it, learners and stopped members included, because an older member cannot apply such entries.
+//! Negotiates the *format* of log entries during rolling upgrades, like etcd's cluster version. Each member announces the newest format
+//! that it can apply. A leader may log a newer format only once every member has announced it, learners and stopped members included.
 //!
 //! | format | entries |
 //! |---|---|
@@ -83,7 +83,7 @@ impl Formats {
         in_use(state) < self.own && state.members().any(|member| self.holding.contains(&member.id))
     }
 
-    /// A member that lacks this format. This member's start is no reason: others may still connect.
+    /// A member that is not known to support this format. Right after this member's start, those that have not connected yet do not count.
     pub(crate) fn older_than(&self, state: &State, format: u32, now: Nanos) -> Option<MemberId> {
         let is_late = |member| now >= self.starts_until || self.announced.contains_key(&member);
         let older = |(member, newest)| {

@@ -17,13 +17,13 @@ use crate::message;
 
 #[derive(Debug)]
 pub enum Input {
-    /// A request of a user who has logged in. All other requests are those of nobody.
+    /// Wraps a request of a user who has logged in. All other requests are anonymous.
     Of {
         /// Never an empty name.
         user: Arc<str>,
         request: Box<Input>,
     },
-    /// A write whose client waits differently from others. [`Input::Of`] goes around this.
+    /// Wraps a write, and says how long its client waits. If there is a user too, [`Input::Of`] is the outer wrapper.
     Within {
         timeout: ClientTimeout,
         write: Box<Input>,
@@ -33,7 +33,7 @@ pub enum Input {
         ticket: Ticket,
         write: Write,
     },
-    /// The same, but it is applied at most once. Each repeat gets the response of the first attempt.
+    /// Like [`Input::Write`], but applied at most once. Each retry gets the response of the first attempt.
     WriteOnce {
         ticket: Ticket,
         id: WriteId,
@@ -45,7 +45,8 @@ pub enum Input {
         ticket: Ticket,
         ids: Vec<LeaseId>,
         pace: Pace,
-        /// Answer only with the leases that are not whole, see [`tenure_state::applied::Renewed`].
+        /// Answer only with the leases that are missing, got less than their TTL, lost their claim, or belong to a strict cache. See
+        /// [`tenure_state::applied::Renewed`].
         only_exceptions: bool,
     },
     /// The readers of a strict cache see all changes up to this revision. It is answered at once.
@@ -94,7 +95,7 @@ pub enum Input {
         fetcher: Fetcher,
         records: Option<Vec<Arc<Record>>>,
     },
-    /// The memory that the process uses now. Needed only if the data [may not fit](crate::room::needs_measuring).
+    /// The memory that the process uses now. Needed only if the data [may not fit](crate::space_limit::needs_measuring).
     MemoryUsed {
         bytes: u64,
     },
@@ -150,7 +151,7 @@ pub enum ClientTimeout {
     #[default]
     Unknown,
     /// The same, but the client needs an early error to try another member if only this member's disk is slow.
-    InAHurry,
+    FailFast,
     /// The write may wait for this long, if that is longer than the request timeout.
     After(Nanos),
     /// The write cleans up after a client that has left. Nobody would retry it elsewhere, so even a member that is stuck forwards it.
@@ -158,7 +159,7 @@ pub enum ClientTimeout {
 }
 
 impl Input {
-    /// A request of this user, or of nobody.
+    /// Wraps a request in [`Input::Of`] if there is a user.
     pub fn of(user: Option<Arc<str>>, request: Input) -> Input {
         match user {
             Some(user) => Input::Of { user, request: Box::new(request) },
@@ -285,7 +286,7 @@ pub enum AuthRead {
     Token(TokenHash),
 }
 
-/// What a user must be for a call.
+/// The privilege that a call requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rank {
     /// Anybody who has logged in.
@@ -317,7 +318,7 @@ pub struct LeaseQuery {
     pub resource: Bytes,
     pub holder: String,
     pub holder_prefix: String,
-    /// Of the holder. For ended leases, also of a resource.
+    /// Text that the holder must contain. For ended leases, a resource can match too.
     pub part: NamePart,
     /// The leases of strict caches.
     pub caches: bool,
@@ -407,9 +408,9 @@ impl From<i64> for PageEnd {
 /// Which queues a page has.
 #[derive(Clone, Debug, Default)]
 pub struct QueueQuery {
-    /// Of the resource.
+    /// The resource must start with this.
     pub prefix: Bytes,
-    /// Of the resource too.
+    /// The resource must contain this.
     pub part: NamePart,
     /// Whether to list only queues with several claims, the longest first. Otherwise, queues are sorted by resource.
     pub contended: bool,

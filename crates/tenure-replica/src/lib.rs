@@ -6,6 +6,22 @@
 //! A replica consists of parts. Each has its own state and a small interface: its methods take what they need, and return what is to be
 //! done. A new feature is a new part. To follow a write, read `proposals`, `consensus` and `commit`. Renewals use `leases`,
 //! reads use `read`, and watches use `watch`.
+//!
+//! # Terms
+//!
+//! The crate `tenure_state` defines the terms of the state, such as *lease clock*, *stamp*, *take-over*, *claim*, *scrub* and *jump*.
+//!
+//! - A *turn* is one call of `Replica::step`. Elsewhere, a *step* usually means a *lease step*: a log entry that renews and expires leases.
+//! - An *input* tells the replica what has happened. An *effect* tells the caller what to do, such as to write or send something.
+//! - A *ticket* identifies a request until it is answered.
+//! - A *life* is one run of a member's process. Its number keeps a restarted member from accepting responses to earlier requests.
+//! - The *checkpoint* is the state on disk, stored as *rows* and updated in the background. A *snapshot* is a checkpoint as one stream.
+//! - A leader is *active* once it has applied its own take-over, and so all entries of earlier leaders. Only then does it run the lease
+//!   clock.
+//! - A *handover* is a transfer of the leadership.
+//! - A *pause* is a time in which the process did not run. A *stall* is one in which it runs, but waits in vain for a disk or a quorum.
+//! - A *long read* takes several turns. Each turn has a budget of *looks*: visits to one key or lease.
+//! - The *hub* is the part that serves watches.
 
 mod alarms;
 mod bugs;
@@ -35,10 +51,10 @@ mod proposals;
 mod read;
 pub mod recover;
 mod replies;
-pub mod room;
 pub mod row;
 mod slow_checkpoints;
 pub mod snapshot;
+pub mod space_limit;
 mod start;
 mod turn;
 mod values;
@@ -81,10 +97,10 @@ use crate::message::Message;
 use crate::old_versions::OldVersions;
 use crate::pauses::Pauses;
 use crate::proposals::{Proposals, Submitted};
-use crate::read::{Calendar, Reads, Told};
+use crate::read::{Reads, RevisionTimes, Told};
 use crate::replies::Replies;
-use crate::room::Room;
 use crate::slow_checkpoints::SlowCheckpoints;
+use crate::space_limit::SpaceLimit;
 use crate::values::Values;
 use crate::watch::Hub;
 
@@ -122,7 +138,7 @@ pub struct Replica {
     lookahead: Option<Lookahead>,
     old_versions: OldVersions,
     alarms: Alarms,
-    room: Room,
+    space_limit: SpaceLimit,
     values: Values,
     counters: Counters,
     /// Entries applied in this turn, and whether they succeeded.
@@ -152,9 +168,9 @@ pub struct Replica {
     dates: Dates,
     pauses: Pauses,
     next_tick: Nanos,
-    /// The hub has more to do than one turn takes.
+    /// Watches have work left for the next turn.
     hub_work: bool,
-    /// The same for leases that are due soon.
+    /// More leases that are due soon must be prepared in the next turn.
     lease_work: bool,
     /// The end of the turn changed something that its earlier steps must see.
     turn_again: bool,
@@ -168,7 +184,7 @@ impl Replica {
         let Start { state, applied_term, membership, mut hard_state, entries } = start;
         let applied = state.applied();
         hard_state.commit = membership::committed(config.member, &state, hard_state.commit, &entries);
-        let calendar = Calendar::new(state.revision(), applied + entries.len() as u64);
+        let revision_times = RevisionTimes::new(state.revision(), applied + entries.len() as u64);
         let log = consensus::Start { hard_state, checkpoint: (applied, applied_term), membership, entries };
         let consensus =
             Consensus::new(config.member, config.seed, config.heartbeat, config.election_timeout, log);
@@ -179,7 +195,7 @@ impl Replica {
             replies: Replies::new(config.memory_bytes),
             renewals: Renewals::new(config.member, config.life),
             lease_steps: LeaseSteps::new(now),
-            reads: Reads::new(calendar),
+            reads: Reads::new(revision_times),
             hub: Hub::new(config.watch.clone()),
             lease_changes: LeaseWatch::default(),
             cache_waits: CacheWaits::default(),
@@ -189,7 +205,7 @@ impl Replica {
             // The state does not say whether old versions are left. The first entry finds out.
             old_versions: OldVersions::new(state.compacted().0 > 0),
             alarms: Alarms::default(),
-            room: Room::new(&config),
+            space_limit: SpaceLimit::new(&config),
             values: Values::new(&state),
             counters: Counters::default(),
             applied_ops: Vec::new(),
@@ -382,7 +398,7 @@ impl Replica {
     /// Proposes the alarm that says whether this member's disk or memory is full. Needs a leader, and everything applied that is
     /// committed: only then is it known whether an earlier process of this member raised the alarm.
     fn update_disk_alarm(&mut self, now: Nanos) {
-        let is_memory_full = self.room.check_short(&self.state);
+        let is_memory_full = self.space_limit.check_short(&self.state);
         let follows = !self.role.is_leader && self.role.leader != 0;
         let is_current = follows && self.state.applied() == self.consensus.committed();
         if self.lease_steps.is_active() || is_current {
@@ -396,7 +412,7 @@ impl Replica {
         let is_left = self.bugs.has(Bug::QuotaAlarmOfOthersStays)
             && !self.state.has_alarm_of(self.config.member, Alarm::Quota);
         if self.lease_steps.is_active() && !is_left {
-            let change = self.alarms.quota_over(&self.state, &self.room, now);
+            let change = self.alarms.quota_over(&self.state, &self.space_limit, now);
             self.propose_own(now, change);
         }
     }
@@ -411,7 +427,7 @@ impl Replica {
         }
     }
 
-    /// Asks from which index on the new reads see everything that was acknowledged before them.
+    /// Requests a read index for the new linearizable reads.
     fn ask_reads(&mut self, now: Nanos) {
         let retry_after = self.config.election_timeout;
         if self.role.is_leader {
@@ -527,12 +543,12 @@ impl Replica {
         });
     }
 
-    /// Answers with something that is true now.
+    /// Answers a request, with the current revision in the header.
     fn answer(&mut self, ticket: Ticket, answer: Result<Answer, Failure>) {
         self.answer_at(self.state.revision(), ticket, answer);
     }
 
-    /// Answers with something that was true at this revision.
+    /// Answers a request, with this revision in the header.
     fn answer_at(&mut self, revision: Revision, ticket: Ticket, answer: Result<Answer, Failure>) {
         let header = Header { revision, ..self.header() };
         self.effects.push(Effect::Answer { ticket, header, answer });

@@ -1,5 +1,5 @@
-//! A list that was read over several turns. Leases have no history, so the list also contains the changes that were applied meanwhile. Both
-//! together give the list at the time of the last turn.
+//! A consistent list of leases, or of the keys of a lease, that was read over several turns. Leases have no history, so the read also
+//! collects the changes that were applied meanwhile. Merging both gives the list at the time of the last turn.
 
 use std::collections::BTreeMap;
 

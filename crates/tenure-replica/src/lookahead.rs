@@ -1,4 +1,5 @@
-//! Finds the results of renewals that are committed, but wait behind entries that take long to apply, or for the leader's disk.
+//! Lets a member answer renewals that are committed but not applied, because they wait behind a large entry or for the leader's disk. It
+//! passes the waiting entries to a `Forecast`, which predicts their results.
 
 use tenure_state::applied::Renewed;
 use tenure_state::effort::Effort;

@@ -1,4 +1,5 @@
-//! Merges several checkpoints into one. A row that changes a thousand times between two commits is written once.
+//! Merges the changed rows of many turns, so that the storage can write them to the checkpoint in one transaction. A row that changes a
+//! thousand times between two such commits is written once.
 
 mod leases;
 
@@ -24,7 +25,7 @@ pub struct MergedCheckpoint {
     records: BTreeMap<RevisionAt, Option<Arc<Record>>>,
     leases: MergedLeases,
     members: BTreeMap<MemberId, Option<Member>>,
-    /// By their places.
+    /// Ended leases, by their slots in the ring of rows. `None` deletes a row.
     ended: BTreeMap<u32, Option<Arc<EndedLease>>>,
     /// The kinds of rows that come after the ended leases.
     others: BTreeMap<RowKey, Change>,

@@ -42,7 +42,7 @@ pub enum Message {
     LostLog { term: u64, index: u64 },
     /// Whether the sender's checkpoint is so far behind that no data may be added.
     Behind { behind: bool },
-    /// The sender's [capacity](crate::room); 0 is no limit. Members before entry format 10 send their memory limit instead.
+    /// The sender's [capacity](crate::space_limit); 0 is no limit. Members before entry format 10 send their memory limit instead.
     Memory { bytes: u64 },
     /// What strict caches have confirmed to the sender: the renewal IDs of their leases, with revisions. Never empty.
     Confirmed(Vec<(LeaseId, Revision)>),

@@ -1,5 +1,5 @@
-//! Deletes old key versions after a compaction, a bounded number in each log entry. Answers physical compactions when the versions are gone
-//! and the checkpoint knows.
+//! Schedules *scrubs*: the log entries that each delete a bounded number of old key versions after a compaction. Answers a compaction with
+//! etcd's option `physical` once the versions are gone from the checkpoint too.
 
 use tenure_state::applied::Reply;
 use tenure_state::refusal::Refusal;
@@ -17,9 +17,9 @@ pub(crate) struct OldVersions {
     /// Whether there may be old versions to delete.
     left: bool,
     in_flight: bool,
-    /// Until the versions are gone.
+    /// Physical compactions that wait until the old versions are deleted.
     waiting: Vec<Waiting>,
-    /// Until the checkpoint of this applied index is durable.
+    /// Physical compactions that wait until the checkpoint of this applied index is durable.
     flushing: Vec<(u64, Waiting)>,
     flush: bool,
 }

@@ -1,4 +1,5 @@
-//! Notices that the process was paused, and gives it time to read its sockets before leases expire and requests time out.
+//! Detects that the process was paused, for example by SIGSTOP or a CPU limit. A short *hold* follows each pause, in which no lease expires
+//! and no request times out. So the member first reads the renewals and messages that wait in its sockets.
 
 use tenure_state::ids::Nanos;
 
@@ -6,7 +7,7 @@ use tenure_state::ids::Nanos;
 const LATE: Nanos = Nanos::from_millis(15);
 /// How long the process reads its sockets after a pause.
 const HOLD: Nanos = Nanos::from_millis(30);
-/// A shorter hold is left out.
+/// A hold that would be shorter than this is skipped.
 const HOLD_MIN: Nanos = Nanos::from_millis(1);
 
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use tenure_state::command::{
 use tenure_state::ids::{LeaseId, MemberId, Nanos, WriteId};
 use tenure_state::key::KeyRange;
 
-use crate::cluster::stalls::Patience;
+use crate::cluster::stalls::Timeouts;
 use crate::consensus::USER_UNCOMMITTED_MAX;
 use crate::effect::Failure;
 use crate::entry::{self, FromLeader, Proposal};
@@ -61,8 +61,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    fn fails_at(&self, patience: Patience) -> Nanos {
-        self.since + if self.is_renewal { patience.renewal } else { patience.write(self.timeout) }
+    fn fails_at(&self, timeouts: Timeouts) -> Nanos {
+        self.since + if self.is_renewal { timeouts.renewal } else { timeouts.write(self.timeout) }
     }
 }
 
@@ -112,7 +112,7 @@ pub(crate) struct Taken {
 impl Proposals {
     pub(crate) fn new(member: MemberId, life: u64, memory_bytes: u64) -> Proposals {
         // A waiting write is in memory several times: as a request, as an entry, and in the buffers of the log and the peers.
-        let share = room::share(memory_bytes, 32).max(BYTES_MAX_FLOOR);
+        let share = space_limit::share(memory_bytes, 32).max(BYTES_MAX_FLOOR);
         Proposals {
             member,
             life,
@@ -369,18 +369,18 @@ impl Proposals {
     }
 
     /// No write times out before this.
-    pub(crate) fn next_timeout(&self, now: Nanos, patience: Patience) -> Option<Nanos> {
-        let earliest = self.waiting_since()? + patience.shortest();
+    pub(crate) fn next_timeout(&self, now: Nanos, timeouts: Timeouts) -> Option<Nanos> {
+        let earliest = self.waiting_since()? + timeouts.shortest();
         if earliest > now {
             return Some(earliest);
         }
-        self.pending.values().map(|pending| pending.fails_at(patience)).min()
+        self.pending.values().map(|pending| pending.fails_at(timeouts)).min()
     }
 
     /// Times out the requests that have waited too long. Their entries may still be applied.
-    pub(crate) fn expire(&mut self, now: Nanos, patience: Patience, mut give_up: impl FnMut(Ticket)) {
-        let old = self.pending.iter().take_while(|(_, pending)| pending.since + patience.shortest() <= now);
-        let over = old.filter(|(_, pending)| pending.fails_at(patience) <= now);
+    pub(crate) fn expire(&mut self, now: Nanos, timeouts: Timeouts, mut give_up: impl FnMut(Ticket)) {
+        let old = self.pending.iter().take_while(|(_, pending)| pending.since + timeouts.shortest() <= now);
+        let over = old.filter(|(_, pending)| pending.fails_at(timeouts) <= now);
         for number in over.map(|(number, _)| *number).collect::<Vec<u64>>() {
             let pending = self.pending.remove(&number).expect("it was just found");
             self.pending_bytes -= pending.bytes;

@@ -2,15 +2,15 @@
 //! so that no turn of the loop takes long.
 
 pub(crate) mod auth;
-mod calendar;
-mod census;
 mod ended;
 mod fetches;
 mod holders;
+mod lease_state_index;
 mod list;
 mod long;
 mod queues;
 mod range;
+mod revision_times;
 mod search;
 mod table;
 mod txn;
@@ -30,29 +30,29 @@ use crate::consensus::Consensus;
 use crate::effect::{Answer, Failure, RangePage};
 use crate::ids::Ticket;
 use crate::input::Read;
-pub(crate) use crate::read::calendar::Calendar;
-use crate::read::census::Census;
 use crate::read::ended::EndedRead;
 use crate::read::fetches::Fetches;
+use crate::read::lease_state_index::LeaseStateIndex;
 use crate::read::list::{ListRead, cache_prefixes, time_to_live};
 use crate::read::long::LongRead;
 use crate::read::queues::QueuesRead;
 use crate::read::range::RangeRead;
+pub(crate) use crate::read::revision_times::RevisionTimes;
 use crate::read::table::TableRead;
 use crate::read::txn::TxnRead;
 
 /// A page is full at this many records or bytes.
-const PAGE: Room = Room { records: 1000, bytes: 1 << 20 };
+const PAGE: PageLimit = PageLimit { records: 1000, bytes: 1 << 20 };
 /// The number of records and index entries that one turn reads for all long reads together. An approximate limit.
 const TURN_LOOKS_MAX: usize = 8 * PAGE.records;
-/// After more changes than this at once, lists of leases and the census start again. Noting the changes would take too long.
+/// After more changes than this at once, lists of leases and the lease state index start again. Noting the changes would take too long.
 const NOTED_CHANGES_MAX: usize = 50_000;
-/// The census is dropped if no read has needed it for this long.
-const CENSUS_IDLE_MAX: Nanos = Nanos::from_secs(600);
+/// The lease state index is dropped if no read has needed it for this long.
+const STATE_INDEX_IDLE_MAX: Nanos = Nanos::from_secs(600);
 
 /// The limits of a page.
 #[derive(Clone, Copy)]
-struct Room {
+struct PageLimit {
     records: usize,
     bytes: usize,
 }
@@ -73,10 +73,10 @@ pub(crate) struct Reads {
     /// Cancelled in this turn. They may still wait for their confirmation.
     forgotten: BTreeSet<Ticket>,
     pub(crate) fetches: Fetches,
-    pub(crate) calendar: Calendar,
-    census: Census,
-    /// When to drop the census. `None` while it is not used.
-    census_until: Option<Nanos>,
+    pub(crate) revision_times: RevisionTimes,
+    state_index: LeaseStateIndex,
+    /// When to drop the lease state index. `None` while it is not used.
+    state_index_until: Option<Nanos>,
     /// Responses to other members.
     told: Vec<Told>,
     counts: ReadCounts,
@@ -151,9 +151,9 @@ struct Batch {
 pub(crate) type Out<'a> = &'a mut dyn FnMut(Ticket, Result<Answer, Failure>);
 
 impl Reads {
-    pub(crate) fn new(calendar: Calendar) -> Reads {
+    pub(crate) fn new(revision_times: RevisionTimes) -> Reads {
         Reads {
-            calendar,
+            revision_times,
             open: Vec::new(),
             batches: BTreeMap::new(),
             next_context: 1,
@@ -162,8 +162,8 @@ impl Reads {
             ready: VecDeque::new(),
             forgotten: BTreeSet::new(),
             fetches: Fetches::default(),
-            census: Census::default(),
-            census_until: None,
+            state_index: LeaseStateIndex::default(),
+            state_index_until: None,
             told: Vec::new(),
             counts: ReadCounts::default(),
             bugs: Bugs::default(),
@@ -330,19 +330,19 @@ impl Reads {
             return self.start_again(state);
         }
         self.long.values_mut().for_each(|long| long.note(changes));
-        self.census.note(state, changes);
+        self.state_index.note(state, changes);
     }
 
     /// A snapshot replaced the state.
     pub(crate) fn state_replaced(&mut self, state: &State) {
-        self.calendar.skip_to(state.revision());
+        self.revision_times.skip_to(state.revision());
         self.start_again(state);
         self.restart();
     }
 
     fn start_again(&mut self, state: &State) {
         self.long.values_mut().for_each(|long| long.start_again(state));
-        self.census = Census::default();
+        self.state_index = LeaseStateIndex::default();
     }
 
     /// The role, term or leader changed, so all reads need a new confirmation. Other members retry their requests themselves.
@@ -356,8 +356,8 @@ impl Reads {
     /// Answers the batches whose index is applied. `steps_applied` is the number of applied steps that can expire leases.
     pub(crate) fn answer(&mut self, state: &State, now: Nanos, steps_applied: u64, out: Out<'_>) {
         self.drop_forgotten();
-        if self.census_until.take_if(|until| *until < now && self.ready.is_empty()).is_some() {
-            self.census = Census::default();
+        if self.state_index_until.take_if(|until| *until < now && self.ready.is_empty()).is_some() {
+            self.state_index = LeaseStateIndex::default();
         }
         while let Some(entry) = self.ahead.first_entry().filter(|entry| entry.key().0 <= state.revision()) {
             let ((_, ticket), asked) = entry.remove_entry();
@@ -430,9 +430,9 @@ impl Reads {
                 self.start(ticket, LongRead::Ended(Box::new(EndedRead::new(*query, user, clock))));
             }
             Read::LeaseTable(query) => {
-                let read = TableRead::new(*query, user, state, &self.calendar, clock);
-                if read.needs_census() {
-                    self.census_until = Some(now + CENSUS_IDLE_MAX);
+                let read = TableRead::new(*query, user, state, &self.revision_times, clock);
+                if read.needs_state_index() {
+                    self.state_index_until = Some(now + STATE_INDEX_IDLE_MAX);
                 }
                 self.start(ticket, LongRead::Table(Box::new(read)));
             }
@@ -503,7 +503,7 @@ impl Reads {
             let Some(ticket) = self.ready.pop_front() else { return };
             let mut fetch = self.fetches.take(ticket);
             let Some(long) = self.long.get_mut(&ticket) else { continue };
-            let answer = match long.advance(state, &mut self.census, &mut looks, &mut fetch) {
+            let answer = match long.advance(state, &mut self.state_index, &mut looks, &mut fetch) {
                 Ok(None) => {
                     self.postpone(ticket, fetch);
                     continue;

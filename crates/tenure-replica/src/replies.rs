@@ -29,7 +29,7 @@ pub(crate) struct Replies {
 
 impl Replies {
     pub(crate) fn new(memory_bytes: u64) -> Replies {
-        let bytes_max = room::share(memory_bytes, 64).min(BYTES_MAX) as usize;
+        let bytes_max = space_limit::share(memory_bytes, 64).min(BYTES_MAX) as usize;
         Replies { by_digest: BTreeMap::new(), in_order: VecDeque::new(), bytes: 0, bytes_max }
     }
 

@@ -1,4 +1,4 @@
-//! What a member knows when it starts.
+//! The state and the log with which a replica starts: recovered from the disk, or created for a new member.
 
 use tenure_state::State;
 use tenure_state::ids::MemberId;

@@ -1,7 +1,7 @@
-//! The longer steps of a turn, each in one file: [`Replica::step`](crate::Replica::step) calls them in order.
+//! The longer phases of a *turn*, which is one pass of the main loop. [`Replica::step`](crate::Replica::step) calls them in order.
 //!
-//! The parts of a replica do not know each other. These steps pass data between many of them, so they are methods of `Replica`. Everything
-//! else belongs into a part.
+//! The parts of a replica do not know each other. These phases pass data between many of them, so they are methods of `Replica`. Everything
+//! else belongs in a part.
 
 mod apply;
 mod jump;

@@ -1,4 +1,5 @@
-//! Knows which values may be evicted, because the checkpoint has them, and how long an entry has waited for evicted ones.
+//! Tracks the revision up to which the checkpoint is durable, because only values on disk may be evicted from memory. Also measures how
+//! long the current entry has waited for evicted values, to detect a hung disk.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Sends events to watchers: new events when they are applied, and older ones from history. Also sends progress notifications.
+//! The *hub*, which serves all watches of keys. It sends new events when they are applied, older ones from history, and progress
+//! notifications. For flow control, each watcher has *credit*: the bytes that it may be sent before its client must read.
 //!
 //! A watcher is in one of three states. *Synced* watchers have received all their events, and get new ones as they happen. *Behind*
 //! watchers read from history, a limited part in each turn, and those at the same revision read together. *Waiting* watchers have no

@@ -1,4 +1,5 @@
-//! Checks that all members apply the same, and records it in the history: which records were written, and which leases ended.
+//! Checks that all members get the same results from their entries. Records these results in the history: which key versions were written,
+//! and which leases ended.
 //!
 //! After a restart, a member applies again what its checkpoint did not contain. The result must be the same as the first time.
 

@@ -3,6 +3,19 @@
 //!
 //! The replica, log, checkpoint format and recovery are the real ones. Clocks, disks, connections and clients are simulated. `oracle` has
 //! one file for each guarantee. `tenure-server` is not used, because it only handles files and sockets and decides nothing.
+//!
+//! # Terms
+//!
+//! - A *run* is the simulation of one seed. Its *workload* chooses the clients and the faults. Each client has a *role*, such as lock
+//!   holder.
+//! - The *history* records all requests and responses. It also has *white box* data, which only the simulator can know.
+//! - An *oracle* checks the history against one guarantee. Codes such as L1 and K2 refer to `docs/reference/guarantees.md`.
+//! - *H*, or `h`, is the true time in nanoseconds since the start of the run. Members and clients see only their own inexact clocks.
+//! - A *life* of a member is one run of its process. A *life* of a lease ID lasts from one grant to its end, because IDs can be reused.
+//! - An *outage* is a time in which faults keep a member or the cluster from working. Checks of time limits allow for it.
+//! - A *planted bug* is a deliberate one, which proves that an oracle can find it.
+//!
+//! The crates `tenure_state` and `tenure_replica` define the other terms, such as *turn*, *lease step* and *take-over*.
 
 pub mod clock;
 pub mod disk;
@@ -43,7 +56,7 @@ use crate::world::workload::{
     LockHolder, MassHolder, Operator, Renewer, Role, USERS, Visitor, Watcher,
 };
 
-/// The clients of a run, and the faults that affect them. Each workload has its own runs: the same seed is another run in the other one.
+/// The clients of a run, and the faults that affect them. The same seed gives a different run in each workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
     /// Clients with all kinds of requests.
@@ -165,7 +178,7 @@ pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Ru
             Role::Kv(Kv::new(100 * MS)),
             Role::Holder(Box::new(Holder::new((500 * MS, 3 * SEC), false))),
         ],
-        // Those who are no authors ask as `root`.
+        // All clients except those with the role `Author` act as `root`.
         Workload::Users => {
             let pace = *rng.pick(&[3 * MS, 30 * MS, 300 * MS]);
             let ttl = (500 * MS, 3 * SEC);

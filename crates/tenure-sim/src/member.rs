@@ -29,7 +29,7 @@ pub struct Shape {
     pub config: Config,
     pub segment_bytes: u64,
     pub spare_count: usize,
-    /// How many keys an entry may delete in one turn. 0: the default.
+    /// The effort that an entry may take in one turn. 0: the default.
     pub slice_max: usize,
     /// The typical duration of a sync.
     pub sync_ns: u64,

@@ -2,6 +2,8 @@
 //!
 //! All limits are in favour of the server, so each violation is a bug. Each file also tests its check with a history that violates the
 //! guarantee and one that does not.
+//!
+//! Each file is named after the code of its guarantee in `docs/reference/guarantees.md`, such as L1 or K2.
 
 mod a1_permissions;
 mod a2_tokens;

@@ -2,6 +2,7 @@
 //!
 //! A heap of events drives everything. Members are in a map by ID, and stay there after they are removed.
 
+mod fault_injection;
 pub(crate) mod faults;
 mod health;
 mod links;
@@ -11,7 +12,6 @@ mod process;
 mod restore;
 mod snapshots;
 mod storage;
-mod trouble;
 mod turnover;
 pub(crate) mod upgrade;
 mod values;

@@ -51,19 +51,19 @@ pub enum Change {
     RecordGone(RevisionAt),
     Lease(LeaseRow),
     LeaseGone(LeaseId),
-    /// A lease ended and is kept. It takes the place of the oldest one.
+    /// A lease was added to the list of ended leases. If the list is full, it replaces the oldest one.
     LeaseEnded(Arc<EndedLease>),
     /// The ended lease with this number was dropped, and no other has taken its place.
     EndedGone(u64),
     /// An ended lease is kept for longer than the others.
     Archived(Arc<EndedLease>),
-    /// With its number.
+    /// The archived lease with this number was dropped.
     ArchivedGone(u64),
     Member(Member),
     /// The row of a removed member stays, and says that it was removed.
     MemberGone(MemberId),
     Auth(AuthRow),
-    /// It takes the place of the oldest one, and is the last change of its entry.
+    /// A new receipt. If the list is full, it replaces the oldest one. It is always the last change of its entry.
     Receipt(Receipt),
 }
 
@@ -81,12 +81,12 @@ pub struct LeaseRow {
     pub terms: LeaseTerms,
     /// When the lease expires, on the lease clock. Includes its grace period.
     pub deadline: Nanos,
-    /// When the TTL runs out that the grant or the last renewal gave it. It limits how far take-overs extend the lease. Otherwise frequent
-    /// changes of the leader would keep it alive forever.
+    /// When the TTL from the grant or the last renewal runs out. Take-overs do not change this time, and extend the deadline only a limited
+    /// amount beyond it. Otherwise, frequent changes of the leader would keep the lease alive forever.
     pub base: Nanos,
     /// When it was granted, on the lease clock.
     pub granted_at: Nanos,
-    /// 0 in a root.
+    /// The number of its ancestors: 0 if it has no parent.
     pub depth: u32,
 }
 
@@ -106,7 +106,7 @@ impl LeaseRow {
 /// A lease that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedLease {
-    /// 0 if the lease is not kept.
+    /// Its sequence number in the list of ended leases. 0 if the lease is not kept there.
     pub number: u64,
     pub terms: LeaseTerms,
     pub granted_at: Nanos,
@@ -114,14 +114,14 @@ pub struct EndedLease {
     pub base: Nanos,
     pub deadline: Nanos,
     pub ended_at: Nanos,
-    /// The same by the clock of the leader's machine, in Unix time. Only for people. 0 if it is unknown.
+    /// When it ended, by the leader's wall clock, in Unix time. Only for display. 0 if it is unknown.
     pub unix_ms: u64,
     /// The revision that deleted its keys, or the current one if it had none.
     pub revision: Revision,
     pub cause: EndCause,
     /// The user who revoked it or the lease above it, if that is known.
     pub revoked_by: Option<Arc<str>>,
-    /// When the leader at its end had taken over.
+    /// The time of the last take-over before the lease ended, on the lease clock.
     pub led_since: Nanos,
     pub key_count: u64,
     /// The first of its keys.
@@ -232,7 +232,7 @@ pub struct Role {
     pub permissions: BTreeMap<KeyRange, Access>,
 }
 
-/// What a user who has logged in gets.
+/// An auth token, which a user gets by logging in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     pub hash: TokenHash,
@@ -436,6 +436,7 @@ pub struct Renewed {
     pub id: LeaseId,
     /// How long the holder can rely on the lease, at most its TTL. `None` if there is no such lease.
     pub remaining: Option<Nanos>,
-    /// Whether it has the whole TTL that was asked for, and still its claim if it was granted with a resource. Never true for a cache.
+    /// Whether the lease got its full TTL, and still has its claim if it was granted with a resource. If not, the client needs more than an
+    /// acknowledgement. Never true for a strict cache, which needs the revision of its prefix with each renewal.
     pub is_whole: bool,
 }

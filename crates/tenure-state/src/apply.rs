@@ -1,6 +1,9 @@
 //! Applies log entries to the state.
 //!
 //! The result may depend only on the state and the entry. Otherwise members would diverge.
+//!
+//! A small entry finishes in one call of `State::apply`. A large one stops when it has used up the work limit of a turn, and is saved as a
+//! `Job`. The caller continues it with `State::resume` in later turns.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -29,7 +32,8 @@ use crate::txn::Executing;
 use crate::write::{Deleting, Draft};
 use crate::{State, Stats};
 
-/// The [effort](crate::effort) of an entry in one turn. This takes 1 to 3 ms. A renewal at a follower waits for about five turns.
+/// The default limit for the [effort](crate::effort) of an entry in one turn, which takes 1 to 3 ms. A renewal at a follower waits for
+/// about five turns.
 pub(crate) const SLICE_MAX: usize = 500;
 
 /// Copying, hashing and sorting this many bytes of a role takes one unit of effort.
@@ -66,13 +70,13 @@ impl Job {
 
 /// What an entry has left to do.
 enum Work {
-    /// Everything, if its user passes these checks.
+    /// Check the permissions of the user, and then apply the whole entry.
     Authorize {
         checks: Checks,
         entry: Box<Entry>,
         at: Nanos,
     },
-    /// A renewal, once the checks show which leases keep their TTL.
+    /// Find the leases whose TTL the user may not shorten, and then renew all leases.
     Renew {
         checks: Checks,
         protected: Vec<LeaseId>,
@@ -80,7 +84,7 @@ enum Work {
         user: Option<Arc<str>>,
         at: Nanos,
     },
-    /// Everything, once the values that it compares are fetched.
+    /// Fetch the values that an invalid transaction from an older version compares, and then apply or refuse it.
     Salvage {
         entry: Box<Entry>,
         at: Nanos,
@@ -90,7 +94,7 @@ enum Work {
     Delete(Deleting),
     Txn(Box<Executing>),
     Trees(Ending, AfterTrees),
-    /// The switch to a format, once the state is within its limits.
+    /// Drop ended leases until they fit the limits of the new format, and then switch to it.
     Format {
         format: u32,
         history_id: Option<HistoryId>,
@@ -98,7 +102,7 @@ enum Work {
     },
 }
 
-/// What ended trees of leases, and how its entry continues.
+/// The kind of command that is ending trees of leases. It decides how the entry continues afterwards.
 enum AfterTrees {
     Revoke,
     RevokeAll { not_found: Vec<LeaseId> },
@@ -108,7 +112,7 @@ enum AfterTrees {
 }
 
 /// The result of one turn of an entry.
-enum Turn {
+enum WorkResult {
     Done(Reply),
     Unfinished(Box<Work>),
 }
@@ -151,7 +155,7 @@ impl State {
         self.apply_reading(entry, &|_| panic!("a state without a budget evicts nothing"))
     }
 
-    /// The same for a state with evicted values. `read` returns a record with its value.
+    /// Like [`State::apply_whole`], for a state with evicted values. `read` returns a record with its value.
     pub fn apply_reading(&mut self, entry: &Entry, read: &dyn Fn(&Arc<Record>) -> Arc<Record>) -> Applied {
         let mut progress = self.apply(entry);
         loop {
@@ -170,16 +174,16 @@ impl State {
     fn end_turn(
         &mut self,
         index: u64,
-        turn: Result<Turn, Refusal>,
+        turn: Result<WorkResult, Refusal>,
         mut draft: Draft,
         stats: Stats,
     ) -> Progress {
         let reply = match turn {
-            Ok(Turn::Unfinished(work)) => {
+            Ok(WorkResult::Unfinished(work)) => {
                 self.job = Some(Job { index, work: *work, draft, stats });
                 return Progress::Unfinished;
             }
-            Ok(Turn::Done(reply)) => Ok(reply),
+            Ok(WorkResult::Done(reply)) => Ok(reply),
             Err(refusal) => {
                 assert!(draft.changes.is_empty(), "what is refused has changed nothing");
                 Err(refusal)
@@ -190,21 +194,21 @@ impl State {
         while self.keep_next(&mut draft) {}
         draft.changes.extend(draft.digest.map(|digest| Change::Receipt(self.receipts.issue(digest))));
         let awaited = self.publish_prefixes(&mut draft);
-        // Other refusals do not say that the work is done.
+        // These two refusals can mean that an earlier attempt succeeded, so they wait for strict caches too.
         let is_done = matches!(reply, Ok(_) | Err(Refusal::LeaseNotFound | Refusal::Repeated));
         let awaited = if is_done { awaited } else { PrefixSet::default() };
         let Draft { events, changes, ended, put_bytes, effort, .. } = draft;
         Progress::Done(Applied { reply, events, changes, ended, awaited, put_bytes, effort: effort.spent() })
     }
 
-    fn begin(&mut self, entry: &Entry, draft: &mut Draft) -> Result<Turn, Refusal> {
+    fn begin(&mut self, entry: &Entry, draft: &mut Draft) -> Result<WorkResult, Refusal> {
         let at = self.obey_clock(entry)?;
         // Only leaders propose the other commands.
         if let Command::Write(write) = &entry.command
             && let Some(mut checks) = self.checks_for(entry.user.as_deref(), write)?
             && !self.authorize(entry.user.as_deref(), &mut checks, &mut draft.effort)?
         {
-            return Ok(Turn::Unfinished(Box::new(Work::Authorize {
+            return Ok(WorkResult::Unfinished(Box::new(Work::Authorize {
                 checks,
                 entry: Box::new(entry.clone()),
                 at,
@@ -213,7 +217,7 @@ impl State {
         self.begin_command(entry, at, draft)
     }
 
-    fn begin_command(&mut self, entry: &Entry, at: Nanos, draft: &mut Draft) -> Result<Turn, Refusal> {
+    fn begin_command(&mut self, entry: &Entry, at: Nanos, draft: &mut Draft) -> Result<WorkResult, Refusal> {
         if let Command::Write(write) = &entry.command {
             self.note_named(write, draft);
             if let Some(id) = entry.write_id {
@@ -231,7 +235,7 @@ impl State {
             Command::Write(write) => return self.begin_write(write, entry.user.as_ref(), at, draft),
             Command::Invalid(txn) => {
                 let Some(write) = self.salvage(txn.as_ref(), &mut draft.fetch)? else {
-                    return Ok(Turn::Unfinished(Box::new(Work::Salvage {
+                    return Ok(WorkResult::Unfinished(Box::new(Work::Salvage {
                         entry: Box::new(entry.clone()),
                         at,
                     })));
@@ -259,7 +263,7 @@ impl State {
                 return self.work_on(Work::Format { format, history_id, at }, draft);
             }
         };
-        Ok(Turn::Done(reply))
+        Ok(WorkResult::Done(reply))
     }
 
     fn begin_write(
@@ -268,11 +272,11 @@ impl State {
         user: Option<&Arc<str>>,
         at: Nanos,
         draft: &mut Draft,
-    ) -> Result<Turn, Refusal> {
+    ) -> Result<WorkResult, Refusal> {
         let reply = match write {
             Write::Put(put) => match self.try_put(put, draft)? {
                 Some(reply) => Reply::Put(reply),
-                None => return Ok(Turn::Unfinished(Box::new(Work::Put(Put::clone(put))))),
+                None => return Ok(WorkResult::Unfinished(Box::new(Work::Put(Put::clone(put))))),
             },
             Write::DeleteRange(delete) => {
                 return self.work_on(Work::Delete(Deleting::new(delete.clone())), draft);
@@ -336,11 +340,11 @@ impl State {
             }
             Write::Auth(change) => self.apply_auth(change, at, draft)?,
         };
-        Ok(Turn::Done(reply))
+        Ok(WorkResult::Done(reply))
     }
 
     /// Does as much of the work as this turn may.
-    fn work_on(&mut self, mut work: Work, draft: &mut Draft) -> Result<Turn, Refusal> {
+    fn work_on(&mut self, mut work: Work, draft: &mut Draft) -> Result<WorkResult, Refusal> {
         let reply = match &mut work {
             Work::Authorize { checks, entry, at } => {
                 if self.authorize(entry.user.as_deref(), checks, &mut draft.effort)? {
@@ -361,7 +365,7 @@ impl State {
                 .advance(self, draft)
                 .map(|ended| self.after_trees(core::mem::replace(then, AfterTrees::Revoke), ended, draft)),
         };
-        Ok(reply.map_or_else(|| Turn::Unfinished(Box::new(work)), Turn::Done))
+        Ok(reply.map_or_else(|| WorkResult::Unfinished(Box::new(work)), WorkResult::Done))
     }
 
     /// Advances the lease clock to the stamp of the entry and returns the time at which the entry happens.
@@ -432,7 +436,7 @@ impl State {
         Reply::TakeOver
     }
 
-    fn begin_revoke(&mut self, id: LeaseId, draft: &mut Draft) -> Result<Turn, Refusal> {
+    fn begin_revoke(&mut self, id: LeaseId, draft: &mut Draft) -> Result<WorkResult, Refusal> {
         if !self.leases.contains(id) {
             return Err(Refusal::LeaseNotFound);
         }
@@ -444,7 +448,7 @@ impl State {
         ids: &[LeaseId],
         why: EndCause,
         draft: &mut Draft,
-    ) -> Result<Turn, Refusal> {
+    ) -> Result<WorkResult, Refusal> {
         let not_found = ids.iter().copied().filter(|id| !self.leases.contains(*id)).collect();
         self.begin_end(self.leases.tops(ids), why, AfterTrees::RevokeAll { not_found }, draft)
     }
@@ -488,13 +492,18 @@ impl State {
         why: EndCause,
         then: AfterTrees,
         draft: &mut Draft,
-    ) -> Result<Turn, Refusal> {
+    ) -> Result<WorkResult, Refusal> {
         self.work_on(Work::Trees(Ending::new(roots, why), then), draft)
     }
 
     /// Renews leases first, so that a lease that is renewed in time does not expire. Then ends what is due, with one revision for
     /// each tree.
-    fn begin_step(&mut self, step: &LeaseStep, clock: Nanos, draft: &mut Draft) -> Result<Turn, Refusal> {
+    fn begin_step(
+        &mut self,
+        step: &LeaseStep,
+        clock: Nanos,
+        draft: &mut Draft,
+    ) -> Result<WorkResult, Refusal> {
         self.forget_prefixes();
         let mut rows = Vec::new();
         let expire_first = self.bugs.has(Bug::ExpireById) && step.may_expire;
@@ -525,7 +534,7 @@ impl State {
             reply.ended.extend(self.end_trees(&[root], &EndCause::NotRenewed, draft));
             left = left.saturating_sub(weight);
         }
-        Ok(Turn::Done(self.step_reply(reply, clock)))
+        Ok(WorkResult::Done(self.step_reply(reply, clock)))
     }
 
     fn step_reply(&mut self, mut reply: StepReply, clock: Nanos) -> Reply {

@@ -1,4 +1,4 @@
-//! A prefix that allows strict caches, and sets of such prefixes.
+//! Types for `caches.rs`: a key prefix of which clients may keep strict caches, and a set of such prefixes.
 
 use alloc::sync::Arc;
 
@@ -18,7 +18,7 @@ pub struct CachePrefix {
     pub is_allowed: bool,
     /// No key with the prefix has changed after this revision.
     pub changed: Revision,
-    /// Until then, caches may answer that do not know that their leases were revoked. On the lease clock.
+    /// Until this time on the lease clock, a cache whose lease was revoked may not know it, and may still serve reads.
     pub revoked_until: Nanos,
 }
 

@@ -1,4 +1,4 @@
-//! The prefixes that allow strict caches.
+//! Tracks the key prefixes that allow *strict caches*: copies in clients that return no older value once a write is acknowledged.
 //!
 //! A strict cache has a lease on its prefix. The response to a write waits until each such cache has seen the write, or until its lease has
 //! run out. The state only says which prefixes an entry concerns. The member that responds does the waiting.
@@ -142,7 +142,7 @@ impl State {
         draft.prefixes.awaited
     }
 
-    /// Checks that there may be another cache, if these are the terms of one.
+    /// If these terms are for the lease of a cache, checks that another cache is allowed.
     pub(crate) fn admit_cache(&self, terms: &LeaseTerms) -> Result<(), Refusal> {
         let Some(prefix) = &terms.details().cache_prefix else { return Ok(()) };
         if !self.cache_prefix(prefix).is_some_and(|prefix| prefix.is_allowed) {
@@ -191,7 +191,7 @@ impl State {
         }
     }
 
-    /// Whether the lease clock must go on for the prefixes.
+    /// Whether a revoked cache may still serve reads. The lease clock must advance until none does.
     pub(crate) fn has_revoked_caches(&self) -> bool {
         self.cache_prefixes.iter().any(|prefix| !prefix.is_allowed || prefix.revoked_until > self.clock())
     }

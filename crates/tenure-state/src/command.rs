@@ -1,5 +1,5 @@
-//! The entries of the log. A [`Write`] is valid: its types refuse what is wrong in itself. Only what depends on the state is
-//! checked when an entry is applied.
+//! The commands that log entries contain. The types of a [`Write`] rule out malformed requests. So applying an entry checks only the
+//! conditions that depend on the state.
 
 mod lease;
 mod valid;
@@ -82,7 +82,8 @@ pub enum Command {
     },
     /// Moves the revision forward to the date of the entry. See [`crate::jump`].
     Jump {
-        /// By `--force-new-cluster`. Otherwise, it does nothing unless a jump is pending: several leaders may propose that one.
+        /// Set by `--force-new-cluster`. A jump that is not forced does nothing unless a restore has left one pending, because several
+        /// leaders may propose it.
         forced: bool,
     },
 }
@@ -137,10 +138,10 @@ pub enum Write {
     /// Revokes leases, as far as they exist, in one revision.
     RevokeAll {
         ids: Vec<LeaseId>,
-        /// What the client says about it. Only for people.
+        /// The reason that the client gave. Only for display.
         reason: String,
     },
-    /// The same by the holder. It counts as a revocation if the renewal ID of a holder-only lease is missing.
+    /// Like [`Write::RevokeAll`], but by the holder. It counts as a revocation if the renewal ID of a holder-only lease is missing.
     Release {
         ids: Vec<LeaseId>,
         reason: String,
@@ -396,7 +397,7 @@ impl AuthChange {
     }
 }
 
-/// In the words of the commands, without passwords and their hashes.
+/// Describes the change as the command line would, without passwords and their hashes.
 impl fmt::Display for AuthChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -31,7 +31,7 @@ pub const FIRST_POSITION: u64 = 1;
 pub(crate) const NAMES_BYTES_MAX: usize = 256;
 
 impl EndCause {
-    /// Why the leases below a lease end that ends for this reason.
+    /// The cause to record for the descendants of a lease that ends with this cause.
     pub(crate) fn below(&self) -> EndCause {
         if self.is_revoke() { EndCause::ParentRevoked } else { EndCause::ParentExpired }
     }
@@ -171,7 +171,7 @@ impl Kept {
 pub(crate) struct EndedLeases {
     /// In the order of their numbers, without gaps.
     kept: VecDeque<Kept>,
-    /// Some older ones, in the same order.
+    /// Expired overrides that no longer fit into `kept`, in the same order.
     archive: VecDeque<Kept>,
     /// The number of the last one.
     last: u64,

@@ -1,4 +1,5 @@
-//! Ends leases with their descendants and all their keys, in one revision. Large trees take several turns.
+//! Ends leases that expire or are revoked, and deletes their keys in one revision. A lease ends with its whole *tree* of descendants. Large
+//! trees take several turns.
 
 use alloc::collections::BinaryHeap;
 use alloc::sync::Arc;
@@ -131,7 +132,7 @@ impl State {
         leases
     }
 
-    /// Describes a lease that ends with `root`. Its keys are still in the store.
+    /// Builds the [`EndedLease`] for a lease in the tree of `root`. Its keys must still be in the store.
     fn describe<'a>(
         &self,
         row: LeaseRow,

@@ -1,5 +1,7 @@
-//! Lets work wait for evicted values. The work names the records that it needs, and stops as if its turn were over. It continues once
-//! its owner has supplied them.
+//! Lets an entry or a read wait for values that were evicted from memory, because this crate cannot read the disk.
+//!
+//! The entry or read lists the records that it needs in a `Fetch`, and returns unfinished. The caller reads the values from the checkpoint,
+//! passes them to `Fetch::supply`, and resumes the work.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -9,7 +11,7 @@ use core::mem;
 use crate::ids::RevisionAt;
 use crate::record::Record;
 
-/// One round fetches values until they have this size, and looks at no more records than this.
+/// The limits of one fetch: the approximate size of its values, and the number of records that it looks ahead.
 const ROUND_BYTES: usize = 1 << 20;
 pub(crate) const ROUND_LOOKS_MAX: usize = 500;
 
@@ -36,13 +38,13 @@ impl Fetch {
         mem::take(&mut self.wanted)
     }
 
-    /// Takes the wanted records with inline values.
+    /// Delivers the records from [`Fetch::take_wanted`], now with their values.
     pub fn supply(&mut self, records: Vec<Arc<Record>>) {
         self.supplied = records.into_iter().map(|record| (record.at, record)).collect();
         self.is_waiting = false;
     }
 
-    /// The record with an inline value, unless that must be fetched.
+    /// Returns the record with an inline value. `None` if the value must be fetched first.
     pub(crate) fn get(&self, record: &Arc<Record>) -> Option<Arc<Record>> {
         record.inlined().or_else(|| self.supplied.get(&record.at).cloned())
     }

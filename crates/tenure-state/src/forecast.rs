@@ -1,4 +1,4 @@
-//! Works out the results of renewals before their entries are applied, so that they need not wait for a long entry.
+//! Predicts the results of committed renewals, so that a member can answer them while it is still applying a large earlier entry.
 //!
 //! The entries are committed, so their results are already determined. Most renewals do not depend on the entries before them. Those are
 //! carried out on a copy of their leases. If an earlier entry may concern a lease, its renewal gets no result here.
@@ -22,7 +22,7 @@ use crate::spans::Spans;
 pub struct Forecast {
     /// The leases that were renewed so far, and those above them.
     leases: LeaseTable,
-    /// The leases that may be granted, changed or ended. This also concerns those below them.
+    /// The leases that earlier entries may grant, change or end. They and their descendants get no prediction.
     doubted: BTreeSet<LeaseId>,
     /// The keys that may be written or deleted.
     keys: Spans,

@@ -1,4 +1,5 @@
-//! Grants leases with their claims and keys. A large batch takes several turns.
+//! Applies `Write::GrantAll`: grants a batch of leases, each with its keys and its claim (its place in the queue for a lock). A large batch
+//! takes several turns.
 
 use alloc::sync::Arc;
 use alloc::vec::{self, Vec};

@@ -1,4 +1,5 @@
-//! Moves the revision beyond all that a lost history has used, so that fencing tokens keep growing.
+//! Moves the revision far ahead after a restore or `--force-new-cluster`. Revisions serve as fencing tokens, so the new cluster must not
+//! repeat one that the old cluster has used.
 //!
 //! A cluster that continues from a backup or from one member cannot know how far the revision got afterwards. So the revision jumps to the
 //! Unix time in microseconds, which grows faster than a cluster can write. The time comes from the entry, so all members agree.
@@ -11,7 +12,7 @@ use crate::ids::Revision;
 /// Revisions stay below this, so that they are exact as doubles, for example in JavaScript, Lua and jq.
 pub const REVISION_LIMIT: Revision = Revision(1 << 53);
 
-/// How far the revision jumps if the clock is of no use.
+/// How far the revision jumps if the date is implausible, or is not ahead of the revision.
 pub const WITHOUT_CLOCK: i64 = 1_000_000_000;
 
 /// The years 2020 to 2199. A clock that shows another date is wrong. Microseconds reach [`REVISION_LIMIT`] in 2255.

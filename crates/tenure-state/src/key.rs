@@ -70,7 +70,7 @@ impl KeyRange {
     }
 }
 
-/// In the words of the options that grant a permission.
+/// Describes the range like the command-line options that grant a permission.
 impl fmt::Display for KeyRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = |key: &Bytes| match key.get(..SHOWN_BYTES_MAX) {

@@ -61,7 +61,7 @@ type Due = (Nanos, u8, LeaseId);
 
 /// All leases.
 pub struct LeaseTable {
-    /// The lease clock C.
+    /// The current reading of the lease clock.
     clock: Nanos,
     index: Index,
     slab: Slab,
@@ -176,24 +176,25 @@ impl LeaseTable {
                 }
             }
         }
-        // Only now it is sure that the way up has an end.
+        // Only now is it certain that the parents form no cycle.
         if self.slab.iter().any(|lease| lease.bucket != UNTIMED && lease.deadline > self.cap(lease)) {
             return Err("a lease ends after its parent or its lifetime");
         }
         Ok(())
     }
 
-    /// The lease clock C.
+    /// The current reading of the lease clock.
     pub fn clock(&self) -> Nanos {
         self.clock
     }
 
-    /// C := max(C, c).
+    /// Advances the lease clock to this time. The clock never goes back.
     pub fn advance(&mut self, c: Nanos) {
         self.clock = self.clock.max(c);
     }
 
-    /// base := at + ttl, deadline := base + grace period, both capped by the parent's deadline and the end of the lifetime.
+    /// Adds a lease. Its `base` is `at` plus the TTL, and its deadline is one grace period later. The parent's deadline and the end of the
+    /// lifetime limit both.
     pub fn grant(&mut self, terms: LeaseTerms, at: Nanos) -> Result<LeaseRow, Refusal> {
         assert!(!terms.id.is_none(), "valid terms have an ID");
         if self.is_taken(&terms) {
@@ -230,7 +231,7 @@ impl LeaseTable {
 
     /// The first lease that is due at `now`, by (deadline, depth, ID). `None` if there is none.
     ///
-    /// `now` may be ahead of C, because this changes nothing that is visible.
+    /// `now` may be ahead of the lease clock, because this changes nothing that is visible.
     pub fn next_due(&mut self, now: Nanos) -> Option<(LeaseId, Nanos)> {
         if tick(now) > self.wheel.reached() {
             self.turn(tick(now));
@@ -280,7 +281,7 @@ impl LeaseTable {
         core::iter::successors(self.find(id).as_ref().and_then(parent), parent)
     }
 
-    /// Their IDs.
+    /// The IDs of the leases above this one, from its parent to the root.
     pub(crate) fn ancestors(&self, id: LeaseId) -> impl Iterator<Item = LeaseId> {
         self.above(id).map(|lease| lease.terms.id)
     }

@@ -3,6 +3,27 @@
 //! Only [`State::apply`] changes it. The result depends only on the state and the entry: it uses no clock, I/O, randomness or random
 //! order. So members that applied the same entries are equal, and [`State::digest`] shows it. This crate knows no wire formats, no
 //! Raft and no clients.
+//!
+//! # Terms
+//!
+//! - An *entry* is a committed entry of the Raft log. A *refusal* is its error for the client: all members refuse the same entries.
+//! - A *record* is one version of a key, or its deletion (a *tombstone*). The *store* has all records.
+//! - A *scrub* is an entry that deletes a batch of old records after a compaction.
+//! - The *checkpoint* is the copy of the state on disk. It consists of *rows*, such as one for each record and each lease.
+//! - An *evicted* value was dropped from memory. Work that needs it must *fetch* it from the checkpoint.
+//! - A *turn* is one pass of the member's main loop. Turns must be short, so a large entry is applied in *slices*, one in each turn.
+//!   *Effort* measures the work of a slice. Its unit is a *look*: a visit to one key or lease.
+//! - The *lease clock* is the replicated time to which all deadlines refer. Only entries advance it. They carry a *stamp*: the leader's
+//!   reading of this clock, with its term.
+//! - A *lease step*, or *step*, is an entry that renews a batch of leases, and then expires those that are *due* (past their deadlines).
+//! - A *take-over* is the entry with which a new leader extends leases that are about to expire, so that their holders can reconnect.
+//! - A lease *ends* when it expires or is revoked. Leases form *trees*: children end with their parent.
+//! - A *resource* is a name for which leases queue, such as a lock. A *claim* is the key that marks a lease's place in this queue.
+//! - A *jump* moves the revision far ahead after a restore or a forced recovery, so that no revision is used twice.
+//! - A *receipt* records that a write with an ID was applied or refused, so that a retry does nothing.
+//! - The *format* of entries is like etcd's cluster version: it decides which features the log may use.
+//!
+//! `docs/glossary.md` has the terms that users see, such as *strict cache*, *grace period* and *holder-only lease*.
 #![no_std]
 
 extern crate alloc;
@@ -27,7 +48,6 @@ pub mod auth;
 pub mod bugs;
 mod cache_prefix;
 pub mod caches;
-pub mod census;
 pub mod claim;
 pub mod command;
 pub mod effort;
@@ -40,6 +60,7 @@ pub mod members;
 pub mod range;
 pub mod receipts;
 pub mod record;
+pub mod record_check;
 pub mod refusal;
 pub mod txn;
 pub mod value;
@@ -149,7 +170,7 @@ impl State {
         self.leases.set_bugs(bugs);
     }
 
-    /// Sets how much [`effort`] an entry may take in one turn. The default is 2,000. It does not change results, so members may have
+    /// Sets how much [`effort`] an entry may take in one turn. The default is 500. It does not change results, so members may have
     /// different values. Tests use small values to reach [`Progress::Unfinished`](applied::Progress::Unfinished) quickly.
     pub fn set_slice_max(&mut self, units: usize) {
         assert!(units > 0, "a slice of nothing never ends");
@@ -257,7 +278,7 @@ impl State {
         self.mvcc.compacted()
     }
 
-    /// The lease clock C.
+    /// The current reading of the lease clock.
     pub fn clock(&self) -> Nanos {
         self.leases.clock()
     }
@@ -408,7 +429,7 @@ impl State {
         self.leases.len()
     }
 
-    /// Whether something expires, so that the lease clock must go on.
+    /// Whether anything has a deadline. If so, the leader must keep advancing the lease clock.
     pub fn needs_clock(&self) -> bool {
         self.lease_count() > 0 || self.auth.has_tokens() || self.has_revoked_caches()
     }
@@ -529,15 +550,15 @@ pub struct HashKv {
 pub struct Stats {
     /// The size that counts against the quota of an entry. All members agree on it.
     pub logical_bytes: u64,
-    /// The part of it that tombstones take. See [`State::quota`].
+    /// The part of `logical_bytes` that tombstones take. See [`State::quota`].
     pub tombstone_bytes: u64,
-    /// The part of it that current keys, leases, users and roles take.
+    /// The part of `logical_bytes` that current keys, leases, users and roles take.
     pub living_bytes: u64,
-    /// The part of it that can leave memory.
+    /// The part of `logical_bytes` that can be evicted from memory.
     pub evictable_bytes: u64,
     /// Current keys.
     pub keys: u64,
-    /// Those of them that have a lease.
+    /// Current keys that have a lease.
     pub leased_keys: u64,
     /// The size of the current keys that are longer than a page of the checkpoint, which has 4 KiB.
     pub long_key_bytes: u64,

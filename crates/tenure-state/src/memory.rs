@@ -1,5 +1,5 @@
-//! The memory that the state needs, and the eviction of values that exceed its budget. Members may hold different values in memory. That
-//! changes no result and no hash.
+//! Estimates the memory of the state. If it exceeds the budget, *evicts* large values: drops them from memory, so that only the checkpoint
+//! on disk has them. Members may evict different values. That changes no result and no hash.
 
 use alloc::vec::Vec;
 use core::mem;
@@ -39,7 +39,8 @@ impl State {
         self.stats().fixed_memory_bytes() + self.ended_bytes() + self.resident_bytes()
     }
 
-    /// Evicts as many values as one turn may. The checkpoint has those up to the revision `durable`. Returns whether there may be more.
+    /// Evicts as many values as one turn may, but none after the revision `durable`, because the checkpoint lacks those. Returns whether
+    /// there may be more to evict.
     pub fn evict(&mut self, durable: Revision) -> bool {
         if self.resident_bytes() == 0 {
             return false;

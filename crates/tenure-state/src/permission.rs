@@ -50,12 +50,12 @@ pub enum Need {
     Lease(LeaseId),
     /// The same for a lease and all leases below it.
     Tree(LeaseId),
-    /// A new key blocks the renewals of all who may not write it. So all but the user of the lease need [`Need::Tree`]. Otherwise, each put
-    /// of that user would look at all children.
+    /// To attach a key to this lease. Users who may not write the key can then no longer renew the lease, so this requires [`Need::Tree`].
+    /// The lease's own user is exempt from that, because each of their puts would have to visit all children.
     Attach(LeaseId),
     /// To add children to this lease. Only the user who was granted it may do so.
     Parent(LeaseId),
-    /// Being granted a lease, or read permission for all its keys.
+    /// To see this lease. The user must have been granted it, or have read permission for all its keys.
     See(LeaseId),
 }
 
@@ -78,7 +78,7 @@ impl fmt::Display for Need {
     }
 }
 
-/// What a user needs for a write. All users who logged in may do what needs nothing.
+/// The permissions that a write needs. If there are none, any user who has logged in may do it.
 fn needs(state: &State, write: &Write) -> Vec<Need> {
     let mut needs = Vec::new();
     match write {
@@ -180,7 +180,7 @@ fn needs_no_user(write: &Write) -> bool {
         Write::Member(change) => matches!(change, MemberChange::Publish { .. }),
         // Automatic compaction.
         Write::Compact { .. } => true,
-        // Who logs in is no user yet.
+        // A client that is logging in is not authenticated yet.
         Write::Auth(change) => change.is_login(),
         Write::Put(_)
         | Write::DeleteRange(_)
@@ -285,7 +285,7 @@ impl State {
         }
     }
 
-    /// Whether somebody has logged in. That is enough for what tells nothing about keys, leases and users.
+    /// Checks only that the client has logged in. That is enough for calls that reveal nothing about keys, leases and users.
     pub fn may_connect(&self, user: Option<&str>) -> Result<(), Refusal> {
         self.may(user, Vec::new)
     }

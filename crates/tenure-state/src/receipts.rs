@@ -1,4 +1,5 @@
-//! Receipts for the latest writes that had an ID. A write whose receipt exists does nothing, so clients can repeat it.
+//! Deduplicates retried writes. A client can give a write an ID, and the state keeps a *receipt* for each of the latest IDs. A write whose
+//! receipt exists does nothing, so clients can repeat it.
 //!
 //! An ID says how many receipts there were before its first attempt. If all later ones are still kept, a missing receipt proves that the
 //! write is new. Otherwise, the write is refused. So no duplicate is applied, however late it arrives.
@@ -11,7 +12,7 @@ use crate::fingerprint::{Mix, Sum};
 use crate::ids::{WriteDigest, WriteId};
 use crate::refusal::Refusal;
 
-/// They take about 6 MiB, and cover a failover of 5 s at 26,000 such writes a second.
+/// How many receipts are kept. They take about 6 MiB, and cover a failover of 5 s at 26,000 writes with IDs a second.
 pub const RECEIPTS_MAX: u64 = 1 << 17;
 
 #[derive(Debug, Default)]

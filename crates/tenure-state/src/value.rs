@@ -1,12 +1,13 @@
-//! The value of a record. A large one can be *evicted* from memory once the checkpoint has it.
+//! The value of a record. An *inline* value is owned by its record, and is always in memory. A large value is usually *evictable*: the
+//! member may drop it from memory once the checkpoint on disk has it.
 //!
-//! Only the store keeps such a value in memory. So a slow client, whose response still refers to the record, holds none of its bytes.
+//! A record has only a weak reference to an evictable value. So a response that waits for a slow client does not keep the value in memory.
 
 use alloc::sync::Weak;
 
 use bytes::Bytes;
 
-/// Values up to this size always stay in memory. Their records are about as large.
+/// Values up to this size always stay in memory. Evicting them would save little, because the rest of a record is about as large.
 pub const SMALL_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -14,7 +15,7 @@ pub enum Value {
     Inline(Bytes),
     Evictable {
         len: usize,
-        /// Of the whole record, so that a compaction need not read the value.
+        /// The hash of the whole record, so that a compaction can update the state's fingerprint without reading the value.
         fingerprint: u64,
         resident: Weak<Bytes>,
     },
@@ -35,7 +36,7 @@ impl Value {
         self.len() == 0
     }
 
-    /// The part of the length that can leave memory.
+    /// The length if the value is evictable, or else 0.
     #[inline]
     pub fn evictable_len(&self) -> usize {
         if let Value::Evictable { len, .. } = self { *len } else { 0 }
@@ -54,7 +55,7 @@ impl Value {
         matches!(self, Value::Evictable { resident, .. } if resident.strong_count() == 0)
     }
 
-    /// The bytes of a small value. All members get the same result.
+    /// The bytes, if there are at most [`SMALL_BYTES_MAX`]. The result does not depend on eviction, so it is the same on all members.
     pub fn small(&self) -> Option<&[u8]> {
         (self.len() <= SMALL_BYTES_MAX).then(|| &self.inline()[..])
     }

@@ -26,11 +26,11 @@ use tenure_replica::row::{self, Head, RowKey};
 use tenure_replica::wal::Origin;
 use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change};
-use tenure_state::census::Tally;
 use tenure_state::claim::resource_of;
 use tenure_state::command::HISTORY_FORMAT;
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::jump::{Jump, REVISION_LIMIT, WITHOUT_CLOCK};
+use tenure_state::record_check::Tally;
 
 pub use self::error::BackupError;
 pub use self::etcd::Loss;
@@ -139,7 +139,7 @@ pub struct Options {
     pub mark_compacted: bool,
 }
 
-/// How the revision gets beyond those that were used after the backup, so that none has two meanings.
+/// How a restored cluster skips the revisions that the old one used after the backup, so that none is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advance {
     /// The first leader makes it [jump](tenure_state::jump). Members are restored at different times, so they cannot use their own clocks.

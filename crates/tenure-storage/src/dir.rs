@@ -1,5 +1,5 @@
-//! An open directory. A running member changes files only through it, because its path can come to name another directory: operators
-//! move a restored one into place before they restart the server.
+//! File operations relative to an open directory handle. A running member changes files only in this way, never by path. An operator may
+//! move a restored directory to that path before restarting the server, and the old process must not write to it.
 
 use std::fs::File;
 use std::io;

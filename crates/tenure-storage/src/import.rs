@@ -16,10 +16,10 @@ use tenure_replica::formats;
 use tenure_state::State;
 use tenure_state::applied::{Change, LeaseRow, Meta, Role, User};
 use tenure_state::caches::{CachePrefix, PREFIXES_MAX};
-use tenure_state::census::Tally;
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::record::Record;
+use tenure_state::record_check::Tally;
 use thiserror::Error;
 
 use crate::backup::{self, BackupError, Contents, Kind, Restored, Target};

@@ -49,7 +49,7 @@ impl From<RecoverError> for IncomingError {
     }
 }
 
-/// Has room for one snapshot.
+/// The slot for incoming snapshots. It holds one at a time.
 pub struct Incoming {
     root: Dir,
     map_bytes: usize,

@@ -1,7 +1,8 @@
-//! What a backup says about itself: its history ID, and whether it may be stale.
+//! The metadata of a backup: the history ID of its cluster, and whether it may be stale.
 //!
-//! Older versions refuse unknown rows and fields, but their jobs must verify and restore new backups. So the label is in a list of Raft's
-//! membership that no version uses, as pairs of a tag and a value. A restore discards that row. Readers skip unknown tags.
+//! Older versions refuse unknown rows and fields, but must still verify and restore new backups. So the label is stored in the row of
+//! Raft's membership, in a list that no version uses, as pairs of a tag and a value. A restore discards that row. Readers skip unknown
+//! tags.
 
 use tenure_replica::membership::Membership;
 use tenure_state::ids::HistoryId;

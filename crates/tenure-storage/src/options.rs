@@ -1,4 +1,4 @@
-//! What the caller of [`Storage::open`](crate::Storage::open) decides: options, the first owner, callbacks.
+//! The arguments of [`Storage::open`](crate::Storage::open): options, the member and cluster for a new directory, and callbacks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Reads evicted values from the checkpoint. Reads never wait for a commit or a defragmentation.
+//! Reads *evicted* values from the checkpoint: large values that the member has dropped from memory. Reads never wait for a commit or a
+//! defragmentation.
 //!
 //! A compaction or a snapshot can delete a record that a response still needs. Such records are first copied to a [temporary file](kept).
 
@@ -21,7 +22,7 @@ use crate::files::abort;
 use crate::store::FILE;
 use crate::store::pages::find::Finder;
 
-/// More than a row has besides the key and the value of its record.
+/// An upper bound for the size of a row without the key and the value of its record.
 const ROW_OVERHEAD_BYTES_MAX: usize = 64;
 
 /// A search fails for good after this many attempts without a commit between them. One attempt can meet a header that is half written.
@@ -43,7 +44,7 @@ impl Values {
         })
     }
 
-    /// The file was replaced. Running reads finish with the old one.
+    /// Opens the checkpoint's file again after it was replaced. Running reads finish with the old one.
     pub(crate) fn reopen(&self) {
         let file = self
             .dir
@@ -54,14 +55,15 @@ impl Values {
         drop(old);
     }
 
-    /// The records with inline values. `None` if one is gone, because a full disk had no room to keep it. Damage ends the process.
+    /// Returns the records with their values. `None` if a value was deleted, and a full disk had no room for its temporary copy. The
+    /// process exits if the checkpoint is damaged.
     pub(crate) fn read(&self, records: &[Arc<Record>]) -> Option<Vec<Arc<Record>>> {
         self.try_read(records).unwrap_or_else(|error| {
             abort("cannot read a value from the checkpoint", &self.dir.path().join(FILE), &error)
         })
     }
 
-    /// For tools, under which the file does not change.
+    /// Reads the value of one record, for offline tools. The file must not change meanwhile.
     pub(crate) fn read_one(&self, record: &Arc<Record>) -> Arc<Record> {
         let read = self.read(std::slice::from_ref(record));
         read.and_then(|mut records| records.pop()).expect("the record was loaded from this file")

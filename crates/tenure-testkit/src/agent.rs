@@ -1,5 +1,5 @@
-//! The real agent as a program of a test cluster. Tests reach it through a Unix socket, like programs on its machine. So a partition
-//! cuts it off from the members, but not from them.
+//! Runs the real agent on a host of a test cluster. Tests reach it through a Unix socket, as local applications would. So a partition cuts
+//! the agent off from the members, but not from the test.
 
 pub(crate) mod http;
 

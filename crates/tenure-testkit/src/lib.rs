@@ -8,6 +8,13 @@
 //! | send requests to an agent | [`TestAgent`] |
 //! | wait for a condition | [`eventually`], [`in_time`] |
 //! | run the recipes under random faults | [`search`] |
+//!
+//! # Terms
+//!
+//! - A *host* is a named, simulated machine, such as `m1`. Faults apply to hosts.
+//! - The *process* of a host is a tokio runtime, which a test can pause or kill. Its *programs* are the tasks that each restart runs again.
+//! - A *recipe* is a feature that clients build from keys and leases, such as locks or strict caches.
+//! - A *run* is the simulation of one seed. The *search* makes many runs with random faults.
 
 #![cfg(target_os = "linux")]
 

@@ -1,5 +1,5 @@
-//! The random search. A seed chooses a recipe, a cluster and a series of faults. Each recipe checks its safety all the time, and its
-//! progress whenever the faults stand still while a quorum works.
+//! Searches for bugs with random faults. A seed chooses a recipe (such as locks), a cluster and a series of faults. Each recipe checks its
+//! safety all the time. It checks its progress between changes of the faults, if a quorum works.
 
 mod caches;
 mod cli;

@@ -56,7 +56,7 @@ impl<'a> Certificate<'a> {
         Refusal { subject: Some(self.0.subject().to_string()), cause }
     }
 
-    /// The cause for a certificate that depends on this one.
+    /// Turns a problem of this CA into the cause for refusing a certificate below it.
     pub(crate) fn blame(&self, cause: Cause) -> Cause {
         Cause::OfCa(self.0.subject().to_string(), Box::new(cause))
     }

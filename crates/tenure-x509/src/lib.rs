@@ -1,5 +1,8 @@
 //! Certificates and keys, for the server and the client, so that both accept the same ones. webpki validates chains. This crate adds
 //! what etcd accepts or refuses beyond that (`docs/internals/decisions/0024-certificates.md`). It takes DER, and reads no files.
+//!
+//! A *leaf* is the certificate of a client or a server, which comes first in its chain. A *refusal* says why a certificate is not accepted,
+//! and how to fix that.
 
 mod algorithms;
 mod certificate;

@@ -1,4 +1,5 @@
-//! Lets webpki validate leaves that the web forbids and etcd accepts: those of version 1, and those that are marked as a CA.
+//! Lets webpki validate leaf certificates that it would refuse but etcd accepts: those of X.509 version 1, and those that are marked as a
+//! CA.
 //!
 //! webpki gets a stand-in: a copy of version 3 without `basicConstraints`, in which all other fields are unchanged. When it verifies the
 //! signature of the stand-in, the signature is verified over the original. So the CA has signed everything that webpki reads. A stand-in is

@@ -13,7 +13,7 @@ use crate::refusal::{Cause, Refusal, Role};
 use crate::revoked::Revoked;
 use crate::stand_in::StandIn;
 
-/// Trusted certificates, and who is excluded nevertheless.
+/// The trusted certificates, and the rules that refuse some of the certificates that they have signed.
 #[derive(Debug, Default)]
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
@@ -23,7 +23,7 @@ pub struct Trust {
     pub allowed: AllowedNames,
 }
 
-/// What the other end has shown in a handshake.
+/// The certificates that the other end has presented in a handshake.
 struct Shown<'a> {
     leaf: Certificate<'a>,
     cas: &'a [CertificateDer<'a>],

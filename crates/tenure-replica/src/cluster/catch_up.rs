@@ -1,5 +1,7 @@
-//! Notices that this member has missed entries, and does not get them: it waits for a snapshot, which its disk may never complete. Raft
-//! does not show that, because a leader reports only the commits that a follower has.
+//! Detects that this follower is behind and is not catching up, for example because its disk cannot finish writing a snapshot. The member
+//! then counts as *stuck*, and refuses calls that need current data.
+//!
+//! Raft does not show this, because a leader reports only the commits that a follower has.
 
 use tenure_state::ids::Nanos;
 
@@ -12,18 +14,18 @@ type LogEnd = (u64, u64);
 
 #[derive(Debug)]
 pub(crate) struct CatchUp {
-    patience: Nanos,
-    /// Members report the ends of their logs on each new connection.
+    timeout: Nanos,
+    /// The newest end of a log that another member has reported. Members report theirs on each new connection.
     newest: LogEnd,
-    /// Where this log ends, and since when, while it is behind.
+    /// While this member is behind: the end of its log, and the time since which that has not changed.
     waiting: Option<(LogEnd, Nanos)>,
     is_stuck: bool,
 }
 
 impl CatchUp {
     pub(crate) fn new(config: &Config) -> CatchUp {
-        let patience = config.election_timeout.saturating_mul(STUCK_ELECTIONS);
-        CatchUp { patience, newest: (0, 0), waiting: None, is_stuck: false }
+        let timeout = config.election_timeout.saturating_mul(STUCK_ELECTIONS);
+        CatchUp { timeout, newest: (0, 0), waiting: None, is_stuck: false }
     }
 
     pub(crate) fn is_stuck(&self) -> bool {
@@ -38,7 +40,7 @@ impl CatchUp {
         let is_behind =
             role.leader != 0 && !role.is_leader && own < self.newest && self.newest.0 <= role.term;
         self.waiting = is_behind.then(|| self.waiting.filter(|(end, _)| *end == own).unwrap_or((own, now)));
-        let is_stuck = self.waiting.is_some_and(|(_, since)| since + self.patience <= now);
+        let is_stuck = self.waiting.is_some_and(|(_, since)| since + self.timeout <= now);
         if is_stuck && !self.is_stuck {
             tracing::warn!("this member is not catching up; it refuses all calls that need current data");
         }

@@ -8,9 +8,9 @@ use tenure_state::ids::Nanos;
 use crate::config::Config;
 use crate::effect::Append;
 
-/// Streams also end after this many election timeouts without a leader.
+/// The lag for [`Lag::LeftBehind`], in election timeouts. Streams also end after this long without a leader.
 const LEFT_BEHIND_ELECTIONS: u64 = 3;
-/// Early enough for a waiter to get its lock at another member within 10 s.
+/// The lag for [`Lag::Stuck`], in election timeouts. A client that waits for a lock can then get it at another member within 10 s.
 pub(crate) const STUCK_ELECTIONS: u64 = 5;
 
 /// How well this member follows the commits of the others. Each state includes those before it.

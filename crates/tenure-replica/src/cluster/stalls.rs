@@ -49,26 +49,26 @@ pub(crate) enum Stall {
 
 /// How long requests may wait at present.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// For renewals. Their clients must try another member before the leases expire.
     pub(crate) renewal: Nanos,
     /// For reads, and for writes whose client has no longer timeout.
     pub(crate) request: Nanos,
-    /// For writes whose client is in a hurry.
-    hurried: Nanos,
+    /// For writes whose client prefers a quick failure.
+    fail_fast: Nanos,
     /// The limit for writes whose client has a timeout.
     longest: Nanos,
 }
 
-impl Patience {
+impl Timeouts {
     pub(crate) fn shortest(self) -> Nanos {
-        self.renewal.min(self.hurried)
+        self.renewal.min(self.fail_fast)
     }
 
     pub(crate) fn write(self, timeout: ClientTimeout) -> Nanos {
         match timeout {
             ClientTimeout::Unknown | ClientTimeout::Left => self.request,
-            ClientTimeout::InAHurry => self.hurried,
+            ClientTimeout::FailFast => self.fail_fast,
             ClientTimeout::After(timeout) => timeout.min(self.longest).max(self.request),
         }
     }
@@ -81,8 +81,8 @@ struct StalledLeader {
     applied: u64,
 }
 
-/// How a leader with a hung disk prepares the handover. Renewals that miss its last step must wait for the successor. So that step is
-/// as late as possible, and finds the disks of the others idle.
+/// The phases in which a leader with a hung disk prepares the handover. Renewals that miss its last lease step must wait for the successor.
+/// So it proposes that step as late as possible, when the disks of the others are idle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leaving {
     /// It proposes only renewals, while its disk gets more time.
@@ -188,18 +188,18 @@ impl Stalls {
     }
 
     /// In most stalls, renewals fail early. Other requests do so only if they do not wait for a disk.
-    pub(crate) fn patience(&self, bugs: Bugs) -> Patience {
+    pub(crate) fn timeouts(&self, bugs: Bugs) -> Timeouts {
         let (early, request) = (self.election_timeout, self.request_timeout);
         match self.stall {
-            None => Patience { renewal: request, request, hurried: request, longest: CLIENT_TIMEOUT_MAX },
+            None => Timeouts { renewal: request, request, fail_fast: request, longest: CLIENT_TIMEOUT_MAX },
             Some(Stall::Disks) if !bugs.has(Bug::StallFailsWrites) => {
-                // If only this disk lacks the entries, a client in a hurry is better off at another member.
-                let hurried = if self.is_behind { early } else { request };
+                // If only this disk lacks the entries, a client that fails fast can use another member.
+                let fail_fast = if self.is_behind { early } else { request };
                 // A leader answers the renewals that the others commit.
                 let renewal = if self.others_committed_within(self.commit_max()) { request } else { early };
-                Patience { renewal, request, hurried, longest: CLIENT_TIMEOUT_MAX }
+                Timeouts { renewal, request, fail_fast, longest: CLIENT_TIMEOUT_MAX }
             }
-            Some(_) => Patience { renewal: early, request: early, hurried: early, longest: early },
+            Some(_) => Timeouts { renewal: early, request: early, fail_fast: early, longest: early },
         }
     }
 
@@ -247,7 +247,7 @@ impl Stalls {
                 Some(StalledStep::RenewLast)
             }
             None if completed == Some(Leaving::Closing) || self.is_in_the_way(now, reaches_all) => {
-                // A successor that has the whole log is called at once.
+                // Raft tells a successor that has the whole log to start its election at once.
                 let wait = Nanos(self.election_timeout.0 / if is_leaving && is_drained { 20 } else { 4 });
                 self.leader = Some(StalledLeader { steps_down_at: now + wait, applied: self.applied });
                 Some(StalledStep::HandOver)

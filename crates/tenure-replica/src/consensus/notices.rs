@@ -1,4 +1,5 @@
-//! Saves the responses to *notices*: empty appends that only tell a follower of a commit. They are a quarter of the messages for a write.
+//! Suppresses the responses to *notices*: empty appends that only tell a follower of a commit. These responses would be a quarter of the
+//! messages for a write.
 //!
 //! To Raft, such a response is lost, which is always safe. It says nothing new, unless an earlier one was lost too. The leader then asks
 //! again after the next heartbeat. Older members ignore the mark, and respond.

@@ -1,4 +1,4 @@
-//! Which leases changed their state, for those who watch the lease table.
+//! Serves watches of the lease table: records which leases changed their state, for example because they were granted or got a lock.
 //!
 //! Watchers ask for the changes after a cursor, and read the new values themselves. So all of them share one list, a slow one holds up
 //! nobody, and without watchers, this costs nothing. Leases that ended are in the table, so only their positions are remembered.

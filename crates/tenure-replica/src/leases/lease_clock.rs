@@ -1,4 +1,5 @@
-//! The lease clock on the leader. The state sees it only as a number in a log entry.
+//! Runs the *lease clock*, the time to which all deadlines refer, on the leader. The leader writes its readings into log entries as
+//! *stamps*. The replicated state sees only those.
 //!
 //! The clock advances with the leader's monotonic clock, except while nothing can be committed for longer than [`FLIGHT`]: because the
 //! process is paused, or because a lease step does not complete. That only makes the server wait longer than the holder of a lease does.
@@ -6,7 +7,7 @@
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::Nanos;
 
-/// The most that can pass while a lease step is in flight. This stops the clock if the disk or the quorum stalls.
+/// How far the clock may advance while a lease step is proposed but not applied. This stops the clock if the disk or the quorum stalls.
 const FLIGHT: Nanos = Nanos::from_millis(250);
 /// While there are leases, the clock is read this often. So a longer interval is a pause of the process.
 const READ_EVERY: Nanos = Nanos::from_millis(15);

@@ -1,12 +1,13 @@
-//! The log entries that renew and expire leases: when the leader proposes the next step, what it contains, and how its progress controls
-//! the lease clock.
+//! Schedules *lease steps*, the log entries that renew and expire leases: when the leader proposes the next one, what it contains, and how
+//! its progress controls the lease clock.
 //!
-//! One step is in flight at a time. Renewals that arrive meanwhile go into the next one, so many renewals share the cost of one commit.
-//! While a step is not committed, time stops for leases. If it is committed but waits behind a long entry or for the leader's disk,
-//! *extra* steps follow. They only renew leases, and members answer them before they are applied.
+//! One step is in flight at a time. Renewals that arrive meanwhile go into the next one, so many renewals share the cost of one commit. If
+//! a step takes too long, the lease clock stops. If it is committed but waits behind a long entry or for the leader's disk, *extra* steps
+//! follow. They only renew leases, and members answer them before they are applied.
 //!
-//! A step that begins in the hold after a pause expires nothing. If it lasts until the next pause, the next step begins in a hold too, and
-//! so on. So while steps are slow and a lease is due, the next one waits for the end of the hold.
+//! After a pause of the process, expiry is suspended for a short *hold* (see `pauses.rs`). A step that begins in a hold expires nothing.
+//! With frequent pauses and slow steps, every step could begin in a hold, and no lease would ever expire. So while steps are slow and a
+//! lease is due, the next step waits for the end of the hold.
 
 use tenure_state::State;
 use tenure_state::bugs::{Bug, Bugs};

@@ -1,4 +1,5 @@
-//! The time that the lease clock of this leader did not count. Leases last longer by it, so it is a part of their lateness.
+//! Records how long this leader's lease clock stood still, during pauses and stalls. Leases expire later by that time, so the metric for
+//! late expiry includes it.
 
 use std::collections::VecDeque;
 

@@ -12,16 +12,16 @@ pub(crate) const BATCH_INTERVAL: Nanos = Nanos::from_millis(2);
 const BATCH_INTERVAL_FLOWING: Nanos = Nanos::from_millis(10);
 /// The longest that a periodic renewal waits. Clients rely on this limit and on the next two.
 const WAIT_MAX: Nanos = Nanos::from_millis(200);
-/// A renewal waits at most this part of the TTL.
+/// A renewal waits for at most its TTL divided by this.
 const TTL_PARTS: u64 = 50;
-/// A periodic renewal waits at most this part of the time for which its stream was idle. So a client that renews leases one by one is
-/// never much slower than its network.
+/// A periodic renewal waits for at most the idle time of its stream divided by this. So a client that renews leases one by one is never
+/// much slower than its network.
 const IDLE_PARTS: u64 = 10;
-/// A periodic renewal waits at most this part of the election timeout. A longer wait could look like a stalled leader.
+/// A periodic renewal waits for at most the election timeout divided by this. A longer wait could look like a stalled leader.
 const ELECTION_PARTS: u64 = 5;
-/// A renewal is only periodic if more than this part of the TTL has passed since the last one.
+/// A renewal is periodic only if the time since the last one exceeds the TTL divided by this.
 const PERIOD_PARTS: u64 = 10;
-/// A follower sends periodic renewals this part of their wait before the next step is expected.
+/// A follower sends periodic renewals ahead of the next expected step, by their wait divided by this.
 const LEAD_PARTS: u64 = 20;
 /// A request with more leases is worth an entry of its own, and its leases are not looked up here.
 const LOOKUPS_MAX: usize = 256;

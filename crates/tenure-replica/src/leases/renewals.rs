@@ -1,4 +1,5 @@
-//! Collects renewals in batches, and answers a batch when the step that lists it is committed, and its result is known.
+//! Collects renewals in batches. Followers send their batches to the leader, which lists them in a log entry (a *lease step*). A member
+//! answers its batch when that entry is committed, and its result is known.
 //!
 //! Answers are found by batch, never by lease ID, so no member can answer a renewal that is not in the log.
 
@@ -288,7 +289,8 @@ impl Renewals {
 
     /// Answers renewals of a step that is committed, but not applied. `renewed` has those of its results that are certain, sorted by ID.
     ///
-    /// A request waits if one of its leases lives but is not whole. The client would get that lease from the table, which is behind.
+    /// A request keeps waiting if one of its leases exists, but needs more than an acknowledgement (see `Renewed::is_whole`). The response
+    /// would describe that lease from the table, which does not have the renewal yet.
     pub(crate) fn answer_ahead(
         &mut self,
         batches: &[ProposalId],

@@ -29,9 +29,9 @@ pub(super) struct EndedRead {
     clock: Nanos,
     /// The parents of ended leases. Only needed for the leases of a tree.
     parents: BTreeMap<LeaseId, LeaseId>,
-    /// The parents of leases before this number are missing.
+    /// The leases before this number have not been added to `parents` yet.
     parents_before: Option<u64>,
-    /// The leases before this number are missing.
+    /// The leases before this number have not been searched yet.
     before: u64,
     found: Vec<Arc<EndedLease>>,
     hidden: BTreeSet<LeaseId>,

@@ -1,4 +1,5 @@
-//! The evicted values that long reads compare or hash. Values that a read only returns are left to the caller.
+//! Queues the reads that need evicted values from the disk, and limits how many of them fetch at once. Only reads that compare or hash
+//! values come here. If a read only returns a value, the server loads it while it encodes the response.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::ids::Ticket;
 /// The number of reads that may have fetched values at once. Each has about 1 MiB.
 const READS_MAX: usize = 4;
 
-/// A read has an item here only until its next answer.
+/// The fetches of unfinished reads. A read is listed only until its next answer.
 #[derive(Default)]
 pub(crate) struct Fetches {
     by_ticket: BTreeMap<Ticket, Fetch>,
@@ -63,7 +64,7 @@ impl Reads {
     pub(crate) fn supply(&mut self, ticket: Ticket, records: Vec<Arc<Record>>) {
         if let Some(fetch) = self.fetches.by_ticket.get_mut(&ticket) {
             fetch.supply(records);
-            // First, so that fetched values do not pile up.
+            // This read goes first, so that fetched values do not pile up in memory.
             self.ready.push_front(ticket);
         }
     }

@@ -12,7 +12,7 @@ use tenure_state::record::Record;
 
 use super::PAGE;
 
-/// The values of claims that can hold a lock together with their like.
+/// The values that mark the claims of shared locks and semaphores.
 const SHARED: &[u8] = b"\0shared";
 const PERMITTED: &[u8] = b"\0permitted";
 
@@ -80,7 +80,7 @@ fn number(record: &Record) -> Option<usize> {
     str::from_utf8(record.value.small()?).ok()?.parse().ok()
 }
 
-/// The part of the [census](super::census) that knows the holders of all locks. All other leases with a claim are waiting.
+/// The part of the [lease state index](super::lease_state_index) that knows the holders of all locks. All other leases with a claim are waiting.
 #[derive(Default)]
 pub(super) struct Holding {
     by_resource: BTreeMap<Bytes, Vec<LeaseId>>,
@@ -88,7 +88,7 @@ pub(super) struct Holding {
     counts: BTreeMap<LeaseId, usize>,
 }
 
-/// The queues that a round of the census must read.
+/// The queues that a round of the lease state index must read.
 #[derive(Default)]
 pub(super) struct Stale {
     resources: BTreeSet<Bytes>,

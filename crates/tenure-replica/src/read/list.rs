@@ -13,9 +13,9 @@ use crate::listed::Listed;
 
 /// A list that is being read.
 pub(super) enum ListRead {
-    /// The leases of the pages before `end` are missing, and those that the user may not see.
+    /// All leases that the user may see. The pages before `end` have not been read yet.
     Leases { user: Option<Arc<str>>, end: usize, list: Listed<LeaseId, Nanos> },
-    /// The keys behind `last` are missing. `clock` is the lease clock when they were asked for.
+    /// The keys of a lease. Those after `last` have not been read yet. `clock` is the lease clock at the time of the request.
     Keys { user: Option<Arc<str>>, id: LeaseId, clock: Nanos, last: Option<Bytes>, list: Listed<Bytes, ()> },
     /// One lease without its keys, which only waits.
     Lease { id: LeaseId, clock: Nanos },

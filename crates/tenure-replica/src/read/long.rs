@@ -1,4 +1,5 @@
-//! Reads that may take several turns.
+//! One interface for all *long reads*, such as ranges and lists of leases. Each does a limited amount of work in a turn and continues in
+//! the next, so that it does not delay renewals.
 
 use tenure_state::State;
 use tenure_state::applied::Change;
@@ -7,8 +8,8 @@ use tenure_state::ids::{Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
 use super::PAGE;
-use super::census::Census;
 use super::ended::EndedRead;
+use super::lease_state_index::LeaseStateIndex;
 use super::list::ListRead;
 use super::queues::QueuesRead;
 use super::range::RangeRead;
@@ -35,7 +36,7 @@ impl LongRead {
     pub(super) fn advance(
         &mut self,
         state: &State,
-        census: &mut Census,
+        state_index: &mut LeaseStateIndex,
         looks: &mut usize,
         fetch: &mut Fetch,
     ) -> Result<Option<Answer>, Refusal> {
@@ -61,7 +62,7 @@ impl LongRead {
                 *looks = looks.saturating_sub(PAGE.records);
                 None
             }
-            LongRead::Table(read) => read.advance(state, census, looks).map(Answer::LeaseTable),
+            LongRead::Table(read) => read.advance(state, state_index, looks).map(Answer::LeaseTable),
             LongRead::Queues(read) => read.advance(state, looks).map(Answer::Queues),
             LongRead::Fingerprint => Some(Answer::Fingerprint(state.fingerprint())),
         })

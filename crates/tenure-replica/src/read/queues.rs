@@ -1,4 +1,5 @@
-//! Reads a page of the queues that have claims. It costs as much as the keys in these queues.
+//! Reads a page of the list of locks and other resources, each with the length of its queue and its holder. The cost is proportional to the
+//! number of keys in these queues.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::input::{QueuePlace, QueueQuery};
 pub(super) struct QueuesRead {
     query: QueueQuery,
     user: Option<Arc<str>>,
-    /// The queues from this place on are missing.
+    /// The queues from this position on have not been read yet.
     from: QueuePlace,
     /// A queue that is being read, and the key to continue with.
     open: Option<(QueueInfo, Option<Bytes>)>,

@@ -10,7 +10,7 @@ use tenure_state::range;
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
 
-use super::Room;
+use super::PageLimit;
 use crate::effect::RangePage;
 
 /// The number of records to read at once, whatever their size. A page can exceed its size limit by these records.
@@ -51,7 +51,7 @@ impl RangeRead {
     pub(super) fn advance(
         &mut self,
         state: &State,
-        room: Room,
+        page_limit: PageLimit,
         looks: &mut usize,
     ) -> Result<Option<RangePage>, Refusal> {
         while let Some(from) = self.next.clone() {
@@ -65,7 +65,7 @@ impl RangeRead {
                 self.next = page.next.map(Some);
                 continue;
             }
-            let left = room.records.saturating_sub(self.page.len()).min(LOOK_RECORDS);
+            let left = page_limit.records.saturating_sub(self.page.len()).min(LOOK_RECORDS);
             let limit = left.min(self.wanted).min(*looks).max(1);
             let page = state.range_page(&self.range.range, from.as_ref(), self.at, limit)?;
             *looks = looks.saturating_sub(page.looks.max(1));
@@ -75,7 +75,7 @@ impl RangeRead {
                 page.records.iter().map(|record| record.key.len() + record.value.len()).sum::<usize>();
             self.page.extend(page.records);
             self.next = page.next.map(Some);
-            let full = self.page.len() >= room.records || self.page_bytes >= room.bytes;
+            let full = self.page.len() >= page_limit.records || self.page_bytes >= page_limit.bytes;
             if full && self.next.is_some() {
                 self.page_bytes = 0;
                 self.sent = true;

@@ -17,7 +17,7 @@ use tenure_state::lease::Group;
 use tenure_state::refusal::Refusal;
 
 use super::PAGE;
-use super::census::Census;
+use super::lease_state_index::LeaseStateIndex;
 use crate::input::{LeaseQuery, LeaseState, PageEnd};
 
 /// How many leases a sorted source yields in its turn. Others yield more, because most of their leases are rejected without a lookup.
@@ -152,21 +152,21 @@ impl Search {
     pub(super) fn advance(
         &mut self,
         state: &State,
-        census: &Census,
+        state_index: &LeaseStateIndex,
         at: Revision,
         looks: &mut usize,
     ) -> Result<(), Refusal> {
         let Some(source) = self.sources.pop_front() else { return Ok(()) };
         let (rest, count) = match source {
-            Source::Sorted(sorted, last) => self.look_in_order(state, census, sorted, last),
-            Source::Holders(holder, id) => self.look_at_holders(state, census, &holder, id),
-            Source::Tree(open) => self.look_below(state, census, open),
+            Source::Sorted(sorted, last) => self.look_in_order(state, state_index, sorted, last),
+            Source::Holders(holder, id) => self.look_at_holders(state, state_index, &holder, id),
+            Source::Tree(open) => self.look_below(state, state_index, open),
             Source::Prefix(next) => {
                 let range = KeyRange::prefix(self.query.key_prefix.clone());
                 let page = state.range_page(&range, next.as_ref(), at, PAGE.records)?;
                 let leases: BTreeSet<LeaseId> = page.records.iter().map(|record| record.lease).collect();
                 for id in leases.into_iter().filter(|id| !id.is_none()) {
-                    self.consider(state, census, id.0, id);
+                    self.consider(state, state_index, id.0, id);
                 }
                 (page.next.map(|next| Source::Prefix(Some(next))), page.looks)
             }
@@ -179,7 +179,7 @@ impl Search {
                         && let Some(terms) = state.lease_terms(record.lease)
                         && state.sees_claim(self.user.as_deref(), terms, &resource)
                     {
-                        self.consider(state, census, record.create.0, record.lease);
+                        self.consider(state, state_index, record.create.0, record.lease);
                     }
                 }
                 (page.next.map(|next| Source::Queue(Some(next))), page.looks)
@@ -197,7 +197,7 @@ impl Search {
     fn look_in_order(
         &mut self,
         state: &State,
-        census: &Census,
+        state_index: &LeaseStateIndex,
         sorted: Sorted,
         last: Option<LeaseId>,
     ) -> (Option<Source>, usize) {
@@ -212,8 +212,8 @@ impl Search {
                     state.cache_prefixes().iter().flat_map(|allowed| state.caches_of(&allowed.prefix));
                 among(&caches.map(|row| row.terms.id).inspect(|_| count += 1).collect())
             }
-            Sorted::Late => among(census.late()),
-            Sorted::Pending => among(census.pending()),
+            Sorted::Late => among(state_index.late()),
+            Sorted::Pending => among(state_index.pending()),
             Sorted::OfHolder => of(Group::Holder(&self.query.holder)),
             Sorted::Claiming => of(Group::Claiming),
             Sorted::All => of(Group::All),
@@ -224,7 +224,7 @@ impl Search {
             if !self.query.by_deadline && !self.has_room_for(id.0, *id) {
                 return (None, count);
             }
-            self.consider(state, census, id.0, *id);
+            self.consider(state, state_index, id.0, *id);
         }
         ((ids.len() == SORTED_STEP).then(|| Source::Sorted(sorted, ids.last().copied())), count)
     }
@@ -233,7 +233,7 @@ impl Search {
     fn look_at_holders(
         &mut self,
         state: &State,
-        census: &Census,
+        state_index: &LeaseStateIndex,
         holder: &str,
         first: LeaseId,
     ) -> (Option<Source>, usize) {
@@ -247,7 +247,7 @@ impl Search {
             }
             count += 1 + self.query.part.looks(holder.len());
             if self.query.part.is_in(holder.as_bytes()) {
-                self.consider(state, census, id.0, id);
+                self.consider(state, state_index, id.0, id);
             }
         }
         (None, count)
@@ -257,7 +257,7 @@ impl Search {
     fn look_below(
         &mut self,
         state: &State,
-        census: &Census,
+        state_index: &LeaseStateIndex,
         mut open: Vec<(LeaseId, Option<LeaseId>)>,
     ) -> (Option<Source>, usize) {
         let mut count = 0;
@@ -270,7 +270,7 @@ impl Search {
                 open.push((parent, children.last().copied()));
             }
             for child in children {
-                self.consider(state, census, child.0, child);
+                self.consider(state, state_index, child.0, child);
                 open.extend(state.has_lease_children(child).then_some((child, None)));
             }
         }
@@ -286,12 +286,12 @@ impl Search {
     }
 
     /// Notes a lease for the page if it fulfils all conditions.
-    fn consider(&mut self, state: &State, census: &Census, rank: i64, id: LeaseId) {
+    fn consider(&mut self, state: &State, state_index: &LeaseStateIndex, rank: i64, id: LeaseId) {
         let timing = self.query.by_deadline.then(|| state.lease_timing(id)).flatten();
         let rank = timing.map_or(rank, |row| i64::try_from(row.usable_until().0).unwrap_or(i64::MAX));
         if self.has_room_for(rank, id)
-            && self.query.state.is_none_or(|wanted| wanted == census.state_of(id))
-            && (!self.query.waiting || census.is_waiting(state, id))
+            && self.query.state.is_none_or(|wanted| wanted == state_index.state_of(id))
+            && (!self.query.waiting || state_index.is_waiting(state, id))
             && self.is_wanted(state, id)
         {
             self.found.insert(Found { rank, id });

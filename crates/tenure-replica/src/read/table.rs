@@ -17,9 +17,9 @@ use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
 use super::PAGE;
-use super::calendar::Calendar;
-use super::census::Census;
 use super::holders::Holders;
+use super::lease_state_index::LeaseStateIndex;
+use super::revision_times::RevisionTimes;
 use super::search::Search;
 use crate::effect::{Claim, LeaseInfo, LeasePage};
 use crate::input::{BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX, PageEnd};
@@ -31,7 +31,7 @@ const NAME_OVERHEAD_BYTES: usize = 2;
 pub(super) struct TableRead {
     search: Search,
     clock: Nanos,
-    census: Wait,
+    state_index: Wait,
     /// The applied index at the start.
     applied: u64,
     /// The revision at which queues are read.
@@ -47,7 +47,7 @@ pub(super) struct TableRead {
     page: LeasePage,
 }
 
-/// Whether the read waits for the census.
+/// Whether the read waits for the lease state index.
 #[derive(Clone, Copy, PartialEq)]
 enum Wait {
     Unasked,
@@ -80,16 +80,17 @@ impl TableRead {
         query: LeaseQuery,
         user: Option<Arc<str>>,
         state: &State,
-        calendar: &Calendar,
+        revision_times: &RevisionTimes,
         clock: Nanos,
     ) -> TableRead {
         // Counts include hidden leases.
         let counts = query.counts && state.sees_all(user.as_deref());
-        let dates_unix_ms = query.revisions.iter().map(|revision| calendar.unix_ms(*revision)).collect();
+        let dates_unix_ms =
+            query.revisions.iter().map(|revision| revision_times.unix_ms(*revision)).collect();
         let mut read = TableRead {
             search: Search::new(LeaseQuery { counts, ..query }, user),
             clock,
-            census: Wait::No,
+            state_index: Wait::No,
             applied: 0,
             at: Revision::ZERO,
             rest: None,
@@ -102,14 +103,14 @@ impl TableRead {
         read
     }
 
-    pub(super) fn needs_census(&self) -> bool {
+    pub(super) fn needs_state_index(&self) -> bool {
         self.search.query.counts || self.search.query.waiting || self.search.query.state.is_some()
     }
 
     /// Starts again with the current state.
     pub(super) fn restart(&mut self, state: &State) {
         (self.at, self.applied) = (state.revision(), state.applied());
-        self.census = if self.needs_census() { Wait::Unasked } else { Wait::No };
+        self.state_index = if self.needs_state_index() { Wait::Unasked } else { Wait::No };
         self.search.restart();
         (self.rest, self.bytes, self.checked_count) = (None, 0, 0);
         self.queues.clear();
@@ -121,15 +122,15 @@ impl TableRead {
     pub(super) fn advance(
         &mut self,
         state: &State,
-        census: &mut Census,
+        state_index: &mut LeaseStateIndex,
         looks: &mut usize,
     ) -> Option<LeasePage> {
         while *looks > 0 {
             let mut read = Ok(());
-            if self.census != Wait::No {
-                self.wait_for(census, state, looks);
+            if self.state_index != Wait::No {
+                self.wait_for(state_index, state, looks);
             } else if !self.search.is_done() {
-                read = self.search.advance(state, census, self.at, looks);
+                read = self.search.advance(state, state_index, self.at, looks);
             } else if let Some(last) = self.rest.take() {
                 self.read_keys(state, last.as_ref(), looks);
             } else if let Some((place, id)) = self.next_lease() {
@@ -166,16 +167,16 @@ impl TableRead {
         None
     }
 
-    /// Brings the census up to date. The page then has its lease clock, so that both agree on which leases are late.
-    fn wait_for(&mut self, census: &mut Census, state: &State, looks: &mut usize) {
-        match self.census {
-            Wait::Round(round) if census.has_finished(round) => {
-                (self.census, self.at) = (Wait::No, state.revision());
-                self.clock = self.clock.max(census.clock());
-                self.page.counts = self.search.query.counts.then(|| census.counts(state));
+    /// Brings the lease state index up to date. The page then has its lease clock, so that both agree on which leases are late.
+    fn wait_for(&mut self, state_index: &mut LeaseStateIndex, state: &State, looks: &mut usize) {
+        match self.state_index {
+            Wait::Round(round) if state_index.has_finished(round) => {
+                (self.state_index, self.at) = (Wait::No, state.revision());
+                self.clock = self.clock.max(state_index.clock());
+                self.page.counts = self.search.query.counts.then(|| state_index.counts(state));
             }
-            Wait::Round(_) => census.advance(state, looks),
-            Wait::Unasked | Wait::No => self.census = Wait::Round(census.ask(self.clock)),
+            Wait::Round(_) => state_index.advance(state, looks),
+            Wait::Unasked | Wait::No => self.state_index = Wait::Round(state_index.ask(self.clock)),
         }
     }
 

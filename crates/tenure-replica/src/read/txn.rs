@@ -14,7 +14,7 @@ use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
 use tenure_state::txn::{Comparing, check_revision};
 
-use super::Room;
+use super::PageLimit;
 use super::range::RangeRead;
 use crate::effect::{RangePage, TxnPage};
 
@@ -74,7 +74,7 @@ impl TxnRead {
     pub(super) fn advance(
         &mut self,
         state: &State,
-        room: Room,
+        page_limit: PageLimit,
         looks: &mut usize,
         fetch: &mut Fetch,
     ) -> Result<Option<TxnPage>, Refusal> {
@@ -89,14 +89,14 @@ impl TxnRead {
         }
         let Phase::Read(reading) = &mut self.phase else { unreachable!("the comparisons are decided") };
         while let Some(range) = &mut reading.current {
-            let Some(part) = range.advance(state, room, looks)? else { return Ok(None) };
+            let Some(part) = range.advance(state, page_limit, looks)? else { return Ok(None) };
             if part.count.is_some() {
                 reading.current = reading.rest.pop();
             }
             self.page_records += part.records.len();
             self.page_bytes += bytes_of(&part.records);
             self.page.push(part);
-            let full = self.page_records >= room.records || self.page_bytes >= room.bytes;
+            let full = self.page_records >= page_limit.records || self.page_bytes >= page_limit.bytes;
             if full && reading.current.is_some() {
                 break;
             }

@@ -18,14 +18,14 @@ pub enum RowKey {
     Lease(LeaseId),
     Member(MemberId),
     Installed,
-    /// The place of an ended lease. A later one overwrites it.
+    /// The slot of an ended lease. The slots form a ring, so a later lease overwrites it.
     LeaseEnded(u32),
     User(u64),
     Role(u64),
     Token(u64),
     /// With the number of the ended lease.
     Archived(u64),
-    /// The place of a receipt. A later one overwrites it.
+    /// The slot of a receipt. The slots form a ring, so a later receipt overwrites it.
     Receipt(u64),
 }
 

@@ -61,7 +61,7 @@ impl Replica {
             self.counters.count_lateness(&applied.ended, self.state.clock(), self.lease_steps.lost());
             self.applied_ops.extend(op);
             self.lease_changes.applied(&self.state, &applied);
-            self.reads.calendar.applied(running.index, after.revision, self.dates.unix_ms(now));
+            self.reads.revision_times.applied(running.index, after.revision, self.dates.unix_ms(now));
             self.replies.applied(&applied);
             outcome.term = Some(running.term);
             outcome.has_jump |= matches!(running.kind, Kind::Jump { .. });
@@ -138,8 +138,8 @@ impl Replica {
             }
         }
         for (Response { ticket, revision, answer }, wait) in self.cache_waits.turn(&self.state, now) {
-            self.answer_at(revision, ticket, answer);
             self.effects.push(Effect::CachesAwaited(wait));
+            self.answer_at(revision, ticket, answer);
         }
     }
 
@@ -200,7 +200,7 @@ impl Replica {
                 return self.answer_at(revision, ticket, answer);
             }
             let (state, member) = (&self.state, self.config.member);
-            let until = since + self.stalls.patience(self.bugs).write(timeout);
+            let until = since + self.stalls.timeouts(self.bugs).write(timeout);
             if let Some(answer) =
                 self.membership_acks.wait(running.index, ticket, until, answer, state, member)
             {

@@ -1,4 +1,5 @@
-//! Evicts values, fetches them for entries and reads, and tells the other members how much data fits into this one.
+//! Keeps a member within its memory limit. Evicts large values, asks the caller to read them back when entries and reads need them, and
+//! tells the other members how much data this one can hold.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::ids::Fetcher;
 use crate::membership::others;
 
 impl Replica {
-    /// Ends a turn.
+    /// Runs at the end of a turn. Requests the values that entries and reads wait for, and evicts those that exceed the budget.
     pub(crate) fn move_values(&mut self, now: Nanos) {
         let fetcher = Fetcher::Entry(self.state.applied() + 1);
         if let Some(fetch) = self.state.fetch().filter(|_| self.values.fetching_since.is_none()) {
@@ -45,7 +46,7 @@ impl Replica {
         }
     }
 
-    /// Must precede the effect that deletes the rows of these records.
+    /// Asks the caller to keep these values readable for running responses. Must precede the effect that deletes their rows.
     pub(crate) fn keep_values(&mut self, departed: Vec<Departed>) {
         if !departed.is_empty() {
             self.effects.push(Effect::KeepValues(departed));
@@ -53,7 +54,7 @@ impl Replica {
     }
 
     pub(crate) fn send_snapshot(&mut self, to: MemberId) {
-        if self.room.leaves_out(&self.state, to) {
+        if self.space_limit.leaves_out(&self.state, to) {
             // Raft asks again after the next heartbeat.
             self.consensus.snapshot_sent(to, false);
         } else {
@@ -61,21 +62,21 @@ impl Replica {
         }
     }
 
-    /// Drops entries that the checkpoint has. A member with too little memory gets no more of them: it could not apply those up to the
-    /// compaction that makes the data fit again. It gets a snapshot then.
+    /// Drops entries that the checkpoint has. This includes the next entry for a follower with too little memory, so that it needs a
+    /// snapshot. It would run out of memory if it replayed the log. It gets the snapshot once the data fits again.
     pub(crate) fn cut_log(&mut self, applied: u64) {
         let left_out = self
             .consensus
             .progress()
             .into_iter()
-            .filter(|peer| self.room.leaves_out(&self.state, peer.member));
+            .filter(|peer| self.space_limit.leaves_out(&self.state, peer.member));
         let at_least = left_out.map(|peer| peer.matched + 1).filter(|next| *next <= applied).max();
         self.consensus.cut(applied, at_least.unwrap_or(0), self.config.memory_bytes);
         self.effects.push(Effect::CutLog { through: applied });
     }
 
     pub(crate) fn memory_measured(&mut self, used_bytes: u64) {
-        if self.room.measured(&self.state, used_bytes) {
+        if self.space_limit.measured(&self.state, used_bytes) {
             for other in others(&self.state, self.config.member).collect::<Vec<_>>() {
                 self.announce_capacity(other);
             }
@@ -83,7 +84,7 @@ impl Replica {
     }
 
     pub(crate) fn announce_capacity(&mut self, to: MemberId) {
-        if let Some(message) = self.room.announcement(to) {
+        if let Some(message) = self.space_limit.announcement(to) {
             self.send(to, message);
         }
     }

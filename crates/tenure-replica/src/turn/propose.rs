@@ -1,4 +1,4 @@
-//! Gives Raft what is to be proposed. If another member leads, sends it there instead.
+//! Proposes the waiting writes and renewals to Raft. A follower forwards them to the leader instead.
 
 use bytes::Bytes;
 use tenure_state::bugs::Bug;
@@ -55,7 +55,7 @@ impl Replica {
     fn leader_values(&self, now: Nanos, stamp: Option<Stamp>) -> FromLeader {
         let is_dated = self.formats.in_log(&self.state, self.role.term) >= LEASES_FORMAT;
         let unix_ms = if is_dated { self.dates.unix_ms(now) } else { 0 };
-        FromLeader { stamp, quota_bytes: self.room.entry_quota(&self.state), unix_ms }
+        FromLeader { stamp, quota_bytes: self.space_limit.entry_quota(&self.state), unix_ms }
     }
 
     /// Hands the leadership over. Logs the lease clock first: time since the last stamp is lost in a transfer, and would be lost again and
@@ -104,7 +104,7 @@ impl Replica {
 
     /// Proposes a command of the replica's own. Returns whether Raft accepted it.
     pub(super) fn propose_command(&mut self, command: Command) -> bool {
-        let quota_bytes = self.room.entry_quota(&self.state);
+        let quota_bytes = self.space_limit.entry_quota(&self.state);
         let leader = FromLeader { quota_bytes, ..FromLeader::default() };
         self.consensus.propose(vec![self.proposals.anonymous(leader, command, Vec::new())])
     }
@@ -176,7 +176,7 @@ impl Replica {
             return;
         }
         if self.is_leaderless(now) {
-            // Nothing happens to writes that are kept. The outcome of those that are sent to a silent leader is unknown.
+            // While the leader is silent, writes stay here, where they can fail safely. Once sent, their outcome would be unknown.
             return self.forwarding.postpone(now);
         }
         let messages = self.forwarding.messages(now, &mut self.renewals, &mut self.proposals);

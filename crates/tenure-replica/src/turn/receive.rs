@@ -120,7 +120,7 @@ impl Replica {
     fn has_no_room_for(&self, raft: &Raft) -> bool {
         raft.kind() == RaftKind::Append
             && !raft.entries.is_empty()
-            && (self.slow_checkpoints.is_full() || self.room.stays_behind(&self.state))
+            && (self.slow_checkpoints.is_full() || self.space_limit.stays_behind(&self.state))
     }
 
     fn write(&mut self, now: Nanos, ticket: Ticket, submitted: Submitted, timeout: ClientTimeout) {
@@ -134,11 +134,11 @@ impl Replica {
             return self.fail([ticket], Failure::TooManyRequests);
         }
         if let Err(key_count_max) =
-            self.room.admit_deletions(&self.state, &submitted.write, self.consensus.last().1)
+            self.space_limit.admit_deletions(&self.state, &submitted.write, self.consensus.last().1)
         {
             return self.fail([ticket], Failure::DeletesTooMuch { key_count_max });
         }
-        let kept_bytes = match self.room.admit_kept_values(&self.state, &submitted.write) {
+        let kept_bytes = match self.space_limit.admit_kept_values(&self.state, &submitted.write) {
             Ok(bytes) => bytes,
             Err(bytes_max) => return self.fail([ticket], Failure::KeepsTooMuch { bytes_max }),
         };
@@ -186,7 +186,7 @@ impl Replica {
         if applied >= self.checkpointed {
             self.checkpointed = applied;
             self.values.checkpointed(applied);
-            self.room.checkpointed(applied);
+            self.space_limit.checkpointed(applied);
             self.cut_log(applied);
         }
         for (ticket, reply) in self.old_versions.checkpointed(self.checkpointed) {
@@ -200,7 +200,7 @@ impl Replica {
         if self.log_loss.has_lost(member) {
             self.notify_log_loss(member);
         }
-        self.room.connected(member, entry_format);
+        self.space_limit.connected(member, entry_format);
         self.announce_capacity(member);
         if let Some(message) = self.slow_checkpoints.connected() {
             self.send(member, message);
@@ -210,7 +210,7 @@ impl Replica {
     fn disconnected(&mut self, now: Nanos, member: MemberId, refused: bool) {
         self.consensus.unreachable(member);
         self.formats.lost(member);
-        self.room.lost(member);
+        self.space_limit.lost(member);
         self.liveness.disconnected(member);
         if member.0 != self.role.leader {
             return;
@@ -267,7 +267,7 @@ impl Replica {
             Message::ReadIndexAnswer { life, context, index, clock } if life == self.config.life => {
                 self.reads.told(context, index, clock);
             }
-            // For an earlier process of this member, or for a leader that it is no longer: the sender asks again.
+            // The message is for an earlier process of this member, or this member no longer leads. The sender retries.
             Message::NotProposed { .. }
             | Message::Renew { .. }
             | Message::ReadIndex { .. }
@@ -286,7 +286,7 @@ impl Replica {
             Message::Confirmed(confirmed) => {
                 confirmed.into_iter().for_each(|(id, revision)| self.cache_waits.heard(id, revision, now));
             }
-            Message::Memory { bytes } => self.room.announce(from, bytes),
+            Message::Memory { bytes } => self.space_limit.announce(from, bytes),
             Message::Behind { behind } => {
                 self.slow_checkpoints.heard(from, behind);
                 self.check_slow_checkpoints();
@@ -311,7 +311,7 @@ impl Replica {
         if is_from_leader && raft.term >= self.role.term {
             self.liveness.leader_heard(now);
             self.early_election.cancel();
-            self.reads.calendar.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
+            self.reads.revision_times.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
         }
         let (term, index) = (raft.term, raft.commit);
         if !self.consensus.receive(from, raft) {

@@ -46,12 +46,12 @@ impl Replica {
         } else {
             self.after_quiet_ticks()
         };
-        let patience = self.stalls.patience(self.bugs);
+        let timeouts = self.stalls.timeouts(self.bugs);
         let [_, renewals, reads] = requests;
         let time_out = [
-            self.proposals.next_timeout(now, patience),
-            renewals.map(|since| since + patience.renewal),
-            reads.map(|since| since + patience.request),
+            self.proposals.next_timeout(now, timeouts),
+            renewals.map(|since| since + timeouts.renewal),
+            reads.map(|since| since + timeouts.request),
             self.stalls_at().filter(|_| !self.stalls.is_stalled()),
             self.kept_until(),
         ];

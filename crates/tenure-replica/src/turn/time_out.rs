@@ -36,17 +36,17 @@ impl Replica {
         if self.is_leaderless(now) {
             return self.fail_without_leader();
         }
-        let patience = self.stalls.patience(self.bugs);
-        let since = now.saturating_sub(patience.request);
+        let timeouts = self.stalls.timeouts(self.bugs);
+        let since = now.saturating_sub(timeouts.request);
         let failure = if self.role.leader == 0 { Failure::NoLeader } else { Failure::TimedOut };
         if self.alarms.is_quota_overdue(since) {
             // The requests that wait for the alarm were refused in any case. The next one that is refused raises it again.
             self.alarm_applied();
         }
         let (mut writes, mut renewals) = (Vec::new(), Vec::new());
-        self.proposals.expire(now, patience, |ticket| writes.push(ticket));
+        self.proposals.expire(now, timeouts, |ticket| writes.push(ticket));
         writes.extend(self.membership_acks.expire(now));
-        let overdue = if self.is_left_out(now) { Nanos::MAX } else { now.saturating_sub(patience.renewal) };
+        let overdue = if self.is_left_out(now) { Nanos::MAX } else { now.saturating_sub(timeouts.renewal) };
         self.renewals.expire(overdue, |ticket| renewals.push(ticket));
         self.with_reads(|reads, _, out| reads.expire(since, failure, out));
         self.fail(writes, Failure::TimedOut);

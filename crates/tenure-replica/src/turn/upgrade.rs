@@ -1,4 +1,5 @@
-//! Refuses writes that need a newer [format](crate::formats), logs the switch to one, and finishes an upgrade whose formats are held.
+//! Handles rolling upgrades: refuses writes that need a newer [format](crate::formats) of entries, and logs the switch to it. Members can
+//! *hold* the old format, so that a downgrade stays possible. The switch then waits until an operator finishes the upgrade.
 
 use tenure_state::command::{Command, HISTORY_FORMAT};
 use tenure_state::ids::{HistoryId, Nanos};

@@ -1,5 +1,5 @@
-//! The events of one group. Each watcher gets a part that starts and ends between revisions. Watchers with the same part share its encoded
-//! form.
+//! A *run*: the consecutive events for one group of watchers. Each watcher gets a part of the run that consists of whole revisions.
+//! Watchers with the same part share its encoded form.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ mod messages;
 mod reads_ahead;
 mod renewals;
 mod restored;
-mod room;
+mod space_limit;
 mod slow_disks;
 mod waiting;
 mod write_ids;

@@ -1,5 +1,5 @@
-//! L13: A client keeps its lease if it renews in time through a healthy member of a cluster that can commit. After a change of leader, it
-//! has a grace period to find the new one.
+//! L13: A client keeps its lease if it renews in time through a healthy member of a cluster that can commit. After a change of leader, the
+//! failover allowance gives it time to find the new one.
 
 use super::{Evidence, Report, Said, broken};
 use crate::clock::{MS, shortest};
@@ -42,7 +42,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     }
 }
 
-/// After the first take-over since the last renewal, a lease lives for its TTL or the grace period, whichever is shorter.
+/// After the first take-over since the last renewal, a lease lives for its TTL or the failover allowance, whichever is shorter.
 fn grace(evidence: &Evidence<'_>, report: &mut Report) {
     let history = evidence.history;
     // Writes rely on the TTL of a cache, so a take-over does not extend it.
@@ -53,7 +53,7 @@ fn grace(evidence: &Evidence<'_>, report: &mut Report) {
             continue;
         };
         let span = shortest(lease.ttl.min(history.grace).0);
-        // Take-overs extend a lease by at most three grace periods. A deposed leader may have used up a part of them before.
+        // Take-overs extend a lease by at most three failover allowances. A deposed leader may have used up a part of them before.
         let span = span.min((3 * span).saturating_sub(LAST_MOMENTS));
         // If a request was executed long after it was sent, a part of the time had already passed.
         let asked = evidence.told.get(life).into_iter().flatten().map(|said| said.send);

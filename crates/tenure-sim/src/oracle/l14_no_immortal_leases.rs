@@ -1,5 +1,5 @@
-//! L14: Changes of leader do not keep leases alive forever. Without other faults, they extend a lease by at most three grace periods after
-//! its last renewal.
+//! L14: Changes of leader do not keep leases alive forever. Without other faults, they extend a lease by at most three failover allowances
+//! (`--lease-grace`) after its last renewal.
 
 use super::l2_bounded_lateness::{last_renewal, latest};
 use super::{Evidence, Report, broken};

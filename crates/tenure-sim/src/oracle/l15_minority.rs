@@ -9,7 +9,7 @@ const SLACK: u64 = 500 * MS;
 
 pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     let history = evidence.history;
-    let patience = 2 * history.election_timeout + SLACK;
+    let timeout = 2 * history.election_timeout + SLACK;
     let asked = |member: u64, from: u64| {
         history.ops.iter().filter(move |op| op.member == member && op.send >= from && !op.ask.is_local())
     };
@@ -25,10 +25,10 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     for (member, from, until) in &history.isolated {
         for op in asked(*member, *from) {
             let recv = op.recv.unwrap_or(u64::MAX);
-            let due = op.send + patience;
-            let is_long = op.send >= from + patience && due < *until;
+            let due = op.send + timeout;
+            let is_long = op.send >= from + timeout && due < *until;
             let ran = !history.paused.iter().any(|(paused, start, end)| {
-                paused == member && *start < due && *end > op.send.saturating_sub(patience)
+                paused == member && *start < due && *end > op.send.saturating_sub(timeout)
             });
             if is_long && recv > due && ran {
                 let what = format!("member {member:x} alone from {from} to {until} said nothing to {op:?}");

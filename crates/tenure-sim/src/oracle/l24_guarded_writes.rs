@@ -1,4 +1,4 @@
-//! L24: A write that compares the token with a claim is executed while the claim holds the lock, and refused afterwards. So no increment of
+//! L24: A transaction that checks a lock's fencing token succeeds while that claim holds the lock, and fails afterwards. So no increment of
 //! a counter is lost, although paused holders write late.
 
 use tenure_replica::effect::Answer;

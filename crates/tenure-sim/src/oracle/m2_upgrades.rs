@@ -1,4 +1,4 @@
-//! M2: While members hold the formats, no log gets an entry that the previous version cannot read.
+//! M2: While members keep the old format of entries to allow a downgrade, no log gets an entry that the previous version cannot read.
 
 use super::{Evidence, Report, broken};
 use crate::history::Finding;

@@ -37,7 +37,7 @@ pub(super) struct Link {
     pub(super) blocked_until: u64,
     pause: u64,
     /// The receiver connected to this member, which does not know it as a member. A member that has not caught up must answer anyway.
-    to_stranger: bool,
+    to_unknown_member: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Links {
             queue: VecDeque::new(),
             blocked_until: 0,
             pause: PAUSE_MIN,
-            to_stranger: false,
+            to_unknown_member: false,
         })
     }
 }
@@ -137,7 +137,7 @@ impl World {
         for link_id in ids.into_iter().filter(|(_, to)| !others.contains(to)) {
             let removed = self.removed_for(id, link_id.1);
             let link = self.links.link(link_id);
-            if link.to_stranger && !removed {
+            if link.to_unknown_member && !removed {
                 continue;
             }
             link.epoch += 1;
@@ -148,7 +148,7 @@ impl World {
             self.break_link((link_id.1, id), noticed, false);
         }
         for to in others {
-            self.links.link((id, to)).to_stranger = false;
+            self.links.link((id, to)).to_unknown_member = false;
             if self.links.link((id, to)).state == LinkState::Closed {
                 self.dial((id, to), 0);
             }
@@ -158,7 +158,7 @@ impl World {
     fn dial(&mut self, id: LinkId, pause: u64) {
         let h = self.h;
         let delay = 2 * self.links.delay(&mut self.rng);
-        let patience = self.history.election_timeout;
+        let timeout = self.history.election_timeout;
         let (from, to) = id;
         let blocked =
             self.links.is_blocked(h + pause, from, to) || self.links.is_blocked(h + pause, to, from);
@@ -170,7 +170,7 @@ impl World {
         link.epoch += 1;
         link.state = LinkState::Dialing;
         let epoch = link.epoch;
-        let at = h + pause + if blocked || silent { patience } else { delay };
+        let at = h + pause + if blocked || silent { timeout } else { delay };
         self.push(at, Event::Dialed(id, epoch));
     }
 
@@ -215,7 +215,7 @@ impl World {
             );
             let back = self.links.link((to, from));
             if back.state == LinkState::Closed {
-                back.to_stranger = true;
+                back.to_unknown_member = true;
                 self.dial((to, from), 0);
             } else if back.state == LinkState::Dialing && self.links.is_undialed(h, from) {
                 self.dial((to, from), 0);
@@ -336,15 +336,15 @@ impl World {
     /// Blocks messages from one member to another. Connections break if they are blocked for too long.
     pub(super) fn block(&mut self, from: u64, to: u64, until: u64) {
         let h = self.h;
-        let patience = self.history.election_timeout;
+        let timeout = self.history.election_timeout;
         let link = self.links.link((from, to));
         link.blocked_until = link.blocked_until.max(until);
-        if until > h + patience {
+        if until > h + timeout {
             // Messages on their way wait until the end, or are lost with the connection. Messages in the other direction arrive, but their
             // acknowledgements do not.
-            self.break_link((from, to), h + patience, true);
+            self.break_link((from, to), h + timeout, true);
             let still_up = self.links.link((to, from)).epoch;
-            self.push(h + patience, Event::Unanswered((to, from), still_up));
+            self.push(h + timeout, Event::Unanswered((to, from), still_up));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Adds new members, and removes the disks of others.
+//! Simulates the replacement of machines: starts members that join the cluster, and makes members lose their disks.
 
 use super::*;
 use crate::disk::Disk;

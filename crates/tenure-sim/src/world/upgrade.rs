@@ -1,5 +1,5 @@
-//! An upgrade that can be undone. Members restart as the old or as the new version, which holds the formats. Later, the operator tries to
-//! finish the upgrade while it replaces the last old members.
+//! Simulates a rolling upgrade with downgrades. Members restart as the old or as the new version, which keeps (*holds*) the old format of
+//! entries. Later, the operator tries to finish the upgrade while it replaces the last old members.
 
 use tenure_replica::effect::Append;
 use tenure_replica::{Config, entry, formats};

@@ -51,7 +51,7 @@ impl Member {
         }
     }
 
-    /// Gives the records for a client their values.
+    /// Loads the evicted values of records that go to a client.
     pub(super) fn complete(&self, effect: &mut Effect) {
         let mut inline = |records: &mut [Arc<Record>], _| self.inline(records);
         match effect {

@@ -1,4 +1,4 @@
-//! The keys that a role may read, or write.
+//! The key ranges that a role may read or write, merged and sorted so that permission checks can search them.
 
 use alloc::vec::Vec;
 

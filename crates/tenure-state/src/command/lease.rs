@@ -24,7 +24,7 @@ pub struct LeaseTerms {
 /// What only `tenure.v1` can grant a lease with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseDetails {
-    /// Who holds it, in the words of the client. Only for people.
+    /// The name that the client gave for the holder. Only for display.
     pub holder: String,
     /// The user who asked for it. Apply takes it from the entry. Empty if the entry names none.
     pub user: String,
@@ -34,7 +34,7 @@ pub struct LeaseDetails {
     pub grace: Nanos,
     /// The lease ends this long after the grant, even if it is renewed. Zero is no limit.
     pub lifetime: Nanos,
-    /// Whether the lease is not kept after its end.
+    /// Whether to omit the lease from the list of ended leases.
     pub forget: bool,
     /// Whether only `user` and the role `root` may renew the lease, revoke it, and attach keys.
     pub reserved: bool,
@@ -159,7 +159,7 @@ pub struct Break {
     pub lease: LeaseId,
     /// A claim with another fencing token stays.
     pub token: Revision,
-    /// Only for people.
+    /// The reason that the client gave. Only for display.
     pub reason: String,
     /// The lease for the key that tells the holder the reason. Without one, there is no such key.
     pub reason_lease: LeaseId,

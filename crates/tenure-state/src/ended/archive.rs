@@ -1,5 +1,7 @@
-//! Keeps expired overrides of configuration items after other leases have pushed them out of the list of ended leases. They belong to the
-//! history of their sets.
+//! Keeps the leases of expired overrides after newer leases have pushed them out of the list of ended leases.
+//!
+//! An *override* is a key on a lease that replaces an item of a configuration set for a limited time. The history of the set shows expired
+//! overrides, so they must stay longer than other leases.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! Lets a search skip most ended leases without reading them. An index would make each expiry slower.
+//! A small Bloom filter for each ended lease, so that a search can skip most leases without reading them. An index would make each expiry
+//! slower.
 
 use crate::applied::EndedLease;
 use crate::claim::is_claim;

@@ -1,4 +1,4 @@
-//! Notes in a lease that one of its claims was broken.
+//! Records in a lease that one of its claims was *broken*: a client has taken a lock away from it. The lease itself stays.
 
 use alloc::sync::Arc;
 

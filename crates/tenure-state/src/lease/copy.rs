@@ -1,4 +1,4 @@
-//! Copies single leases into another table, where they can be renewed without a change of the state.
+//! Copies single leases into a scratch table, where `forecast.rs` renews them without changing the state.
 
 use super::LeaseTable;
 use crate::claim::claim_key;

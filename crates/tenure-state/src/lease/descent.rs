@@ -1,4 +1,4 @@
-//! Goes through a tree of leases, one lease at a time, so that a large tree can take several turns.
+//! A breadth-first traversal of a lease and its descendants. It can pause after each lease, so a large tree can take several turns.
 
 use alloc::vec::Vec;
 

@@ -30,9 +30,11 @@ impl LeaseTable {
         self.renew_all(ids, Span::default(), at, changed)
     }
 
-    /// deadline := max(deadline, at + ttl + grace period) for each lease, and base accordingly, both capped by the parent's deadline and the
-    /// end of the lifetime. Renews parents before children. Returns results in the order of the IDs, and adds new rows to `changed`. A
-    /// holder-only lease is found only by its renewal ID, which is also in its result.
+    /// Renews each lease: moves its `base` to `at` plus the TTL, and its deadline to one grace period later. Neither moves back. The
+    /// parent's deadline and the end of the lifetime limit both, so parents are renewed before their children.
+    ///
+    /// Returns results in the order of the IDs, and adds new rows to `changed`. A holder-only lease is found only by its renewal ID, which
+    /// is also in its result.
     pub fn renew_as(&mut self, renewal: &Renewal, at: Nanos, changed: &mut Vec<LeaseRow>) -> Vec<Renewed> {
         self.renew_protecting(renewal, &[], at, changed)
     }
@@ -173,8 +175,10 @@ impl LeaseTable {
         renewed
     }
 
-    /// Every lease with deadline < C + grace: deadline := max(deadline, min(C + min(ttl, grace), B + 3·min(ttl, grace))), capped by the
-    /// parent's deadline and the end of the lifetime, parents first. B is the base plus the lease's own grace period. Adds new rows to
+    /// Gives holders time to find a new leader. `grace` is the failover allowance (`--lease-grace`), not the grace period of a lease.
+    ///
+    /// Each lease is extended until it has `min(ttl, grace)` left. All take-overs since its last renewal add at most three times that. The
+    /// parent's deadline and the end of the lifetime still limit it, and the leases of strict caches are not extended. Adds new rows to
     /// `changed`, sorted by depth, then ID.
     pub fn take_over(&mut self, grace: Nanos, changed: &mut Vec<LeaseRow>) {
         let end = self.clock + grace;

@@ -1,4 +1,5 @@
-//! Indexes of the leases that only their holder may renew. The leases of strict caches are among them.
+//! Indexes of *holder-only* leases, including those of strict caches. A renewal must name such a lease by its *renewal ID*, which is
+//! derived from a secret of the holder.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

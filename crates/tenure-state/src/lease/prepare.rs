@@ -1,4 +1,4 @@
-//! Work ahead for leases that are due soon.
+//! Prepares the expiry of leases that are due soon, by moving them from the timing wheel to the sorted queue `ready`.
 //!
 //! If a million leases are due together, one turn cannot move all of them from the wheel to `ready`. So each turn moves some of them before
 //! their time. As results do not depend on how far the wheel has turned, members may do this at different times.

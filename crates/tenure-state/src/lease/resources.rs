@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Resources {
-    /// How many claims each has. Never 0.
+    /// The number of claims on each resource. Never 0.
     counts: BTreeMap<Bytes, usize>,
     /// The resources with several claims.
     contended: BTreeSet<(Reverse<usize>, Bytes)>,

@@ -1,4 +1,5 @@
-//! Deletes old versions after a compaction, a limited number at a time.
+//! Deletes old versions after a compaction. A compaction only makes them unreadable. Later entries, called *scrubs*, each delete a limited
+//! number of them.
 //!
 //! For each key, the version at the compact revision C and all later ones stay. Records of revision C itself stay until the next
 //! compaction, even if they are superseded or tombstones, because watches that start at C need its events.

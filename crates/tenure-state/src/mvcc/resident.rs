@@ -1,5 +1,5 @@
-//! The evictable values that are in memory. Superseded ones are evicted first, and then the oldest current ones. An evicted value does
-//! not return: the kernel's page cache keeps those that are read often.
+//! Owns the large values that are *resident* (still in memory), and chooses which to evict. Old versions go first, and then the oldest
+//! current ones. An evicted value is never cached here again: the kernel's page cache keeps those that are read often.
 //!
 //! None of this is replicated.
 
@@ -15,10 +15,10 @@ use crate::ids::{Revision, RevisionAt};
 use crate::record::Record;
 use crate::value::{SMALL_BYTES_MAX, Value};
 
-/// Superseded values stay up to this size, for watches that are a little behind.
+/// The total size of old versions that may stay in memory, for watches that are a little behind.
 const SUPERSEDED_BYTES_MAX: u64 = 16 << 20;
 
-/// A record that has left the state. If a response still refers to it, its value must stay readable.
+/// A record that a scrub or a snapshot has removed from the state. If a response still refers to it, its value must stay readable.
 #[derive(Debug)]
 pub struct Departed {
     pub record: Weak<Record>,
@@ -48,7 +48,7 @@ impl Resident {
         self.current.bytes + self.superseded.bytes
     }
 
-    /// Makes the value of a new record evictable if it is large. Claims keep theirs, so that locks never wait for the disk.
+    /// Makes the value of a new record evictable if it is large. The values of claims stay inline, so that locks never wait for the disk.
     pub(super) fn add(&mut self, mut record: Record, before: Option<&Record>) -> Record {
         if let Some(before) = before.filter(|before| before.value.evictable_len() > 0)
             && let Some(value) = self.current.remove(before.at)
@@ -75,7 +75,8 @@ impl Resident {
         }
     }
 
-    /// Evicts one value up to the revision `durable`, if the values do not fit beside `fixed_bytes`. Returns its size.
+    /// Evicts one value if the values and `fixed_bytes` together exceed the budget, or if old versions exceed their own limit. Values after
+    /// the revision `durable` stay. Returns the size of the evicted value.
     pub fn evict_one(&mut self, fixed_bytes: u64, durable: Revision) -> Option<usize> {
         let is_over = self.bytes() > self.budget?.saturating_sub(fixed_bytes);
         if (is_over || self.superseded.bytes > SUPERSEDED_BYTES_MAX)

@@ -296,7 +296,7 @@ fn branch_of(branches: &[Branch], name: &[u8]) -> usize {
     search(&branches[1..], |branch| &branch.start, name).map_or_else(|place| place, |place| place + 1)
 }
 
-/// A binary search. That of the standard library has no jumps, so the processor waits for each cache miss instead of loading ahead.
+/// A binary search. That of the standard library is branchless, so the processor waits for each cache miss instead of loading ahead.
 fn search<T>(elements: &[T], name_of: impl Fn(&T) -> &[u8], name: &[u8]) -> Result<usize, usize> {
     let (mut low, mut high) = (0, elements.len());
     while low < high {

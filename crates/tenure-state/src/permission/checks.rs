@@ -1,4 +1,5 @@
-//! Checks a list of needs, over several turns if it is long or names large trees of leases.
+//! Checks that a user has each permission (`Need`) that a request requires. This takes several turns if the list is long or names large
+//! trees of leases.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::{self, Vec};

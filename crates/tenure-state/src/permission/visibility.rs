@@ -1,4 +1,4 @@
-//! What users learn about leases. Apply does not depend on it.
+//! Decides which leases, and which of their keys, a user may see in responses. Applying entries does not depend on it.
 //!
 //! A lease is *hidden* from a user who may not see it. Its state and times are no secret, because etcd's API tells them to all users. The name
 //! of a key needs read permission even on the user's own lease, because others can attach keys.

@@ -1,4 +1,5 @@
-//! Decides whether a backup continues the history of an earlier one.
+//! Decides whether a backup continues the history of an earlier one. If the cluster was replaced or restored in between, it does not, and
+//! the earlier backup may be the only copy of its data.
 //!
 //! The history ID decides. An old copy of a data directory has the same one, so the backups must also agree: within one history, counters
 //! never fall and records never change. Backups of older versions have no ID:
@@ -52,7 +53,7 @@ impl Position {
         outline.position
     }
 
-    /// Whether the same cluster can have got from here to there.
+    /// Whether one cluster can have advanced from this position to the given one.
     fn leads_to(&self, later: &Position) -> bool {
         let (from, to) = (&self.head.meta, &later.head.meta);
         let is_same_history = match self.label.history_id {

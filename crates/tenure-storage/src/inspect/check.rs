@@ -1,5 +1,5 @@
-//! `tenure check`: finds damage in a data directory. It reads everything with the code of a start, so it finds nothing exactly if a
-//! member would open the directory. Whether the member can apply its entries is in `replay.rs`.
+//! `tenure check`: finds damage in a data directory. It uses the same code as a starting member, so a directory passes if and only if a
+//! member would open it. `replay.rs` checks whether the entries can also be applied.
 
 use std::fs;
 use std::io;

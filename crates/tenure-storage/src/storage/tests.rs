@@ -31,7 +31,7 @@ mod moved;
 mod upgrade;
 
 /// The deadline of every wait.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const ORIGIN: Origin = Origin { cluster: 0xc1, member: 0xa1 };
 
@@ -90,7 +90,7 @@ fn open(root: &Path) -> (Recovered, Running) {
 impl Running {
     fn wait(&self, mut until: impl FnMut(&Input) -> bool) {
         loop {
-            let input = self.told.recv_timeout(PATIENCE).expect("the storage answers");
+            let input = self.told.recv_timeout(TIMEOUT).expect("the storage answers");
             if until(&input) {
                 return;
             }
@@ -114,7 +114,7 @@ impl Running {
         self.storage.defragment(Box::new(move |result| {
             let _ = sender.send(result);
         }));
-        done.recv_timeout(PATIENCE).expect("it is answered")
+        done.recv_timeout(TIMEOUT).expect("it is answered")
     }
 }
 
@@ -241,7 +241,7 @@ fn rows(running: &Running) -> Vec<(Vec<u8>, Vec<u8>)> {
             let _ = done_sender.send(result);
         },
     );
-    done.recv_timeout(PATIENCE).expect("it is answered").expect("it can be read");
+    done.recv_timeout(TIMEOUT).expect("it is answered").expect("it can be read");
     rows.iter().collect()
 }
 
@@ -484,7 +484,7 @@ fn a_commit_keeps_nothing_of_the_file_in_memory() {
     let file = dir.path().join(CHECKPOINT_FILE);
     assert!(file.metadata().expect("it is there").len() > 1 << 20, "too small to show anything");
     // The memory is released after the commit was reported, and under load only once per interval.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while resident_bytes(&file).is_none_or(|resident| resident > 256 << 10) {
         assert!(Instant::now() < deadline, "{:?} bytes are in memory", resident_bytes(&file));
         std::thread::yield_now();
@@ -514,7 +514,7 @@ fn a_long_read_continues_over_commits_and_sees_the_data_from_its_start() {
             let _ = done_sender.send(result);
         },
     );
-    let first = read.recv_timeout(PATIENCE).expect("it has begun");
+    let first = read.recv_timeout(TIMEOUT).expect("it has begun");
     for applied in 2..=4 {
         let gone = (1..=1_000).map(|id| Change::LeaseGone(LeaseId(id)));
         running.checkpoint(applied, gone.chain((1_001..=2_000).map(|id| lease_row(id, applied))).collect());
@@ -524,7 +524,7 @@ fn a_long_read_continues_over_commits_and_sees_the_data_from_its_start() {
         assert!(matches!(running.defragment(), Err(StoreError::Read(_))));
     }
     drop(go_on);
-    done.recv_timeout(PATIENCE).expect("it is answered").expect("it can be read");
+    done.recv_timeout(TIMEOUT).expect("it is answered").expect("it can be read");
     let all: Vec<_> = std::iter::once(first).chain(read.iter()).collect();
     assert!(all == before, "it read {} rows of {}, or others", all.len(), before.len());
     running.checkpoint(5, vec![Change::LeaseGone(LeaseId(2_000))]);
@@ -1108,7 +1108,7 @@ fn a_full_disk_is_survived_on_spares_and_ballast_and_told_of() {
     let (_, running) = open_with(&root, &options).expect("the directory is new");
     let ready = Instant::now();
     while !root.join("ballast").exists() {
-        assert!(ready.elapsed() < PATIENCE, "no ballast was made");
+        assert!(ready.elapsed() < TIMEOUT, "no ballast was made");
         std::thread::yield_now();
     }
     // Something else fills the disk.

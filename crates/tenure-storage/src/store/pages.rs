@@ -12,6 +12,8 @@
 //! - The number of rows is right.
 //!
 //! The content of rows is not checked here. Rows have their own checksums.
+//!
+//! A *head* is one of LMDB's two meta pages, which point to the roots of its trees.
 
 pub(crate) mod find;
 

@@ -1,4 +1,5 @@
-//! Rows that the checkpoint has deleted while a response still needed them. They are in a file without a name, so a crash leaves nothing.
+//! Temporary copies of rows that were deleted from the checkpoint while a response still needed their values. The file is unlinked once it
+//! is open, so a crash leaves nothing behind.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Threads that read evicted values.
+//! A thread pool that reads evicted values, so that the main loop and the async runtimes do not wait for the disk.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub(crate) struct Readers(Sender<Job>);
 
 impl Readers {
     pub(crate) fn start(values: &Arc<Values>, name: &str, thread_count: usize) -> Readers {
-        // Each call has at most one job here, and a job has no values yet.
+        // The queue needs no limit: each call has at most one job here, and a waiting job holds no values.
         let (sender, jobs) = crossbeam_channel::unbounded::<Job>();
         for _ in 0..thread_count {
             let (values, jobs) = (Arc::clone(values), jobs.clone());

@@ -20,7 +20,7 @@ use tenure_state::record::Record;
 use tenure_storage::{Fresh, OpenError, Storage, StorageOptions, Tell, Timings};
 
 pub const ORIGIN: Origin = Origin { cluster: 0xc1, member: 0xa1 };
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Running {
     pub storage: Storage,
@@ -42,7 +42,7 @@ pub fn open(root: &Path, options: &StorageOptions) -> Result<(Recovered, Running
 
 impl Running {
     pub fn wait(&self, mut until: impl FnMut(&Input) -> bool) {
-        while !until(&self.told.recv_timeout(PATIENCE).expect("the storage answers")) {}
+        while !until(&self.told.recv_timeout(TIMEOUT).expect("the storage answers")) {}
     }
 
     /// Appends entries and waits until they are durable.

@@ -1,4 +1,4 @@
-//! Chooses the faults of a run, and knows who is healthy.
+//! Chooses the faults of a run, and tracks which hosts are healthy.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ enum Fault {
     CutLink,
     HangDisk,
     SlowDisk,
-    // The others end within their step.
+    // The faults below end within the call of `step` that begins them.
     Disconnect,
     Delay,
     /// The stream stays silent, but its host counts as healthy again.

@@ -44,7 +44,7 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    /// The cheapest one in which hosts compete.
+    /// The smallest setup in which hosts compete.
     pub(super) const SMALL: Shape =
         Shape { member_count: 1, host_count: 2, ttl: Duration::from_secs(4), has_login: false };
 
@@ -62,7 +62,7 @@ pub(super) struct World {
     pub(super) cluster: TestCluster,
     /// The hosts of clients and agents.
     pub(super) hosts: &'static [Host],
-    /// Of sessions, instances and nodes.
+    /// The TTL of sessions, instances and nodes.
     pub(super) ttl: Duration,
     login: Option<Login>,
     /// What clients connect to.

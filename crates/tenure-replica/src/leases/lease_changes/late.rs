@@ -1,4 +1,5 @@
-//! Notices when the TTL of a lease with a grace period runs out. No log entry says so.
+//! Detects when a lease becomes *late*: its TTL has run out, but its grace period has not. Watchers of leases must learn of this, although
+//! no log entry marks it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

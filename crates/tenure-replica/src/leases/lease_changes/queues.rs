@@ -1,4 +1,4 @@
-//! Notices which lease holds a resource next when a key leaves the queue for it.
+//! Finds the next holder of a resource, such as a lock, when a key leaves its queue. Watchers of leases are told of the new holder.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -24,7 +24,7 @@ fn apply(state: &mut State, command: impl Into<Command>) {
 fn paged(
     state: &mut State,
     txn: &Txn,
-    room: Room,
+    page_limit: PageLimit,
     looks_max: usize,
     mut moving: Vec<Write>,
 ) -> Result<TxnReply, Refusal> {
@@ -33,14 +33,14 @@ fn paged(
     let mut records = Vec::new();
     loop {
         let mut looks = looks_max;
-        let page = read.advance(state, room, &mut looks, &mut Default::default())?;
+        let page = read.advance(state, page_limit, &mut looks, &mut Default::default())?;
         assert!(page.is_some() || looks == 0, "a turn ends with a page or with its share");
         if let Some(command) = moving.pop() {
             apply(state, command);
         }
         let Some(page) = page else { continue };
         let count: usize = page.ranges.iter().map(|range| range.records.len()).sum();
-        assert!(count < 2 * room.records, "{count} records on a page");
+        assert!(count < 2 * page_limit.records, "{count} records on a page");
         for part in page.ranges {
             records.extend(part.records);
             let Some(count) = part.count else { continue };
@@ -155,8 +155,8 @@ proptest! {
         }
         for txn in &txns {
             let at_once = state.read_txn(txn);
-            let room = Room { records, bytes };
-            prop_assert_eq!(paged(&mut state, txn, room, looks_max, moving.clone()), at_once, "{:?}", txn);
+            let page_limit = PageLimit { records, bytes };
+            prop_assert_eq!(paged(&mut state, txn, page_limit, looks_max, moving.clone()), at_once, "{:?}", txn);
         }
     }
 }

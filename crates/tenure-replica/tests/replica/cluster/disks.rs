@@ -170,21 +170,21 @@ fn a_full_disk_stops_writes_only_where_too_few_others_have_space() {
         });
     };
     // The unhealthy members. While puts are accepted, only the one with the full disk. Otherwise all.
-    let troubled = |cluster: &mut Cluster| {
+    let unhealthy = |cluster: &mut Cluster| {
         cluster.run(ms(300));
         let mut ids = cluster.ids();
-        ids.retain(|id| cluster.status(*id).troubles().next().is_some());
+        ids.retain(|id| cluster.status(*id).health_alarms().next().is_some());
         ids
     };
     tell(&mut cluster, followers[0], true);
     assert!(cluster.put(leader, "k", 0).is_ok());
-    assert_eq!(troubled(&mut cluster), [followers[0]]);
+    assert_eq!(unhealthy(&mut cluster), [followers[0]]);
     tell(&mut cluster, followers[1], true);
     assert_eq!(cluster.put(leader, "k", 0).map(|_| ()), Err(Failure::Refused(Refusal::NoSpace)));
-    assert_eq!(troubled(&mut cluster), cluster.ids());
+    assert_eq!(unhealthy(&mut cluster), cluster.ids());
     tell(&mut cluster, followers[1], false);
     assert!(cluster.put(leader, "k", 0).is_ok());
-    assert_eq!(troubled(&mut cluster), [followers[0]]);
+    assert_eq!(unhealthy(&mut cluster), [followers[0]]);
     // A removed member's alarms are removed too.
     tell(&mut cluster, followers[1], true);
     assert!(cluster.remove(leader, followers[0]).is_ok());

@@ -168,7 +168,7 @@ fn a_client_in_a_hurry_is_sent_away_only_if_other_disks_are_faster() {
         let (mut cluster, ids) = started(3);
         slow_down(&mut cluster, &ids[slow], Nanos::from_secs(600));
         let hasty = cluster.ask(ids[2], |ticket| Input::Within {
-            timeout: ClientTimeout::InAHurry,
+            timeout: ClientTimeout::FailFast,
             write: Box::new(write(put("k", 0))(ticket)),
         });
         let begun = cluster.now;

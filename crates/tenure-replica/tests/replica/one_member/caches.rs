@@ -77,6 +77,7 @@ fn a_write_waits_until_all_caches_of_all_its_prefixes_have_confirmed_it() {
     confirm(&mut member, -2, 2);
     assert!(matches!(member.answer(write), Some(Ok(Answer::Applied(_)))));
     assert_eq!((member.revisions[&write], late(&member)), (Revision(2), vec![None]));
+    assert_eq!(member.cache_waits[0].ticket, write);
 }
 
 #[test]

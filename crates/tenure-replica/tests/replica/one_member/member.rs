@@ -116,7 +116,10 @@ impl Member {
                 Effect::Checkpoint(checkpoint) => self.handed = checkpoint.meta.applied,
                 Effect::FlushCheckpoint => self.flushed = Some(self.handed),
                 Effect::LeasesEnded(leases) => self.ended.extend(leases),
-                Effect::CachesAwaited(wait) => self.cache_waits.push(wait),
+                Effect::CachesAwaited(wait) => {
+                    assert!(!self.revisions.contains_key(&wait.ticket), "a wait comes before its answer");
+                    self.cache_waits.push(wait);
+                }
                 Effect::FetchValues { fetcher, records } => self.fetches.push((fetcher, records)),
                 Effect::KeepValues(_)
                 | Effect::CutLog { .. }

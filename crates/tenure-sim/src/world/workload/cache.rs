@@ -1,4 +1,5 @@
-//! A strict cache. It follows the rules of tenure-client (`cache/strict.rs`). Its copy is only a revision: the history says what that has.
+//! A client with a strict cache. It follows the rules of tenure-client (`cache/strict.rs`). It stores only the revision of its copy,
+//! because the oracles can look up the keys of that revision in the history.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! A client that changes a few cached keys in all ways, often in vain. It also allows and disallows the caches, and revokes their leases.
+//! A client that sends all kinds of writes for a few keys in strict caches, including writes that change nothing. It also allows and
+//! disallows the caches, and revokes their leases.
 
 use bytes::Bytes;
 use tenure_replica::effect::Answer;

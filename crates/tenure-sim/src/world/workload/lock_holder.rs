@@ -1,7 +1,7 @@
-//! Clients that compete for a lock. Its holder increments a counter, with writes that depend on its claim.
+//! Clients that compete for a lock. Its holder increments a counter, with transactions that check its fencing token.
 //!
-//! They follow the rules of tenure-client (`keep_alive.rs`, `claim.rs`) with only its essential code. The client itself cannot run here,
-//! because it needs a runtime and sockets.
+//! They are a small model of tenure-client (`renew/keep_alive.rs`, `lock/claim.rs`). The real client needs an async runtime and sockets, so
+//! tenure-testkit tests it instead.
 
 use bytes::Bytes;
 use tenure_replica::effect::{Answer, WatchOutput};
@@ -122,8 +122,8 @@ impl LockHolder {
         }
         let Some(session) = &mut self.session else { return };
         let left = session.deadline.saturating_sub(cx.now()).0;
-        let patience = left.min(session.remaining / RENEWALS_PER_TTL).max(TICK);
-        session.renewal = cx.world.ask(cx.client, Ask::Renew(vec![session.id]), 1, patience);
+        let timeout = left.min(session.remaining / RENEWALS_PER_TTL).max(TICK);
+        session.renewal = cx.world.ask(cx.client, Ask::Renew(vec![session.id]), 1, timeout);
         if session.renewal.is_none() {
             self.renew_after(cx, RENEWAL_RETRY);
         }

@@ -45,7 +45,7 @@ impl Operator {
             MemberChange::Remove { id } => self.removing.push(id.0),
             _ => {}
         }
-        cx.world.trouble_soon(id_of(&change), 80);
+        cx.world.inject_fault_soon(id_of(&change), 80);
         self.waiting = Some((op, change));
         self.tell(cx);
     }
@@ -90,7 +90,7 @@ impl Operator {
         }
         if living.len() == self.goal {
             self.goal = cx.rng().between(3, 6) as usize;
-            cx.world.trouble_soon(*living.last().expect("somebody is left"), 700);
+            cx.world.inject_fault_soon(*living.last().expect("somebody is left"), 700);
             return None;
         }
         if living.len() < self.goal {
@@ -113,7 +113,7 @@ impl Operator {
         let Some((_, change)) = self.waiting.take_if(|(waiting, _)| *waiting == op) else { return };
         let id = id_of(&change);
         if cx.op(op).ok().is_some() {
-            cx.world.trouble_soon(id, 80);
+            cx.world.inject_fault_soon(id, 80);
             if self.learner.is_some_and(|id| cx.world.is_voter(id)) {
                 self.learner = None;
             }

@@ -1,4 +1,5 @@
-//! The bucket `lease`. etcd's leases have only an ID and a TTL in seconds, so this also says what ours lose there.
+//! Converts leases to and from etcd's bucket `lease`. etcd's leases have only an ID and a TTL in seconds, so this file also reports which
+//! properties a conversion loses.
 
 use std::collections::BTreeMap;
 

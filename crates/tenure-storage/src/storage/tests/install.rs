@@ -42,7 +42,7 @@ pub(super) fn stream(running: &Running) -> Vec<u8> {
         },
         move |result| done.send(result).expect("somebody waits"),
     );
-    read.recv_timeout(PATIENCE).expect("it ends").expect("it can be read");
+    read.recv_timeout(TIMEOUT).expect("it ends").expect("it can be read");
     let (mut out, writer) = std::mem::take(&mut *framed.lock().expect("nobody panics with it"));
     writer.expect("there are rows").end(&mut out);
     out
@@ -116,7 +116,7 @@ fn a_snapshot_takes_the_place_of_checkpoint_and_log() {
     );
     let (done, defragmented) = mpsc::channel();
     running.storage.defragment(Box::new(move |result| done.send(result).expect("somebody waits")));
-    defragmented.recv_timeout(PATIENCE).expect("it ends").expect("there is space");
+    defragmented.recv_timeout(TIMEOUT).expect("it ends").expect("there is space");
     let newer = stream(&running);
     drop(running);
     let dir = tempfile::tempdir().expect("a place for temporary files");
@@ -164,13 +164,13 @@ fn install_up_to(running: &Running, step: Step) {
         let arrived = running.storage.incoming.take();
         let (done, replaced) = crossbeam_channel::bounded(1);
         running.storage.checkpoints.send(ToCheckpoint::Replace { arrived, applied: APPLIED, done });
-        replaced.recv_timeout(PATIENCE).expect("it is replaced");
+        replaced.recv_timeout(TIMEOUT).expect("it is replaced");
         if step == Step::LogBegun {
             let identity = running.storage.dir().root().join("identity");
             let before = std::fs::read(&identity).expect("it is there");
             let (done, begun) = crossbeam_channel::bounded(1);
             running.storage.log.send(ToLog::Restart { base: APPLIED, hard_state: BEHIND, done });
-            begun.recv_timeout(PATIENCE).expect("it is begun");
+            begun.recv_timeout(TIMEOUT).expect("it is begun");
             // Restores the state before the new segment was recorded.
             std::fs::write(identity, before).expect("it can be written");
         }
@@ -309,7 +309,7 @@ fn what_is_no_whole_snapshot_is_refused_and_leaves_nothing() {
     running.storage.drop_snapshot();
     let (done, put_away) = mpsc::channel();
     running.storage.flush(Box::new(move |_| done.send(()).expect("somebody waits")));
-    put_away.recv_timeout(PATIENCE).expect("it ends");
+    put_away.recv_timeout(TIMEOUT).expect("it ends");
     assert!(!dir.path().join("incoming").exists());
     receive(&running, &whole, 4096).expect("nothing is in its way");
 }
@@ -348,9 +348,9 @@ fn a_long_read_of_the_checkpoint_does_not_delay_an_installation() {
         },
         move |result| done.send(result).expect("somebody waits"),
     );
-    reads.recv_timeout(PATIENCE).expect("it begins");
+    reads.recv_timeout(TIMEOUT).expect("it begins");
     running.storage.install(APPLIED, BEHIND);
-    let result = read.recv_timeout(PATIENCE).expect("it ends");
+    let result = read.recv_timeout(TIMEOUT).expect("it ends");
     assert!(matches!(result, Err(SnapshotError::Store(StoreError::Replaced))), "{result:?}");
     // Later readers see the new data.
     stream(&running);

@@ -1,4 +1,5 @@
-//! Finds single rows while LMDB commits to the file. It takes no part in LMDB's locks, so neither side waits for the other.
+//! Looks up single rows directly in LMDB's file, to read evicted values. It does not use LMDB's locks, so reads and commits never wait for
+//! each other.
 //!
 //! Later commits can overwrite the pages that it reads. So the caller checks each row, and repeats a failed search if there was a commit.
 

@@ -1,8 +1,9 @@
-//! How much data fits: into the quota, and into the memory of a quorum. The leader writes the lower limit into each entry, so all members
-//! refuse the same writes.
+//! Limits the size of the data, so that it fits into both the quota and the memory of a quorum. The leader writes the lower of the two
+//! limits into each entry, so all members refuse the same writes.
 //!
-//! Only data that cannot be evicted counts against memory. Each member announces its *capacity* for such data: what it holds, plus the
-//! memory that it has measured as free. A minority whose capacity is too small is treated like one with a full disk.
+//! Large values can be evicted to the disk, so only the other data counts against memory. Each member announces its *capacity* for such
+//! data: what it holds, plus the memory that it has measured as free. If only a minority has too little capacity, the others continue
+//! without it, as they do if its disks are full.
 
 mod write_size;
 
@@ -16,30 +17,32 @@ use crate::Config;
 use crate::membership::quorum;
 use crate::message::Message;
 
-/// What the deletion of a key needs until the checkpoint has it: the tombstone, the event and the changed row.
+/// The memory that the deletion of a key needs until the checkpoint has it: the tombstone, the event and the changed row.
 const DELETION_BYTES: u64 = 400;
 
 /// A write may always delete this many keys, so that a full store can be emptied.
 const DELETED_KEYS_MIN: u64 = 1000;
 
-/// A write may always keep values of this size.
+/// The puts with `ignore_value` in one write may always rewrite this many bytes of stored values.
 const KEPT_BYTES_MIN: u64 = 4 << 20;
 
-/// What a logical byte is assumed to need until its write is applied. The error is small, because the writes that can wait are limited.
+/// The estimated memory for each byte that a new write adds to the logical size. An error matters little, because only a limited amount of
+/// writes can wait to be applied.
 const BYTES_PER_NEW_BYTE: u64 = 2;
 
-/// There is room again when the data takes at most this part of its limits. The rest keeps the alarm from returning at once.
+/// An alarm ends when the data takes at most this percentage of its limits. The margin keeps the alarm from returning at once.
 const ROOM_PERCENT: u64 = 95;
 
 /// The memory of a process without data.
 const BASE_BYTES: u64 = 32 << 20;
 
-/// One of `parts` equal parts of a memory limit, as the limit of a buffer. A limit of 0 is none.
+/// Divides the memory limit by `parts`, to size a buffer. Returns `u64::MAX` if `memory_bytes` is 0, which means no limit.
 pub fn share(memory_bytes: u64, parts: u64) -> u64 {
     if memory_bytes == 0 { u64::MAX } else { memory_bytes / parts }
 }
 
-/// The memory that the state always gets. A member that receives a snapshot has two states.
+/// The upper limit for the budget above which values are evicted. It allows for a second state, which a member builds while it receives a
+/// snapshot.
 pub fn store_budget(memory_bytes: u64) -> u64 {
     share(memory_bytes, 3)
 }
@@ -49,13 +52,14 @@ pub fn assumed_capacity(memory_bytes: u64) -> u64 {
     share(memory_bytes, 4).saturating_mul(3) - BASE_BYTES.min(memory_bytes / 4)
 }
 
-/// Whether the replica needs [`crate::Input::MemoryUsed`]. Before that, evictable values would count as used memory.
+/// Whether the replica needs [`crate::Input::MemoryUsed`]: only once the data that cannot be evicted exceeds the budget. An earlier
+/// measurement would include values that can still be evicted.
 pub fn needs_measuring(stats: &Stats, memory_bytes: u64) -> bool {
     stats.fixed_memory_bytes() > store_budget(memory_bytes)
 }
 
-/// The capacity that this data needs. A lease deletes all its keys at once, and its expiry cannot be refused. When long keys are
-/// deleted, LMDB holds a copy of each until its commit.
+/// The capacity that this data needs, including a reserve for deleting it. An expiry cannot be refused, and deletes all keys of a lease at
+/// once. When long keys are deleted, LMDB holds a copy of each until its commit.
 pub fn needed_bytes(stats: &Stats) -> u64 {
     stats.fixed_memory_bytes()
         + stats.long_key_bytes
@@ -67,38 +71,39 @@ pub fn needed_bytes(stats: &Stats) -> u64 {
 pub struct Fit {
     pub member: MemberId,
     pub name: String,
-    /// The bytes in use at which it is full, if further data is like the present one.
+    /// The estimated `Stats::bytes_in_use` at which its memory is full, if new data resembles the existing data.
     pub bytes: u64,
 }
 
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct SpaceLimit {
     member: MemberId,
     quota_bytes: u64,
     memory_bytes: u64,
     capacity: u64,
-    /// The most data that this process has held within its limit. The allocator may keep freed memory, but then it reuses it.
+    /// The most data that this process has held within its limit. The capacity never falls below it: memory that the allocator keeps after
+    /// a deletion is measured as used, but is available for new data.
     proven: u64,
     is_short: bool,
     others: BTreeMap<MemberId, Other>,
-    /// The keys of the large deletions that the checkpoint lacks, and where the log ended when the last one was admitted.
+    /// The number of keys in large deletions that the checkpoint lacks, and the last log index when the latest one was admitted.
     deleting_count: u64,
     deleting_after: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Other {
-    /// 0 is no limit.
+    /// The capacity or memory limit that the member has sent. 0 is no limit.
     announced: u64,
     /// Older members keep all values in memory, and announce their memory limit.
     evicts: bool,
     is_lost: bool,
 }
 
-impl Room {
-    pub(crate) fn new(config: &Config) -> Room {
+impl SpaceLimit {
+    pub(crate) fn new(config: &Config) -> SpaceLimit {
         let Config { member, quota_bytes, memory_bytes, .. } = *config;
-        Room {
+        SpaceLimit {
             member,
             quota_bytes,
             memory_bytes,
@@ -124,13 +129,13 @@ impl Room {
         self.others.entry(member).or_insert(Other { evicts: true, ..Other::default() }).announced = bytes;
     }
 
-    /// Older members expect the memory limit instead of the capacity.
+    /// The message that tells another member this one's capacity. Older members expect the memory limit instead.
     pub(crate) fn announcement(&self, to: MemberId) -> Option<Message> {
         let expects_capacity = self.others.get(&to)?.evicts && self.memory_bytes > 0;
         Some(Message::Memory { bytes: if expects_capacity { self.capacity } else { self.memory_bytes } })
     }
 
-    /// Returns whether the capacity has changed.
+    /// Updates the capacity from the measured memory of the process. Returns whether it has changed.
     pub(crate) fn measured(&mut self, state: &State, used_bytes: u64) -> bool {
         // The rest is for requests, responses and deletions.
         let usable = self.memory_bytes / 16 * 13;
@@ -175,7 +180,7 @@ impl Room {
             && self.has_larger_quorum(state, member)
     }
 
-    /// Whether a quorum of connected voters has clearly more capacity than this member, even if they are full too.
+    /// Whether a quorum of connected voters has enough capacity for the data, or at least a quarter more than `member`.
     fn has_larger_quorum(&self, state: &State, member: MemberId) -> bool {
         let stats = state.stats();
         let enough = needed_bytes(&stats).min(part(self.capacity_of(member, &stats), 125));
@@ -191,13 +196,14 @@ impl Room {
     }
 
     /// Whether writes can continue for a while, including one of `refused_bytes`. A write of over half of the limit may never fit.
-    pub(crate) fn is_back(&self, state: &State, refused_bytes: u64) -> bool {
+    pub(crate) fn has_room_again(&self, state: &State, refused_bytes: u64) -> bool {
         let used = state.stats().logical_bytes;
         self.ceiling(state, ROOM_PERCENT).is_none_or(|ceiling| used <= ceiling)
             && self.ceiling(state, 100).is_none_or(|ceiling| used + refused_bytes.min(ceiling / 2) <= ceiling)
     }
 
-    /// Fails with the number of keys that fit if a write deletes more. It would end each member that applies it, also after a restart.
+    /// Checks that there is memory for the deletions of a write. If not, returns the number of keys that it may delete. Such a write would
+    /// crash each member that applies it, and again after each restart.
     pub(crate) fn admit_deletions(
         &mut self,
         state: &State,
@@ -219,8 +225,8 @@ impl Room {
         Ok(())
     }
 
-    /// Returns the size of the stored values that a write keeps, or fails with the size that fits. Each is in memory twice during the next
-    /// commit of the checkpoint.
+    /// Checks that there is memory for the stored values that puts with `ignore_value` rewrite. Each is in memory twice during the next
+    /// commit of the checkpoint. Returns their size, or fails with the size that would fit.
     pub(crate) fn admit_kept_values(&self, state: &State, write: &Write) -> Result<usize, u64> {
         let bytes = write_size::kept_bytes(state, write);
         if bytes as u64 <= KEPT_BYTES_MIN {
@@ -263,7 +269,7 @@ impl Room {
         Some(Fit { member, name: state.member(member)?.name.clone(), bytes })
     }
 
-    /// The logical size that fits into this part of all limits.
+    /// The logical size that fits into `percent` of both the quota and the capacity. `None` if there is no limit.
     fn ceiling(&self, state: &State, percent: u64) -> Option<u64> {
         let by_quota = (self.quota_bytes > 0).then(|| state.quota(part(self.quota_bytes, percent)));
         let by_memory = self.of_quorum(state).map(|(capacity, _)| {

@@ -1,4 +1,4 @@
-//! The dates of revisions, for people to read. They are not part of the state.
+//! Maps revisions to approximate wall-clock times (*dates*), for display. The map is local to this member, and is not replicated.
 //!
 //! Most entries have no date, so a member notes when it applies them. Those that it replays or catches up on stay without one.
 
@@ -6,7 +6,8 @@ use tenure_state::ids::{Nanos, Revision};
 
 /// Revisions that follow each other within this time share a date.
 const PRECISION_MS: u64 = 100;
-/// 1.5 MiB. Then old revisions share a date too if they are closer than this part of their age. That leaves 12,000 spans for a year.
+/// This many spans take 1.5 MiB. At the limit, spans are merged if they are closer than their age divided by `AGE_PARTS`. That leaves
+/// 12,000 spans for a year.
 const SPAN_COUNT_MAX: usize = 1 << 16;
 const AGE_PARTS: u64 = 400;
 
@@ -16,7 +17,7 @@ const DELAY_MAX: Nanos = Nanos::from_secs(1);
 const UNKNOWN: u64 = 0;
 
 #[derive(Default)]
-pub(crate) struct Calendar {
+pub(crate) struct RevisionTimes {
     /// In ascending order. Each starts after the one before it.
     spans: Vec<Span>,
     /// The entries up to this index may have been committed long before they are applied.
@@ -33,13 +34,13 @@ struct Span {
     last_unix_ms: u64,
 }
 
-impl Calendar {
+impl RevisionTimes {
     /// For a member that starts with this checkpoint and this log.
-    pub(crate) fn new(revision: Revision, last_index: u64) -> Calendar {
-        Calendar {
+    pub(crate) fn new(revision: Revision, last_index: u64) -> RevisionTimes {
+        RevisionTimes {
             spans: vec![Span { last: revision, unix_ms: UNKNOWN, last_unix_ms: UNKNOWN }],
             stale_index: last_index,
-            ..Calendar::default()
+            ..RevisionTimes::default()
         }
     }
 
@@ -105,45 +106,46 @@ mod tests {
 
     #[test]
     fn only_applied_revisions_have_dates() {
-        let mut calendar = Calendar::default();
-        calendar.skip_to(Revision(1));
+        let mut revision_times = RevisionTimes::default();
+        revision_times.skip_to(Revision(1));
         for (revision, unix_ms) in [(1, 500), (2, 1000), (3, 1099), (3, 1500), (5, 2000)] {
-            calendar.note(Revision(revision), unix_ms);
+            revision_times.note(Revision(revision), unix_ms);
         }
-        calendar.skip_to(Revision(6));
-        calendar.note(Revision(7), 3000);
-        let dates: Vec<_> = (1..=8).map(|revision| calendar.unix_ms(Revision(revision))).collect();
+        revision_times.skip_to(Revision(6));
+        revision_times.note(Revision(7), 3000);
+        let dates: Vec<_> = (1..=8).map(|revision| revision_times.unix_ms(Revision(revision))).collect();
         assert_eq!(dates, [0, 1000, 1000, 2000, 2000, 0, 3000, 0]);
     }
 
     #[test]
     fn entries_that_are_replayed_or_were_missed_have_no_dates() {
-        let mut calendar = Calendar::new(Revision(1), 2);
-        calendar.applied(2, Revision(2), START_MS);
+        let mut revision_times = RevisionTimes::new(Revision(1), 2);
+        revision_times.applied(2, Revision(2), START_MS);
         for (index, at_ms) in (3..).zip([0, 600, 1200, 9000, 9600, 10_200]) {
-            calendar.leader_heard(Nanos::from_millis(at_ms), index, Nanos::ZERO);
-            calendar.applied(index, Revision(index.cast_signed()), at_ms);
+            revision_times.leader_heard(Nanos::from_millis(at_ms), index, Nanos::ZERO);
+            revision_times.applied(index, Revision(index.cast_signed()), at_ms);
         }
-        let dates: Vec<_> = (2..=8).map(|revision| calendar.unix_ms(Revision(revision))).collect();
+        let dates: Vec<_> = (2..=8).map(|revision| revision_times.unix_ms(Revision(revision))).collect();
         assert_eq!(dates, [0, 0, 0, 1200, 0, 0, 10_200]);
     }
 
     #[test]
     fn old_dates_lose_a_little_precision() {
-        let (mut calendar, last) = (Calendar::default(), 1_000_000);
+        let (mut revision_times, last) = (RevisionTimes::default(), 1_000_000);
         let date = |revision: i64| START_MS + 1000 * revision.cast_unsigned();
-        (1..=last).for_each(|revision| calendar.note(Revision(revision), date(revision)));
+        (1..=last).for_each(|revision| revision_times.note(Revision(revision), date(revision)));
         for revision in (1..=last).step_by(97) {
-            let error_ms = date(revision) - calendar.unix_ms(Revision(revision));
+            let error_ms = date(revision) - revision_times.unix_ms(Revision(revision));
             assert!(error_ms <= (date(last) - date(revision)) / 400, "{revision}: {error_ms}");
         }
     }
 
     #[test]
     fn memory_is_limited_with_any_clock() {
-        let mut calendar = Calendar::default();
-        (1..200_000).for_each(|at| calendar.note(Revision(at), START_MS + at.cast_unsigned() % 2 * 5000));
-        assert!(calendar.spans.len() < SPAN_COUNT_MAX);
-        assert_eq!(calendar.unix_ms(Revision(1)), UNKNOWN);
+        let mut revision_times = RevisionTimes::default();
+        (1..200_000)
+            .for_each(|at| revision_times.note(Revision(at), START_MS + at.cast_unsigned() % 2 * 5000));
+        assert!(revision_times.spans.len() < SPAN_COUNT_MAX);
+        assert_eq!(revision_times.unix_ms(Revision(1)), UNKNOWN);
     }
 }

@@ -1,4 +1,5 @@
-//! Knows which leases are late, pending or waiting, so that counts and filters by state do not read all leases.
+//! An index of leases by state, so that counts and filters do not read all leases. A lease is *late* during its grace period. It is
+//! *pending* if it does not hold the resource that it was granted with, and *waiting* if it has claims but holds none of their resources.
 //!
 //! The first read builds it. After that, entries only mark leases and queues as stale, and the next read looks at these. It does so in a
 //! *round*, which covers what was stale when it began. So a read finishes even if writes never stop.
@@ -26,7 +27,7 @@ use crate::input::LeaseState;
 const LEASE_LOOKS: usize = 4;
 
 #[derive(Default)]
-pub(super) struct Census {
+pub(super) struct LeaseStateIndex {
     /// The leases that can be late or pending. All other collections are limited by these.
     known: BTreeMap<LeaseId, Known>,
     /// The queues for the resources that these leases were granted with.
@@ -79,7 +80,7 @@ struct Reading {
     oldest: Option<Arc<Record>>,
 }
 
-impl Census {
+impl LeaseStateIndex {
     /// Returns the number of a round that covers all changes so far, and has at least this lease clock.
     pub(super) fn ask(&mut self, clock: Nanos) -> u64 {
         let first =

@@ -13,14 +13,15 @@ use crate::record::Record;
 use crate::value::Value;
 use crate::{LoadError, State, quota};
 
-/// Stands for a key. The caller computes it with a secret seed, so that no client can choose two keys with the same digest.
+/// A hash that is stored instead of the key. The caller computes it with a secret seed, so that no client can choose two keys with the same
+/// digest.
 pub type KeyDigest = [u32; 3];
 
 /// Before all records.
 const BEGINNING: RevisionAt = RevisionAt { main: Revision(i64::MIN), sub: 0 };
 
 /// Takes records in ascending order of revision. The first error is returned at the end.
-pub struct Census {
+pub struct RecordCheck {
     meta: Meta,
     last: RevisionAt,
     /// A tree, because a hash table needs three times its memory while it grows.
@@ -43,9 +44,9 @@ pub struct Tally {
     pub bytes_in_use: u64,
 }
 
-impl Census {
-    pub fn new(meta: Meta) -> Census {
-        Census { meta, last: BEGINNING, latest: BTreeMap::new(), bytes_in_use: 0, error: None }
+impl RecordCheck {
+    pub fn new(meta: Meta) -> RecordCheck {
+        RecordCheck { meta, last: BEGINNING, latest: BTreeMap::new(), bytes_in_use: 0, error: None }
     }
 
     pub fn record(&mut self, digest: KeyDigest, record: &Record) {

@@ -17,7 +17,7 @@ impl World {
     }
 
     /// Called when members change. Often causes a fault soon afterwards.
-    pub(crate) fn trouble_soon(&mut self, changed: u64, per_mille: u64) {
+    pub(crate) fn inject_fault_soon(&mut self, changed: u64, per_mille: u64) {
         self.changed = changed;
         if self.rng.chance(per_mille) && !self.history.transfers_only {
             let (fault, _) = *self.rng.pick(&self.faults.kinds);

@@ -1,7 +1,7 @@
 //! The quota and the memory limits: when writes are refused, and when the alarm NOSPACE ends.
 
 use tenure_replica::effect::Failure;
-use tenure_replica::room::{assumed_capacity, needed_bytes};
+use tenure_replica::space_limit::{assumed_capacity, needed_bytes};
 use tenure_replica::{Input, Lag};
 use tenure_state::command::{
     Alarm, AlarmAction, DeleteRange, Op, Put, PutLease, RESERVED_FORMAT, Txn, Write,
